@@ -24,6 +24,9 @@ pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 /// The keys from the first one to before the second, or to the end if there is none.
 pub type Interval = (Bytes, Option<Bytes>);
 
+/// Returns the first key of a sorted collection from the given key on.
+pub type FirstKeyFrom<'a> = dyn Fn(&[u8]) -> Option<Bytes> + 'a;
+
 /// The keys that are in both intervals, if there are any.
 pub fn intersection(one: &Interval, other: &Interval) -> Option<Interval> {
     let from = (&one.0).max(&other.0);
@@ -38,6 +41,17 @@ impl<K: AsRef<[u8]>> KeyRange<K> {
             KeyRange::Between(from, end) => KeyRange::Between(from.as_ref(), end.as_ref()),
             KeyRange::From(from) => KeyRange::From(from.as_ref()),
         }
+    }
+
+    /// Whether it may have a key in common with `interval`.
+    pub fn touches(&self, (least, end): &Interval) -> bool {
+        let (KeyRange::Key(first) | KeyRange::Between(first, _) | KeyRange::From(first)) = self;
+        let reaches = match self {
+            KeyRange::Key(key) => key.as_ref() >= &least[..],
+            KeyRange::Between(_, before) => before.as_ref() > &least[..],
+            KeyRange::From(_) => true,
+        };
+        reaches && end.as_ref().is_none_or(|end| first.as_ref() < &end[..])
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {
@@ -162,6 +176,20 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
         self.range_with(key).is_some() || self.keys.contains(key)
     }
 
+    /// Whether the ranges contain all keys of a sorted collection. `first_from` is called at most
+    /// once for each gap between the ranges.
+    pub fn contains_all(&self, first_from: &FirstKeyFrom<'_>) -> bool {
+        let mut gap: &[u8] = &[];
+        while let Some(key) = first_from(gap) {
+            match self.range_with(&key) {
+                None => return false,
+                Some((_, End::Never)) => break,
+                Some((_, End::Before(end))) => gap = end.borrow(),
+            }
+        }
+        true
+    }
+
     /// The range that contains `key`.
     fn range_with(&self, key: &[u8]) -> Option<(&K, &End<K>)> {
         let mut up_to = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
@@ -217,6 +245,28 @@ mod tests {
         ] {
             let contained = ["a", "a\0", "ab"].map(|key| range.contains(key.as_bytes()));
             assert_eq!(contained, inside, "{range:?}");
+        }
+    }
+
+    #[test]
+    fn seeking_into_the_gaps_finds_what_a_check_of_each_key_finds() {
+        let ranges = all_ranges().into_iter().filter(|range| !matches!(range, KeyRange::Key(_)));
+        let ranges = Vec::from_iter(ranges);
+        for (first, second) in ranges.iter().flat_map(|it| ranges.iter().map(move |to| (it, to))) {
+            let mut set = KeySet::default();
+            set.insert(*first);
+            set.insert(*second);
+            for chosen in 0..1 << KEYS.len() {
+                let keys = KEYS.iter().enumerate().filter(|(place, _)| chosen >> place & 1 == 1);
+                let keys = Vec::from_iter(keys.map(|(_, key)| Bytes::from(*key)));
+                let seeks = std::cell::Cell::new(0);
+                let first_from = |from: &[u8]| {
+                    seeks.set(seeks.get() + 1);
+                    keys.iter().find(|key| key[..] >= *from).cloned()
+                };
+                assert_eq!(set.contains_all(&first_from), keys.iter().all(|it| set.contains(it)));
+                assert!(seeks.get() <= 3);
+            }
         }
     }
 

@@ -26,10 +26,13 @@ pub const MAX_COMMIT_APPLY_GAP: u64 = 5_000;
 pub const MAX_PENDING_BYTES: usize = 128 * 1024 * 1024;
 /// The backend's quota in bytes if the flag is 0.
 pub const DEFAULT_QUOTA_BYTES: i64 = 2 * 1024 * 1024 * 1024;
-/// Expired leases that are revoked in one round of 500 ms.
-pub const LEASE_REVOKE_RATE: usize = 500;
-/// Lease revocations that are proposed at the same time.
-pub const MAX_PENDING_REVOKES: usize = 16;
+/// Expired leases that are revoked together, plus one for each grant since the last such batch.
+pub const REVOKE_BATCH: usize = 512;
+/// The largest such batch. It must leave room below [`MAX_COMMIT_APPLY_GAP`] for clients' writes.
+pub const LARGEST_REVOKE_BATCH: usize = 3_072;
+/// Renewals that the streams of a member have under way together. A follower sends each to the
+/// leader, on a connection that takes twice as many requests.
+pub const OVERLAPPING_RENEWALS: usize = 2_048;
 /// Leases in one checkpoint entry.
 pub const MAX_LEASE_CHECKPOINT_BATCH: usize = 1_000;
 /// Keys that a range, a delete or a compaction visits under one lock of the key index.
@@ -63,14 +66,12 @@ pub const RESPONSE_STALL: Duration = Duration::from_secs(5);
 pub const RESPONSE_TURN: Duration = Duration::from_secs(20);
 /// A stored key-value of this many bytes is kept in the backend's file of values.
 pub const LARGE_VALUE_BYTES: usize = 1_500;
-/// An entry that takes as long as deleting this many keys is not applied on the thread that sends
-/// heartbeats. A shorter one stays there, because the other thread may be in a flush.
-pub const LONG_APPLY_KEYS: usize = 4_096;
-/// The same holds for an entry that reads this many bytes of values.
-pub const LONG_APPLY_BYTES: usize = 4 * 1024 * 1024;
-/// The changes of one revision whose events are kept while it is written. The events of a larger
-/// revision are made only if a watcher needs them.
-pub const KEPT_EVENTS: usize = 16 * 1024;
+/// The work that a task does before it lets others run, as a number of keys that could be deleted
+/// in that time. An entry with more work is applied on the backend's worker; a shorter one is not,
+/// because that thread may be in a flush. A revision with more events is not held in memory.
+pub const STEP_KEYS: usize = 4_096;
+/// Reading or storing this many bytes is as much work as deleting one key.
+pub const BYTES_PER_KEY: usize = 1_024;
 /// Keys and changes that a catch-up visits in the index before it reads the history in order.
 pub const WATCH_INDEX_LOOKS: usize = 32 * 1024;
 /// Key-values in the first message of a streamed range.

@@ -105,6 +105,7 @@ impl Plan {
         (limits.log_cache_bytes, limits.pending_bytes) = (self.cache, self.cache);
         // The host keeps copies of each unanswered message.
         limits.replication_window_bytes = 256 * 1024;
+        limits.overlapping_renewals = 128;
         (limits.watch_ring_bytes, limits.watch_batch_bytes) = (self.cache / 2, 64 * KIB);
         (limits.response_budget_bytes, limits.snapshot_chunk_bytes) = (self.budget, 256 * KIB);
         limits.largest_response_bytes = self.response;

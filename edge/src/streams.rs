@@ -8,11 +8,9 @@ use std::task::{self, Poll, Wake, Waker};
 use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
-use coracle_core::api::etcdserverpb::{
-    LeaseKeepAliveRequest, WatchProgressRequest, WatchRequest, WatchResponse,
-};
+use coracle_core::api::etcdserverpb::{WatchProgressRequest, WatchRequest, WatchResponse};
 use coracle_core::error::{Code, Error};
-use coracle_core::node::{NodeWatch, SavedWatch};
+use coracle_core::node::{KeepAliveStep, NodeWatch, SavedWatch};
 use coracle_core::platform::step::StepRuntime;
 use coracle_core::sync::Mutex;
 use coracle_gateway::pages::{JSON, content};
@@ -210,7 +208,9 @@ async fn send_response(
     let mut piece = encoded(response);
     loop {
         let is_last = stream.lock().watch.as_ref().is_none_or(|watch| watch.unsent_bytes() == 0);
-        lines.send_piece(piece, is_last).await?;
+        if !piece.is_empty() {
+            lines.send_piece(piece, is_last).await?;
+        }
         match &mut stream.lock().watch {
             Some(watch) if !is_last => piece = watch.next_piece()?,
             _ => return Ok(()),
@@ -260,12 +260,17 @@ async fn keep_alive(
     body: &mut Body,
     lines: &mut Lines<'_>,
 ) -> Result<(), Error> {
+    let mut renewals = request.node.keep_alive(&request.by);
     loop {
-        stream.lock().is_idle = body.is_between_requests();
-        let Some(sent) = body.next(lines.call).await? else { return Ok(()) };
+        stream.lock().is_idle = renewals.is_idle() && body.is_between_requests();
+        let sent = async { Some(body.next(lines.call).await.transpose()?.and_then(decode)) };
+        let step = renewals.next(sent).await;
         stream.lock().is_idle = false;
-        let sent: LeaseKeepAliveRequest = decode(sent)?;
-        lines.send(request.node.lease_keep_alive(&request.by, sent).await?).await?;
+        match step? {
+            KeepAliveStep::Read => {}
+            KeepAliveStep::Answer(response) => lines.send(response).await?,
+            KeepAliveStep::End => return Ok(()),
+        }
     }
 }
 

@@ -114,11 +114,11 @@ fn auth_07_the_keys_of_a_lease_that_are_returned_are_the_ones_checked() {
     let permit =
         Permit { auth: &member.applier.auth, leases: &*member.applier.lessor, who: &alice };
     // By now no lease has any keys.
-    assert_eq!(permit.tell_keys([Bytes::from("a")].iter()), Ok(()));
-    let told = permit.tell_keys([Bytes::from("a"), Bytes::from("z")].iter());
+    assert_eq!(permit.tell_keys(&[Bytes::from("a")]), Ok(()));
+    let told = permit.tell_keys(&[Bytes::from("a"), Bytes::from("z")]);
     assert_eq!(told, Err(Error::PermissionDenied));
     let permit = Permit { who: &Identity::Anonymous, ..permit };
-    assert_eq!(permit.tell_keys([].iter()), Err(Error::UserEmpty));
+    assert_eq!(permit.tell_keys(&[]), Err(Error::UserEmpty));
 }
 
 #[test]

@@ -15,8 +15,8 @@ pub trait LeaseKeeper {
     /// Detaches `key` from the lease.
     fn detach(&self, id: i64, key: &[u8]);
 
-    /// Whether `holds` returns true for every key of the lease. An unknown lease has no keys.
-    fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool;
+    /// The lease's first key from `from` on. An unknown lease has no keys.
+    fn first_key_from(&self, id: i64, from: &[u8]) -> Option<Bytes>;
 }
 
 #[derive(Clone, Copy)]

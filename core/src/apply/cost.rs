@@ -5,7 +5,7 @@ use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{DeleteRangeRequest, TxnRequest};
 use crate::key_range::KeyRange;
-use crate::limits::LONG_APPLY_BYTES;
+use crate::limits::{BYTES_PER_KEY, STEP_KEYS};
 
 /// The work for a live key, in units of skipping a deleted key in the index: to delete it or look
 /// at its revisions, and to read its value.
@@ -29,36 +29,40 @@ pub(super) fn omit_ranges(txn: &mut TxnRequest) {
 }
 
 impl Applier {
-    /// Whether `request` may take as long as deleting `keys` keys.
-    pub fn is_long(&self, request: &Request, keys: usize) -> bool {
-        let mut left = keys * KEY;
+    /// How many keys could be deleted in the time that `request` may take. It stops counting at
+    /// about `most`.
+    pub fn work(&self, request: &Request, most: usize) -> usize {
+        let budget = most.saturating_mul(KEY);
+        let mut left = budget;
         match request {
             Request::DeleteRange(delete) => self.subtract_delete(delete, &mut left),
             Request::Txn(txn) => self.subtract_txn(txn, &mut left),
-            Request::LeaseRevoke(revoke) => {
-                self.lessor.every_key(revoke.id, &mut |_| {
-                    left = left.saturating_sub(KEY);
-                    left > 0
-                });
-            }
+            Request::LeaseRevoke(revoke) => return self.lessor.key_count(revoke.id),
+            Request::LeaseCheckpoint(request) => return request.checkpoints.len(),
             _ => {}
         }
-        left == 0 || (!reads_little(request) && self.reads_much(request))
+        let keys = (budget - left) / KEY;
+        match keys >= most.min(STEP_KEYS) || reads_little(request) {
+            true => keys,
+            false => keys.max(self.bytes_read(request) / BYTES_PER_KEY),
+        }
     }
 
-    /// The same by the size of the values, for a request whose ranges have few keys.
-    fn reads_much(&self, request: &Request) -> bool {
+    /// The size of the values that a request reads whose ranges have few keys. It stops counting at
+    /// the work of one step.
+    fn bytes_read(&self, request: &Request) -> usize {
+        const MOST: usize = STEP_KEYS * BYTES_PER_KEY;
         let mut bytes = 0;
         for succeeds in [true, false] {
             Access::visit(request, succeeds, &mut |access| {
-                if access.reads_values() && bytes < LONG_APPLY_BYTES {
+                if access.reads_values() && bytes < MOST {
                     let (key, range_end) = access.bounds();
                     let stored = self.store.view().stored_bytes(&KeyRange::new(key, range_end));
-                    bytes += stored.unwrap_or(LONG_APPLY_BYTES);
+                    bytes += stored.unwrap_or(MOST);
                 }
             });
         }
-        bytes >= LONG_APPLY_BYTES
+        bytes
     }
 
     fn subtract_txn(&self, txn: &TxnRequest, left: &mut usize) {
@@ -73,7 +77,7 @@ impl Applier {
                 }
                 Some(OpRequest::RequestDeleteRange(delete)) => self.subtract_delete(delete, left),
                 Some(OpRequest::RequestTxn(nested)) => self.subtract_txn(nested, left),
-                Some(OpRequest::RequestPut(_)) | None => {}
+                Some(OpRequest::RequestPut(_)) | None => *left = left.saturating_sub(KEY),
             }
         }
     }
@@ -85,7 +89,8 @@ impl Applier {
 
     /// Subtracts `work` for each live key of a range from `left`, and one for each deleted key.
     fn subtract(&self, key: &[u8], range_end: &[u8], work: usize, left: &mut usize) {
-        if range_end.is_empty() {
+        if range_end.is_empty() || *left == 0 {
+            *left = left.saturating_sub(KEY);
             return;
         }
         self.store.visit_indexed(&KeyRange::new(key, range_end), |lives| {

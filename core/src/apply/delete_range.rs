@@ -37,10 +37,8 @@ pub(super) fn delete_range_in(
             Err(error) => return Ok(Err(error)),
         };
     }
-    let deleted = txn.delete_range(&KeyRange::new(&request.key, &request.range_end));
-    for (lease, key) in &deleted.leased {
-        context.leases.detach(*lease, key);
-    }
+    let range = KeyRange::new(&request.key, &request.range_end);
+    let deleted = txn.delete_range(&range, &mut |lease, key| context.leases.detach(lease, key));
     let header = header(txn.revision());
-    Ok(Ok(DeleteRangeResponse { header, deleted: deleted.count as i64, prev_kvs }))
+    Ok(Ok(DeleteRangeResponse { header, deleted: deleted as i64, prev_kvs }))
 }

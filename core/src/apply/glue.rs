@@ -10,7 +10,7 @@ use crate::api::mvccpb::KeyValue;
 use crate::error::{Answer, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::lease::Lessor;
-use crate::mvcc::Store;
+use crate::mvcc::{ChangeSearch, NumberedEvent, Store};
 use crate::watch::{History, RevisionEvents};
 
 impl LeaseKeeper for Lessor {
@@ -26,8 +26,8 @@ impl LeaseKeeper for Lessor {
         Lessor::detach(self, id, key);
     }
 
-    fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        Lessor::every_key(self, id, holds)
+    fn first_key_from(&self, id: i64, from: &[u8]) -> Option<Bytes> {
+        Lessor::first_key_from(self, id, from)
     }
 }
 
@@ -56,6 +56,19 @@ impl History for Store {
         max_bytes: usize,
     ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
         Store::events_in(self, ranges, revisions, max_revisions, max_bytes)
+    }
+
+    fn search_changes(
+        &self,
+        range: &KeyRange<&[u8]>,
+        revision: i64,
+        search: &mut ChangeSearch,
+    ) -> Result<usize, Error> {
+        Store::search_changes(self, range, revision, search)
+    }
+
+    fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
+        Store::events_of(self, revision, subs)
     }
 
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {

@@ -32,8 +32,8 @@ impl LeaseKeeper for Leases {
         assert!(added, "attached once");
     }
 
-    fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        self.0.lock().get(&id).is_none_or(|keys| keys.iter().all(|key| holds(key)))
+    fn first_key_from(&self, id: i64, from: &[u8]) -> Option<Bytes> {
+        self.0.lock().get(&id)?.iter().find(|key| key[..] >= *from).cloned()
     }
 
     fn detach(&self, id: i64, key: &[u8]) {

@@ -45,7 +45,7 @@ impl Applier {
         self.backend.delete(Bucket::Lease, key(request.id));
         let mut txn = self.store.write();
         for key in keys {
-            txn.delete_range(&KeyRange::new(&key, b""));
+            txn.delete_range(&KeyRange::new(&key, b""), &mut |_, _| {});
         }
         let committed = txn.commit();
         let header = super::header(committed.revision);

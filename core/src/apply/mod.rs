@@ -141,10 +141,10 @@ impl Applier {
     ) -> Result<Applier, Fatal> {
         let attachments = keys.attachments();
         let mut store = Store::new(backend.clone(), keys);
-        store.largest_revision_events = watch.largest_revision_events;
+        store.step_keys = watch.step_keys.max(1);
         let store = Arc::new(store);
         let records = lease::load_records(&*backend)?;
-        let lessor = Arc::new(Lessor::open(records, attachments));
+        let lessor = Arc::new(Lessor::open(records, attachments).with_step(watch.step_keys));
         let alarms = Arc::new(Alarms::open(backend.clone())?);
         let auth = Arc::new(AuthStore::open(backend.clone())?);
         let version = Arc::new(ClusterVersion::open(backend.clone())?);
@@ -266,15 +266,15 @@ impl Applier {
         self.quota.judge_applied(self.backend.size(), &request);
         let context = ApplyContext { store: &self.store, leases: &*self.lessor, is_awaited };
         Ok(match request {
-            Request::Put(request) => self.publish(put(&context, &request)?)?.map(Reply::Put),
+            Request::Put(request) => self.publish(put(&context, &request)?).map(Reply::Put),
             Request::DeleteRange(request) => {
-                self.publish(delete_range(&context, &request)?)?.map(Reply::DeleteRange)
+                self.publish(delete_range(&context, &request)?).map(Reply::DeleteRange)
             }
-            Request::Txn(request) => self.publish(txn(&context, &request)?)?.map(Reply::Txn),
+            Request::Txn(request) => self.publish(txn(&context, &request)?).map(Reply::Txn),
             Request::Compaction(request) => compact(&context, &request).map(Reply::Compaction),
             Request::LeaseGrant(request) => self.lease_grant(&request),
             Request::LeaseRevoke(request) => {
-                self.publish(self.lease_revoke(&request)?)?.map(Reply::LeaseRevoke)
+                self.publish(self.lease_revoke(&request)?).map(Reply::LeaseRevoke)
             }
             Request::LeaseCheckpoint(request) => self.lease_checkpoint(index, &request),
             Request::Alarm(request) => {
@@ -310,27 +310,19 @@ impl Applier {
     }
 
     /// Passes the events of a new revision to the watchers.
-    fn publish<T>(&self, result: Result<(T, Committed), Error>) -> Answer<T> {
-        let (response, Committed { revision, changes }) = match result {
-            Ok(result) => result,
-            Err(error) => return Ok(Err(error)),
-        };
+    fn publish<T>(&self, result: Result<(T, Committed), Error>) -> Result<T, Error> {
+        let (response, Committed { revision, changes }) = result?;
         match changes {
             Changes::Events(events) if events.is_empty() => {}
-            Changes::Events(events) => self.hub.publish(RevisionEvents { revision, events }),
-            Changes::Keys(keys) if self.hub.skip_if_unwatched(revision, &keys) => {}
-            // The streams find in the history that the revision is too large.
-            Changes::Keys(keys) if keys.len() > self.store.largest_revision_events => {
-                self.hub.reset(revision);
-            }
-            Changes::Keys(keys) => {
-                drop(keys);
-                let events = self.store.events(revision, 1)?.ok().and_then(|mut read| read.pop());
-                let missing = || Fatal::Invariant(format!("revision {revision} has no events"));
-                self.hub.publish(events.ok_or_else(missing)?);
+            Changes::Events(events) => self.hub.publish(RevisionEvents::listed(revision, events)),
+            Changes::Unlisted { least, greatest, .. } => {
+                // A copy, because the ring must not keep the stored records in memory.
+                let least = Bytes::copy_from_slice(&least);
+                let end = [&greatest[..], &[0]].concat().into();
+                self.hub.publish(RevisionEvents::unlisted(revision, (least, Some(end))));
             }
         }
-        Ok(Ok(response))
+        Ok(response)
     }
 
     /// Rejects what a raised alarm forbids. It is checked here because all members see the same

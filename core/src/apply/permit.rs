@@ -16,7 +16,7 @@ use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use crate::auth::{AuthStore, Identity, Rights};
 use crate::error::Error;
-use crate::key_range::KeyRange;
+use crate::key_range::{FirstKeyFrom, KeyRange};
 
 /// A caller, and the state by which its rights are checked.
 #[derive(Clone, Copy)]
@@ -25,9 +25,6 @@ pub struct Permit<'a> {
     pub leases: &'a dyn LeaseKeeper,
     pub who: &'a Identity,
 }
-
-/// Calls the given function for each key until it returns false.
-type EveryKey<'e> = dyn FnMut(&mut dyn FnMut(&[u8]) -> bool) -> bool + 'e;
 
 impl Permit<'_> {
     /// Whether `who` may have a committed command applied.
@@ -69,56 +66,44 @@ impl Permit<'_> {
     /// Whether `who` may renew or revoke a lease, which decides how long its keys live. Any
     /// authenticated user may change a lease that has no keys.
     pub fn lease_change(&self, id: i64) -> Result<(), Error> {
-        self.lease(Rights::may_write, &mut |may| self.leases.every_key(id, may))
+        self.lease(Rights::may_write_all, &|from| self.leases.first_key_from(id, from))
     }
 
-    /// Whether `who` may read the names of `keys`.
-    pub fn tell_keys<'k>(&self, mut keys: impl Iterator<Item = &'k Bytes>) -> Result<(), Error> {
-        self.lease(Rights::may_read, &mut |may| keys.all(|key| may(key)))
+    /// Whether `who` may read the names of `keys`, which are sorted.
+    pub fn tell_keys(&self, keys: &[Bytes]) -> Result<(), Error> {
+        let first_from = |from: &[u8]| keys.get(keys.partition_point(|key| key < from)).cloned();
+        self.lease(Rights::may_read_all, &first_from)
     }
 
     /// Whether `who` may read the names of the lease's keys.
-    fn lease_keys(&self, id: i64) -> Result<(), Error> {
-        self.lease(Rights::may_read, &mut |may| self.leases.every_key(id, may))
-    }
-
-    /// Whether `who` may read the names of the keys of all these leases.
-    pub fn all_lease_keys(&self, ids: &[i64]) -> Result<(), Error> {
-        self.auth.check_user(self.who)?;
-        ids.iter().try_for_each(|id| self.lease_keys(*id))
+    pub fn lease_keys(&self, id: i64) -> Result<(), Error> {
+        self.lease(Rights::may_read_all, &|from| self.leases.first_key_from(id, from))
     }
 
     /// Checks the caller's rights with `may`, unless the caller needs none.
     fn keys(&self, may: impl FnOnce(&Rights) -> bool) -> Result<(), Error> {
         match self.auth.current_rights(self.who)? {
-            // Not asked for an administrator, because `may` can go through all keys of a lease.
             Some(rights) if !rights.is_admin() && !may(&rights) => Err(Error::PermissionDenied),
             _ => Ok(()),
         }
     }
 
-    /// Checks each key that `every` passes on with `may`. As in etcd, an identity of an old
-    /// revision is an error only if there is a key to check: signed tokens (JWT) become old with
-    /// every change of a user, and their leases would expire otherwise.
+    /// Checks a lease's keys with `may`. As in etcd, an identity of an old revision is an error
+    /// only if there is a key to check: signed tokens (JWT) become old with every change of a user,
+    /// and their leases would expire otherwise.
     fn lease(
         &self,
-        may: fn(&Rights, &KeyRange<&[u8]>) -> bool,
-        every: &mut EveryKey<'_>,
+        may: fn(&Rights, &FirstKeyFrom<'_>) -> bool,
+        first_from: &FirstKeyFrom<'_>,
     ) -> Result<(), Error> {
         let rights = match self.auth.rights_of(self.who)? {
             Some(rights) if !rights.is_admin() => rights,
             _ => return Ok(()),
         };
-        let mut judged = Ok(());
-        every(&mut |key| {
-            judged = match may(&rights, &KeyRange::Key(key)) {
-                _ if self.auth.is_old(self.who) => Err(Error::AuthOldRevision),
-                true => Ok(()),
-                false => Err(Error::PermissionDenied),
-            };
-            judged.is_ok()
-        });
-        judged
+        if self.auth.is_old(self.who) && first_from(&[]).is_some() {
+            return Err(Error::AuthOldRevision);
+        }
+        may(&rights, first_from).then_some(()).ok_or(Error::PermissionDenied)
     }
 
     fn may_do(&self, rights: &Rights, txn: &TxnRequest) -> bool {
@@ -150,7 +135,7 @@ impl Permit<'_> {
     }
 
     fn may_write_keys_of(&self, rights: &Rights, lease: i64) -> bool {
-        self.leases.every_key(lease, &mut |key| rights.may_write(&KeyRange::Key(key)))
+        rights.may_write_all(&|from| self.leases.first_key_from(lease, from))
     }
 }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::ROOT_ROLE;
 use crate::api::authpb::permission::Type;
 use crate::api::authpb::{Permission, Role};
-use crate::key_range::{Interval, KeyRange, KeySet, intersection};
+use crate::key_range::{FirstKeyFrom, Interval, KeyRange, KeySet, intersection};
 
 /// A user's rights. Adjacent and overlapping permissions count as one range (AUTH-05).
 #[derive(Debug, Default)]
@@ -59,6 +59,16 @@ impl Rights {
 
     pub fn may_write(&self, range: &KeyRange<&[u8]>) -> bool {
         self.admin || self.write.covers(range)
+    }
+
+    /// Whether the user may read all keys of a collection; see [`KeySet::contains_all`].
+    pub fn may_read_all(&self, first_from: &FirstKeyFrom<'_>) -> bool {
+        self.admin || self.read.contains_all(first_from)
+    }
+
+    /// The same for writing.
+    pub fn may_write_all(&self, first_from: &FirstKeyFrom<'_>) -> bool {
+        self.admin || self.write.contains_all(first_from)
     }
 }
 

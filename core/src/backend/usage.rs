@@ -14,6 +14,13 @@ impl Backend {
         self.state().pending.bytes()
     }
 
+    /// How many writes are only in memory.
+    pub(crate) fn unflushed_records(&self) -> usize {
+        let state = self.state();
+        let layers = [Some(&state.pending), state.flushing.as_deref()].into_iter().flatten();
+        layers.flat_map(|layer| Bucket::ALL.map(|bucket| layer.entries(bucket).len())).sum()
+    }
+
     /// Whether a flush would write much more than it stores, and nothing waits for it: neither
     /// the space of a compaction, nor a change of members, users or alarms.
     pub(crate) fn can_postpone_flush(&self) -> bool {

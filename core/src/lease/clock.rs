@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::limits::{LEASE_CHECKPOINT_INTERVAL, LEASE_EXPIRY_RETRY, MAX_LEASE_EXPIRIES_PER_SECOND};
+use crate::limits::{LEASE_CHECKPOINT_INTERVAL, LEASE_EXPIRY_RETRY};
 
 /// The times for one lease.
 struct Times {
@@ -27,23 +27,10 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Starts the time of all `leases` (ID, seconds left) at once. Their deadlines are spread so
-    /// that at most [`MAX_LEASE_EXPIRIES_PER_SECOND`] leases end in one second, because a large
-    /// number of revocations would delay all other proposals.
-    pub(super) fn promoted(now: Duration, leases: impl Iterator<Item = (i64, Duration)>) -> Clock {
-        let mut deadlines: Vec<_> =
-            leases.map(|(id, left)| (now.saturating_add(left), id)).collect();
-        deadlines.sort_unstable();
-        for later in MAX_LEASE_EXPIRIES_PER_SECOND..deadlines.len() {
-            let (earlier, _) = deadlines[later - MAX_LEASE_EXPIRIES_PER_SECOND];
-            let (deadline, _) = &mut deadlines[later];
-            *deadline = (*deadline).max(earlier.saturating_add(Duration::from_secs(1)));
-        }
-        let mut clock = Clock::default();
-        for (deadline, id) in deadlines {
-            clock.set(id, now, deadline);
-        }
-        clock
+    /// Each item frees a part of the clock's memory.
+    pub(super) fn into_parts(self) -> impl Iterator<Item = ()> {
+        let ordered = self.reports.into_iter().chain(self.checkpoints);
+        self.times.into_iter().map(drop).chain(ordered.map(drop))
     }
 
     /// Sets the deadline of `id`, and replaces an earlier one.

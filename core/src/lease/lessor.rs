@@ -1,7 +1,8 @@
 //! The lessor: all leases, their keys and, on the leader, their clock.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
+use std::ops::Bound;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -9,10 +10,11 @@ use bytes::Bytes;
 
 use super::clock::Clock;
 use super::renewals::{Renewals, Renewed};
+use super::start::{Due, Start};
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb::LeaseCheckpoint;
 use crate::error::Error;
-use crate::limits::MAX_LEASE_TTL;
+use crate::limits::{MAX_LEASE_TTL, STEP_KEYS};
 use crate::sync::Mutex;
 
 /// About how many bytes of memory the deletion of `key` takes until it is stored, with its event.
@@ -23,9 +25,14 @@ pub fn key_weight(key: &[u8]) -> usize {
 /// All leases of the cluster. It has its own lock, and every call is short.
 ///
 /// Times are durations since an arbitrary start of the host's monotonic clock, TTLs are in seconds.
-#[derive(Default)]
 pub struct Lessor {
     state: Mutex<State>,
+}
+
+impl Default for Lessor {
+    fn default() -> Lessor {
+        Lessor { state: Mutex::default() }.with_step(STEP_KEYS)
+    }
 }
 
 #[derive(Default)]
@@ -33,12 +40,18 @@ struct State {
     leases: BTreeMap<i64, Lease>,
     /// Only on the leader ("primary" in etcd).
     clock: Option<Clock>,
+    /// While that clock lacks deadlines of leases from earlier terms.
+    start: Option<Start>,
+    /// What is left to free of earlier clocks.
+    stopped_clocks: Vec<Box<dyn Iterator<Item = ()> + Send>>,
+    /// How many leases or keys a call visits.
+    step: usize,
     /// How many clocks were started. A task that waits for a lease which an earlier clock reported
     /// as expired stops waiting.
     clocks: u64,
     /// Leases that were granted on the leader since the last call with the time. They have no
     /// deadline yet.
-    unclocked: Vec<i64>,
+    unclocked: VecDeque<i64>,
     /// The number of leases granted since the start.
     grants: u64,
     /// Leases whose checkpoint was returned to be proposed, but is not applied yet.
@@ -92,6 +105,15 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
+/// Orders the leases in a list: on the leader by deadline, and among equal ones by when they were
+/// granted; on other members by ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeasePlace {
+    deadline: Duration,
+    granted: u64,
+    pub id: i64,
+}
+
 /// A lease and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeToLive {
@@ -115,6 +137,13 @@ impl Lessor {
         lessor
     }
 
+    /// Sets the work of one step; see [`STEP_KEYS`]. The lessor's steps are a quarter of that,
+    /// because renewals wait for its lock.
+    pub fn with_step(self, keys: usize) -> Lessor {
+        self.state.lock().step = (keys / 4).max(2);
+        self
+    }
+
     /// Replaces all leases after a raft snapshot. This member is not primary then.
     pub fn restore(
         &self,
@@ -122,14 +151,16 @@ impl Lessor {
         attachments: impl IntoIterator<Item = (i64, Bytes)>,
     ) {
         self.demote();
-        let mut state = self.state.lock();
-        state.leases.clear();
+        // The new leases are built, and the former ones freed, without the lock.
+        let mut restored = State::default();
         for LeaseRecord { id, ttl, remaining_ttl } in records {
-            state.leases.insert(id, Lease { ttl, remaining_ttl, ..Lease::default() });
+            restored.leases.insert(id, Lease { ttl, remaining_ttl, ..Lease::default() });
         }
         for (id, key) in attachments {
-            state.attach(id, key);
+            restored.attach(id, key);
         }
+        let mut state = self.state.lock();
+        std::mem::swap(&mut state.leases, &mut restored.leases);
         // The snapshot may contain marks that this member has not seen.
         state.renewals.iter_mut().for_each(|renewals| renewals.retain(|_| false));
         state.record_marks();
@@ -152,14 +183,14 @@ impl Lessor {
         let granted = state.grants;
         state.leases.insert(id, Lease { ttl, granted, ..Lease::default() });
         if state.clock.is_some() {
-            state.unclocked.push(id);
+            state.unclocked.push_back(id);
         }
         Ok(())
     }
 
     /// Removes lease `id` and returns its keys, sorted. The caller must delete them in one
     /// revision.
-    pub fn revoke(&self, id: i64) -> Result<Vec<Bytes>, Error> {
+    pub fn revoke(&self, id: i64) -> Result<BTreeSet<Bytes>, Error> {
         let mut state = self.state.lock();
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         state.checkpointing.remove(&id);
@@ -171,7 +202,7 @@ impl Lessor {
         let waiting = state.waiting.remove(&id);
         drop(state);
         waiting.into_iter().flatten().for_each(Waker::wake);
-        Ok(lease.keys.into_iter().collect())
+        Ok(lease.keys)
     }
 
     /// Attaches `key` to lease `id`, which the caller has checked. As in etcd, an unknown lease is
@@ -187,7 +218,24 @@ impl Lessor {
         }
     }
 
-    /// Whether `holds` returns true for every key of lease `id`. An unknown lease has no keys.
+    /// The first key of lease `id` from `from` on. An unknown lease has no keys.
+    pub fn first_key_from(&self, id: i64, from: &[u8]) -> Option<Bytes> {
+        let state = self.state.lock();
+        let bounds = (Bound::Included(from), Bound::Unbounded);
+        state.leases.get(&id)?.keys.range::<[u8], _>(bounds).next().cloned()
+    }
+
+    /// Passes one step's keys of lease `id` to `visit`, in order, from `from` on. Returns the key
+    /// at which the next step begins, if there is one.
+    pub fn visit_keys(&self, id: i64, from: &[u8], visit: &mut dyn FnMut(&Bytes)) -> Option<Bytes> {
+        let state = self.state.lock();
+        let bounds = (Bound::Included(from), Bound::Unbounded);
+        let mut keys = state.leases.get(&id)?.keys.range::<[u8], _>(bounds);
+        keys.by_ref().take(state.step).for_each(visit);
+        keys.next().cloned()
+    }
+
+    /// Whether `holds` returns true for every key of lease `id`. It holds the lock meanwhile.
     pub fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
         let state = self.state.lock();
         state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| holds(key)))
@@ -251,19 +299,25 @@ impl Lessor {
         self.state.lock().leases.len()
     }
 
-    /// The IDs of all leases. On the leader they are ordered by deadline, and among equal ones by
-    /// when they were granted; on other members by ID.
-    pub fn leases(&self) -> Vec<i64> {
+    /// The number of leases that were granted since the start.
+    pub fn grants(&self) -> u64 {
+        self.state.lock().grants
+    }
+
+    /// Adds one step's leases to `places`, from the ID `from` on. Returns the ID at which the next
+    /// step begins, if there is one.
+    pub fn list(&self, from: i64, places: &mut Vec<LeasePlace>) -> Option<i64> {
         let state = self.state.lock();
-        let place = |(&id, lease): (&i64, &Lease)| match &state.clock {
-            Some(clock) => (clock.deadline(id).unwrap_or(Duration::MAX), lease.granted, id),
-            None => (Duration::ZERO, 0, id),
+        let place = |(&id, lease): (&i64, &Lease)| match state.clock {
+            Some(_) => {
+                let deadline = state.deadline(id, lease).unwrap_or(Duration::MAX);
+                LeasePlace { deadline, granted: lease.granted, id }
+            }
+            None => LeasePlace { deadline: Duration::ZERO, granted: 0, id },
         };
-        let mut leases: Vec<_> = state.leases.iter().map(place).collect();
-        // Sorted without the lock, because there may be a million.
-        drop(state);
-        leases.sort_unstable();
-        leases.into_iter().map(|(_, _, id)| id).collect()
+        let mut leases = state.leases.range(from..);
+        places.extend(leases.by_ref().take(state.step).map(place));
+        leases.next().map(|(id, _)| *id)
     }
 }
 
@@ -271,29 +325,29 @@ impl Lessor {
 impl Lessor {
     /// Starts a new clock on the leader of a new term. Every lease ends after its remaining time
     /// plus `extend` (one election timeout), because it could not be renewed without a leader.
+    /// With many leases, [`Lessor::advance`] does most of that.
     pub fn promote(&self, now: Duration, extend: Duration) {
         let mut state = self.state.lock();
-        let left =
-            state.leases.iter().map(|(&id, lease)| (id, lease.left().saturating_add(extend)));
-        state.clock = Some(Clock::promoted(now, left));
+        let waiting = state.stop_clock();
+        state.clock = Some(Clock::default());
         state.clocks += 1;
-        state.unclocked.clear();
-        state.checkpointing.clear();
-        let waiting = std::mem::take(&mut state.waiting);
+        state.start = Some(Start::new(now, extend, state.grants, state.leases.len()));
+        state.continue_start();
         drop(state);
-        waiting.into_values().flatten().for_each(Waker::wake);
+        waiting.for_each(Waker::wake);
     }
 
     /// Stops the clock because this member does not lead any more, and wakes all tasks in
     /// [`Lessor::settled`].
     pub fn demote(&self) {
-        let mut state = self.state.lock();
-        state.clock = None;
-        state.unclocked.clear();
-        state.checkpointing.clear();
-        let waiting = std::mem::take(&mut state.waiting);
-        drop(state);
-        waiting.into_values().flatten().for_each(Waker::wake);
+        let waiting = self.state.lock().stop_clock();
+        waiting.for_each(Waker::wake);
+    }
+
+    /// Takes one step of what other calls have left: setting deadlines, and freeing earlier clocks.
+    /// Returns whether more is left.
+    pub fn advance(&self, now: Duration) -> bool {
+        self.state.lock().advance(now)
     }
 
     /// Whether this member has the clock.
@@ -301,8 +355,8 @@ impl Lessor {
         self.state.lock().clock.is_some()
     }
 
-    /// Starts the time of leases that were granted since the last call. All other calls with the
-    /// time do so, too; calling this right after a grant makes the start exact.
+    /// Starts the time of leases that were granted since the last call, unless they are more than
+    /// one step. All other calls with the time do so, too.
     pub fn tick(&self, now: Duration) {
         self.state.lock().tick(now);
     }
@@ -336,8 +390,7 @@ impl Lessor {
         let mut state = self.state.lock();
         state.tick(now);
         let lease = state.leases.get(&id)?;
-        let deadline = state.clock.as_ref().and_then(|clock| clock.deadline(id));
-        let left = match deadline {
+        let left = match state.deadline(id, lease) {
             Some(deadline) => deadline.saturating_sub(now),
             None => lease.left(),
         };
@@ -347,19 +400,13 @@ impl Lessor {
         })
     }
 
-    /// The lease's keys, in order.
-    pub fn keys_of(&self, id: i64) -> Option<Vec<Bytes>> {
-        Some(self.state.lock().leases.get(&id)?.keys.iter().cloned().collect())
-    }
-
     /// Returns all leases as they are at `now`, by identifier. Unlike the other calls with a time,
     /// this one changes nothing.
     pub fn look(&self, now: Duration) -> Vec<LeaseView> {
         let state = self.state.lock();
-        let clock = state.clock.as_ref();
         // A lease that was just granted has no deadline yet, because its time begins later.
         let left = |id: i64, lease: &Lease| {
-            let deadline = clock?.deadline(id);
+            let deadline = state.clock.as_ref().map(|_| state.deadline(id, lease))?;
             Some(deadline.map_or(lease.left(), |deadline| deadline.saturating_sub(now)))
         };
         let view = |(&id, lease): (&i64, &Lease)| LeaseView {
@@ -377,6 +424,12 @@ impl Lessor {
         let mut state = self.state.lock();
         state.tick(now);
         state.clock.as_mut().map_or_else(Vec::new, |clock| clock.take_expired(now, limit))
+    }
+
+    /// Whether lease `id` exists, and has expired by the current clock.
+    pub fn has_expired(&self, id: i64, now: Duration) -> bool {
+        let deadline = self.state.lock().clock.as_ref().and_then(|clock| clock.deadline(id));
+        deadline.is_some_and(|deadline| deadline <= now)
     }
 
     /// Up to `limit` checkpoints to propose: one every five minutes for each lease with more time
@@ -416,7 +469,7 @@ impl Lessor {
     /// Sets the deadlines that the host has stored. Other leases keep their full time.
     pub fn resume(&self, now: Duration, stored: BTreeMap<i64, Duration>) {
         let mut state = self.state.lock();
-        state.tick(now);
+        while state.advance(now) {}
         let State { leases, clock: Some(clock), unstored, .. } = &mut *state else { return };
         let is_stale = |id: &&i64| leases.contains_key(id) != stored.contains_key(id);
         *unstored = Some(leases.keys().chain(stored.keys()).filter(is_stale).copied().collect());
@@ -429,7 +482,7 @@ impl Lessor {
     /// lease that has ended.
     pub fn take_unstored(&self, now: Duration) -> Vec<(i64, Option<Duration>)> {
         let mut state = self.state.lock();
-        state.tick(now);
+        while state.advance(now) {}
         let State { clock, unstored: Some(unstored), .. } = &mut *state else { return Vec::new() };
         let deadline = |id| (id, clock.as_ref().and_then(|clock| clock.deadline(id)));
         std::mem::take(unstored).into_iter().map(deadline).collect()
@@ -493,9 +546,11 @@ impl Lessor {
     /// its TTL after its last renewal. Its holder could not renew it during the election, so it
     /// gets `extend` from `now` on, but in all no more than twice `extend` beyond its TTL.
     pub fn continue_marked(&self, now: Duration, now_millis: u64, extend: Duration) {
-        let State { leases, clock: Some(clock), renewals: Some(renewals), .. } =
-            &mut *self.state.lock()
-        else {
+        let mut state = self.state.lock();
+        while state.start.is_some() {
+            state.continue_start();
+        }
+        let State { leases, clock: Some(clock), renewals: Some(renewals), .. } = &mut *state else {
             return;
         };
         // A release that does not store these times may have revoked leases.
@@ -527,13 +582,73 @@ impl State {
         }
     }
 
-    /// Sets the deadlines of new leases. They start late rather than early: a lease may live
-    /// slightly longer than promised, but not shorter.
+    /// Returns the tasks that wait in [`Lessor::settled`].
+    fn stop_clock(&mut self) -> impl Iterator<Item = Waker> + use<> {
+        if let Some(clock) = self.clock.take() {
+            let checkpointing = std::mem::take(&mut self.checkpointing).into_iter().map(drop);
+            self.stopped_clocks.push(Box::new(clock.into_parts().chain(checkpointing)));
+        }
+        self.start = None;
+        self.unclocked.clear();
+        std::mem::take(&mut self.waiting).into_values().flatten()
+    }
+
+    /// When `lease` ends; for an inherited one that has no deadline yet, when it ends at least.
+    fn deadline(&self, id: i64, lease: &Lease) -> Option<Duration> {
+        self.clock.as_ref()?.deadline(id).or_else(|| {
+            let start = self.start.as_ref().filter(|start| lease.granted <= start.grants)?;
+            Some(start.earliest_deadline(lease.left()))
+        })
+    }
+
+    fn advance(&mut self, now: Duration) -> bool {
+        self.start_new_leases(now);
+        self.continue_start();
+        let step = self.step;
+        self.stopped_clocks.pop_if(|parts| parts.nth(step).is_none());
+        !self.unclocked.is_empty() || self.start.is_some() || !self.stopped_clocks.is_empty()
+    }
+
+    /// Takes one step of [`Start`]: it first sorts all inherited leases, and then sets their
+    /// deadlines.
+    fn continue_start(&mut self) {
+        let State { leases, clock: Some(clock), start: Some(start), step, .. } = self else {
+            return;
+        };
+        if let Some(from) = start.unvisited {
+            let mut rest = leases.range(from..);
+            rest.by_ref().take(*step).for_each(|(id, lease)| start.add(*id, lease.left()));
+            start.unvisited = rest.next().map(|(id, _)| *id);
+        }
+        for _ in 0..if start.unvisited.is_none() { *step } else { 0 } {
+            let Some(Due { deadline, id }) = start.take_next() else {
+                self.start = None;
+                return;
+            };
+            // It may have been renewed or revoked meanwhile, and its ID granted again.
+            let is_inherited = leases.get(&id).is_some_and(|lease| lease.granted <= start.grants);
+            if is_inherited && clock.deadline(id).is_none() {
+                clock.set(id, start.at, start.spread(deadline));
+            }
+        }
+    }
+
     fn tick(&mut self, now: Duration) {
-        let State { leases, clock: Some(clock), unclocked, unstored, .. } = self else { return };
-        for id in unclocked.drain(..) {
+        // Otherwise a series of calls would do all of it, without a pause.
+        if self.unclocked.len() <= self.step {
+            self.start_new_leases(now);
+        }
+    }
+
+    /// Sets the deadlines of one step's new leases. They start late rather than early: a lease may
+    /// live slightly longer than promised, but not shorter.
+    fn start_new_leases(&mut self, now: Duration) {
+        let State { leases, clock: Some(clock), unclocked, unstored, step, .. } = self else {
+            return;
+        };
+        for id in unclocked.drain(..unclocked.len().min(*step)) {
             unstored.as_mut().map(|unstored| unstored.insert(id));
-            if let Some(lease) = leases.get(&id) {
+            if let Some(lease) = leases.get(&id).filter(|_| clock.deadline(id).is_none()) {
                 clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
             }
         }

@@ -26,6 +26,8 @@
 //!   the log, and its holder must not be told otherwise (LEASE-05).
 //! - A lease never expires earlier than its TTL after the last confirmed renewal.
 //! - After a change of leader at most 750 leases expire in any second (LEASE-08).
+//! - No call holds the lock for more than one step's leases or keys, except those for the edge and
+//!   the laboratory, which have one thread.
 //!
 //! Not here: proposing, waiting for a quorum, forwarding to the leader and the limits of TTLs (all
 //! in `node`), and deleting the keys of a revoked lease (`apply`).
@@ -36,8 +38,9 @@
 mod clock;
 mod lessor;
 mod renewals;
+mod start;
 
-pub use lessor::{LeaseView, Lessor, Renewal, TimeToLive, key_weight};
+pub use lessor::{LeasePlace, LeaseView, Lessor, Renewal, TimeToLive, key_weight};
 pub use renewals::Renewed;
 
 #[cfg(test)]

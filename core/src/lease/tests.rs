@@ -31,6 +31,19 @@ fn leader(now: Duration, leases: &[(i64, i64)]) -> Lessor {
     lessor
 }
 
+fn keys_of(lessor: &Lessor, id: i64) -> Vec<Bytes> {
+    let mut keys = Vec::new();
+    assert_eq!(lessor.visit_keys(id, b"", &mut |key| keys.push(key.clone())), None);
+    keys
+}
+
+fn listed(lessor: &Lessor) -> Vec<i64> {
+    let mut places = Vec::new();
+    assert_eq!(lessor.list(i64::MIN, &mut places), None);
+    places.sort();
+    places.iter().map(|place| place.id).collect()
+}
+
 fn remaining(lessor: &Lessor, id: i64, now: Duration) -> i64 {
     lessor.time_to_live(id, now).unwrap().remaining
 }
@@ -93,7 +106,7 @@ fn lease_04_revoke_returns_the_keys_sorted() {
     }
     lessor.detach(1, b"b");
     lessor.detach(1, b"unknown");
-    assert_eq!(lessor.revoke(1).unwrap(), ["a", "c", "d"]);
+    assert_eq!(Vec::from_iter(lessor.revoke(1).unwrap()), ["a", "c", "d"]);
     assert_eq!(lessor.revoke(1), Err(Error::LeaseNotFound));
 }
 
@@ -104,7 +117,7 @@ fn lease_04_keys_of_unknown_leases_are_left_alone() {
     lessor.attach(9, Bytes::from("a"));
     lessor.detach(9, b"a");
     lessor.grant(9, 10).unwrap();
-    assert_eq!(lessor.revoke(9).unwrap(), Vec::<Bytes>::new());
+    assert_eq!(Vec::from_iter(lessor.revoke(9).unwrap()), Vec::<Bytes>::new());
 }
 
 #[test]
@@ -184,7 +197,7 @@ fn lease_06_time_to_live_counts_whole_seconds_and_sorts_keys() {
     lessor.attach(1, Bytes::from("a"));
     let known = lessor.time_to_live(1, Duration::from_millis(500)).unwrap();
     assert_eq!((known.granted, known.remaining), (10, 9));
-    assert_eq!(lessor.keys_of(1).unwrap(), ["a", "b"]);
+    assert_eq!(keys_of(&lessor, 1), ["a", "b"]);
     assert_eq!(remaining(&lessor, 1, Duration::from_millis(9_999)), 0);
     assert_eq!(remaining(&lessor, 1, at(20)), 0);
     assert_eq!(lessor.time_to_live(2, at(0)), None);
@@ -193,16 +206,16 @@ fn lease_06_time_to_live_counts_whole_seconds_and_sorts_keys() {
 #[test]
 fn lease_07_the_leader_lists_the_next_to_expire_first() {
     let lessor = leader(at(0), &[(1, 30), (2, 10), (3, 20)]);
-    assert_eq!(lessor.leases(), [2, 3, 1]);
+    assert_eq!(listed(&lessor), [2, 3, 1]);
     assert_eq!(lessor.count(), 3);
     lessor.renew(2, at(9));
     lessor.renew(2, at(18));
-    assert_eq!(lessor.leases(), [3, 2, 1]);
+    assert_eq!(listed(&lessor), [3, 2, 1]);
     lessor.demote();
-    assert_eq!(lessor.leases(), [1, 2, 3]);
+    assert_eq!(listed(&lessor), [1, 2, 3]);
     // Leases with equal deadlines are ordered by when they were granted.
     let lessor = leader(at(0), &[(5, 10), (3, 10), (4, 10)]);
-    assert_eq!(lessor.leases(), [5, 3, 4]);
+    assert_eq!(listed(&lessor), [5, 3, 4]);
 }
 
 #[test]
@@ -281,6 +294,7 @@ fn lease_08_after_a_promotion_at_most_750_leases_expire_in_a_second() {
         lessor.grant(id, if id % 10 == 0 { 12 } else { 10 }).unwrap();
     }
     lessor.promote(at(0), NO_EXTENSION);
+    while lessor.advance(at(0)) {}
     let mut per_tick = Vec::new();
     for tick in 0..400 {
         let now = Duration::from_millis(50 * tick);
@@ -322,7 +336,7 @@ fn lease_records_and_attachments_survive_a_restart() {
     assert!(!lessor.is_primary());
     lessor.promote(at(0), NO_EXTENSION);
     assert_eq!(remaining(&lessor, 2, at(0)), 7);
-    assert_eq!(lessor.revoke(2).unwrap(), ["a", "b"]);
+    assert_eq!(Vec::from_iter(lessor.revoke(2).unwrap()), ["a", "b"]);
     assert_eq!(lessor.revoke(99), Err(Error::LeaseNotFound));
 }
 
@@ -332,6 +346,37 @@ fn lease_restore_replaces_everything() {
     lessor.attach(1, Bytes::from("old"));
     lessor.restore([LeaseRecord { id: 1, ttl: 30, remaining_ttl: 0 }], [(1, Bytes::from("new"))]);
     assert!(!lessor.is_primary());
-    assert_eq!(lessor.leases(), [1]);
-    assert_eq!(lessor.keys_of(1).unwrap(), ["new"]);
+    assert_eq!(listed(&lessor), [1]);
+    assert_eq!(keys_of(&lessor, 1), ["new"]);
+}
+
+#[test]
+fn lease_08_a_new_leader_serves_while_it_starts_its_clock_in_steps() {
+    for steps_before in 0..12 {
+        let lessor = Lessor::default().with_step(8);
+        (1..=10).for_each(|id| lessor.grant(id, 10).unwrap());
+        lessor.promote(at(0), at(1));
+        assert_eq!(lessor.expired(at(1_000), 10), [], "no lease has a deadline yet");
+        (0..steps_before).for_each(|_| _ = lessor.advance(at(1)));
+        assert_eq!(remaining(&lessor, 10, at(5)), 6);
+        assert_eq!(lessor.renew(7, at(5)), Renewal::Renewed { ttl: 10, clear_checkpoint: false });
+        [8, 9].into_iter().for_each(|id| _ = lessor.revoke(id).unwrap());
+        lessor.grant(9, 60).unwrap();
+        while lessor.advance(at(6)) {}
+        assert_eq!(lessor.expired(at(10), 10), []);
+        assert_eq!(lessor.expired(at(11), 10), [1, 2, 3, 4, 5, 6, 10]);
+        assert_eq!([7, 9].map(|id| remaining(&lessor, id, at(11))), [4, 55]);
+    }
+}
+
+#[test]
+fn lease_08_the_end_of_a_term_stops_the_start_and_frees_the_clock_in_steps() {
+    let lessor = Lessor::default().with_step(8);
+    (1..=20).for_each(|id| lessor.grant(id, 10).unwrap());
+    lessor.promote(at(0), NO_EXTENSION);
+    (0..15).for_each(|_| assert!(lessor.advance(at(0))));
+    lessor.demote();
+    let steps = std::iter::repeat_with(|| lessor.advance(at(1))).take_while(|more| *more).count();
+    assert!((2..20).contains(&steps), "{steps}");
+    assert!(!lessor.is_primary() && !lessor.has_expired(1, at(100)));
 }

@@ -144,7 +144,7 @@ mod tests {
         let write = |n: i64| {
             let (mut txn, key) = (store.write(), format!("{:0>9000}", n * n % 101));
             match n % 4 {
-                0 => _ = txn.delete_range(&KeyRange::Key(key.as_bytes())),
+                0 => _ = txn.delete_range(&KeyRange::Key(key.as_bytes()), &mut |_, _| {}),
                 _ => _ = txn.put(key.into(), n.to_string().into(), n % 3),
             }
             txn.commit();

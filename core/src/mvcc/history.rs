@@ -2,14 +2,21 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use super::revision::Revision;
 use super::store::{Store, change_of, decode};
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
-use crate::backend::{Bucket, Pages};
+use crate::backend::{Bucket, Contents, Pages};
 use crate::error::{Answer, Error, Fatal};
 use crate::key_range::{Interval, KeyRange};
-use crate::limits::{WATCH_BATCH_BYTES, WATCH_INDEX_LOOKS};
+use crate::limits::{
+    RANGE_SLICE_KEYS, RANGE_STEP_BYTES, WATCH_BATCH_BYTES, WATCH_FRAGMENTED_BATCH_BYTES,
+    WATCH_INDEX_LOOKS,
+};
+
+const ALL_KEYS: Interval = (Bytes::new(), None);
 
 /// All changes of one revision, in order.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,6 +24,46 @@ pub struct RevisionEvents {
     pub revision: i64,
     /// Puts and deletes without their previous key-values.
     pub events: Vec<Event>,
+    /// If the revision is too large to be held in memory: an interval that has all its keys.
+    /// `events` is then empty, and [`Store::events_of`] reads them.
+    pub unlisted: Option<Interval>,
+}
+
+impl RevisionEvents {
+    pub fn listed(revision: i64, events: Vec<Event>) -> RevisionEvents {
+        RevisionEvents { revision, events, unlisted: None }
+    }
+
+    pub fn unlisted(revision: i64, keys: Interval) -> RevisionEvents {
+        RevisionEvents { revision, events: Vec::new(), unlisted: Some(keys) }
+    }
+}
+
+/// An event, and its number within its revision.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NumberedEvent {
+    pub sub: u32,
+    pub event: Event,
+}
+
+/// The state of [`Store::search_changes`].
+#[derive(Clone, Debug, Default)]
+pub struct ChangeSearch {
+    /// The last key that was visited.
+    after: Option<Box<[u8]>>,
+    /// The smallest range with the sub-revisions of all changes that were found.
+    pub subs: Range<u32>,
+    pub count: usize,
+    pub is_complete: bool,
+}
+
+impl ChangeSearch {
+    /// Adds a change.
+    pub fn found(&mut self, sub: u32) {
+        let start = if self.count == 0 { sub } else { self.subs.start.min(sub) };
+        self.subs = start..self.subs.end.max(sub + 1);
+        self.count += 1;
+    }
 }
 
 /// The end of the events in some revisions.
@@ -35,11 +82,11 @@ impl Store {
     /// of no more than make up about [`WATCH_BATCH_BYTES`].
     ///
     /// Fails with [`Error::Compacted`] if `from` is, or becomes meanwhile, older than the compact
-    /// revision, and with another error if `from` has more than `largest_revision_events`.
+    /// revision.
     pub fn events(&self, from: i64, max_revisions: usize) -> Answer<Vec<RevisionEvents>> {
         let current = self.current_revision();
         let mut revisions: Vec<RevisionEvents> = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, mut earlier_bytes) = (0, 0);
         let mut pages = Pages::new(Bucket::Key, Revision::put(from.max(0), 0).stored_key());
         'pages: loop {
             let page = pages.next(&*self.backend)?;
@@ -56,17 +103,16 @@ impl Store {
                 let event = event_of(change, decode(change, stored)?);
                 let full = revisions.len() >= max_revisions || bytes >= WATCH_BATCH_BYTES;
                 match revisions.last_mut().filter(|last| last.revision == change.main) {
-                    Some(last) if last.events.len() >= self.largest_revision_events => {
-                        revisions.pop();
-                        if revisions.is_empty() {
-                            return Ok(Err(Error::revision_too_large(change.main)));
-                        }
+                    Some(last) if !self.lists(last.events.len() + 1, bytes - earlier_bytes) => {
+                        *last = RevisionEvents::unlisted(change.main, ALL_KEYS);
                         break 'pages;
                     }
                     Some(last) => last.events.push(event),
                     None if full => break 'pages,
-                    None => revisions
-                        .push(RevisionEvents { revision: change.main, events: vec![event] }),
+                    None => {
+                        revisions.push(RevisionEvents::listed(change.main, vec![event]));
+                        earlier_bytes = bytes;
+                    }
                 }
                 bytes += length;
             }
@@ -109,19 +155,69 @@ impl Store {
                 next = revision;
                 break;
             }
-            let mut events = Vec::with_capacity(changes.len());
+            let mut entry = RevisionEvents::listed(revision, Vec::new());
+            let earlier_bytes = bytes;
             for &change in changes {
+                if !self.lists(changes.len(), bytes - earlier_bytes) {
+                    entry = RevisionEvents::unlisted(revision, ALL_KEYS);
+                    break;
+                }
                 let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
                 let Some(stored) = stored else { return self.missing(change, from) };
                 bytes += stored.len();
-                events.push(event_of(change, decode(change, stored)?));
+                entry.events.push(event_of(change, decode(change, stored)?));
             }
-            found.push(RevisionEvents { revision, events });
+            found.push(entry);
         }
         if from < self.compact_revision() {
             return Ok(Err(Error::Compacted));
         }
         Ok(Ok(Some((found, next))))
+    }
+
+    /// Whether this many events of one revision, with this many bytes, are read at once.
+    fn lists(&self, events: usize, bytes: usize) -> bool {
+        events <= self.step_keys && bytes <= WATCH_FRAGMENTED_BATCH_BYTES
+    }
+
+    /// Takes one step of the search for the changes that `revision` has made in `range`. Returns
+    /// the number of keys that it has visited. Fails like [`Store::events`].
+    pub fn search_changes(
+        &self,
+        range: &KeyRange<&[u8]>,
+        revision: i64,
+        search: &mut ChangeSearch,
+    ) -> Result<usize, Error> {
+        let (index, after) = (self.index(), search.after.take());
+        let most = self.step_keys.min(RANGE_SLICE_KEYS);
+        let bounds = range.bounds(after.as_deref());
+        let keys = bounds.into_iter().flat_map(|bounds| index.changed_since(bounds, revision));
+        let mut visited = 0;
+        for (key, changes) in keys.take(most) {
+            changes.changes(revision..revision + 1).for_each(|change| search.found(change.sub()));
+            visited += 1;
+            search.after = (visited == most).then(|| key.into());
+        }
+        search.is_complete = search.after.is_none();
+        if revision < self.compact_revision() { Err(Error::Compacted) } else { Ok(visited) }
+    }
+
+    /// The first events of `revision` whose numbers are in `subs`; none only if there are none.
+    /// Fails like [`Store::events`].
+    pub fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
+        let from = Revision::put(revision, subs.start).stored_key();
+        let most = subs.len().min(self.step_keys).min(RANGE_SLICE_KEYS);
+        let mut events = Vec::new();
+        for (key, stored) in
+            self.backend.scan(Bucket::Key, from.as_ref(), most, RANGE_STEP_BYTES)?
+        {
+            let change = change_of(&key)?;
+            if change.main == revision && subs.contains(&change.sub()) {
+                let event = event_of(change, decode(change, stored)?);
+                events.push(NumberedEvent { sub: change.sub(), event });
+            }
+        }
+        Ok(if revision < self.compact_revision() { Err(Error::Compacted) } else { Ok(events) })
     }
 
     /// The last events of `ranges` after the revision `after`: at most `limit`, and about

@@ -206,7 +206,7 @@ impl Index {
     ) -> Option<Vec<Revision>> {
         let mut changes = Vec::new();
         for bounds in ranges.iter().filter_map(|range| range.bounds(None)) {
-            for index in self.keys.changed_since(bounds, revisions.start) {
+            for (_, index) in self.keys.changed_since(bounds, revisions.start) {
                 let before = changes.len();
                 changes.extend(index.changes(revisions.clone()).take(looks));
                 looks = looks.checked_sub(1 + changes.len() - before)?;
@@ -234,6 +234,15 @@ impl Index {
             }
         }
         None
+    }
+
+    /// Those of the keys within `bounds` that may have changed at `revision` or later, in order.
+    pub(super) fn changed_since<'a>(
+        &'a self,
+        bounds: Bounds<'a>,
+        revision: i64,
+    ) -> impl Iterator<Item = (&'a [u8], &'a KeyIndex)> {
+        self.keys.changed_since(bounds, revision)
     }
 
     /// The keys within `bounds` in order, also deleted ones.

@@ -130,7 +130,7 @@ impl KeyMap {
         &'a self,
         (from, to): Bounds<'a>,
         revision: i64,
-    ) -> impl Iterator<Item = &'a KeyIndex> {
+    ) -> impl Iterator<Item = (&'a [u8], &'a KeyIndex)> {
         let start = self.seek(from);
         let branches = self.branches.iter().enumerate().skip(start.branch);
         let branches = branches
@@ -147,7 +147,7 @@ impl KeyMap {
         leaves.flat_map(move |(is_first, leaf)| {
             let places = if is_first { start.key } else { 0 }..leaf.indexes.len();
             let places = places.take_while(move |at| is_before_end(leaf.keys.get(*at), to));
-            places.map(|at| &leaf.indexes[at])
+            places.map(|at| (leaf.keys.get(at), &leaf.indexes[at]))
         })
     }
 

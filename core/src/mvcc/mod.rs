@@ -65,7 +65,7 @@ mod usage_tests;
 
 pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 pub use hash::{HashKv, HashKvSteps, HashSteps};
-pub use history::{LatestEvents, RevisionEvents};
+pub use history::{ChangeSearch, LatestEvents, NumberedEvent, RevisionEvents};
 pub use operations::Operations;
 pub(crate) use past::PastScan;
 pub use past::{Sought, Summary};
@@ -75,5 +75,5 @@ pub use range_reader::RangeReader;
 pub use range_stream::RangeCursor;
 pub use revision::Revision;
 pub use store::{Loaded, Store};
-pub use txn::{Changes, Committed, Deletion, WriteTxn};
+pub use txn::{Changes, Committed, WriteTxn};
 pub use usage::{PrefixUsage, Usage, UsageScan};

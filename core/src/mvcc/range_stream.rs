@@ -271,7 +271,7 @@ mod tests {
         }
         for n in (0..500).step_by(3) {
             let mut txn = store.write();
-            txn.delete_range(&KeyRange::Key(format!("k{n:03}").as_bytes()));
+            txn.delete_range(&KeyRange::Key(format!("k{n:03}").as_bytes()), &mut |_, _| {});
             txn.commit();
         }
         let ranges =

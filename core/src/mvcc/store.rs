@@ -20,7 +20,7 @@ use crate::api::mvccpb::KeyValue;
 use crate::backend::{Backend, BackendView, Bucket, Contents, Stored};
 use crate::error::{Answer, Error, Fatal, hex};
 use crate::key_range::KeyRange;
-use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS};
+use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS, STEP_KEYS};
 use crate::notify::Notify;
 use crate::sync::{Mutex, RwLock};
 
@@ -51,8 +51,8 @@ pub struct Store {
     /// How often a raft snapshot has replaced the state.
     pub(super) replacements: AtomicU64,
     pub(super) operations: OperationCounts,
-    /// [`Store::events`] does not read a revision with more events.
-    pub largest_revision_events: usize,
+    /// A revision with more events is [unlisted](super::RevisionEvents::unlisted). At least 1.
+    pub step_keys: usize,
 }
 
 /// The part of a stored state that a store keeps in memory.
@@ -88,7 +88,7 @@ impl Store {
             deleted_keys: AtomicU64::new(0),
             replacements: AtomicU64::new(0),
             operations: OperationCounts::default(),
-            largest_revision_events: usize::MAX,
+            step_keys: STEP_KEYS,
         }
     }
 

@@ -245,9 +245,11 @@ impl Lab {
                 let alive = model.at(main).into_values();
                 let victims: Vec<_> = alive.filter(|kv| range.contains(&kv.key)).collect();
                 let leased = victims.iter().filter(|kv| kv.lease != 0);
-                let leased = leased.map(|kv| (kv.lease, kv.key.clone())).collect();
-                let expected = Deletion { count: victims.len(), leased };
-                assert_eq!(txn.delete_range(&range), expected);
+                let leased: Vec<_> = leased.map(|kv| (kv.lease, kv.key.clone())).collect();
+                let mut detached: Vec<(i64, Bytes)> = Vec::new();
+                let mut detach = |lease, key: &[u8]| detached.push((lease, key.to_vec().into()));
+                assert_eq!(txn.delete_range(&range, &mut detach), victims.len());
+                assert_eq!(detached, leased);
                 for kv in victims {
                     let kv = KeyValue { key: kv.key, mod_revision: main, ..Default::default() };
                     model.changes.push((Revision::tombstone(main, sub), kv));
@@ -388,7 +390,7 @@ fn write(store: &Store, puts: &[(&'static str, &'static str)]) -> i64 {
 
 fn delete(store: &Store, key: &str) -> i64 {
     let mut txn = store.write();
-    txn.delete_range(&KeyRange::Key(key.as_bytes()));
+    txn.delete_range(&KeyRange::Key(key.as_bytes()), &mut |_, _| {});
     txn.commit().revision
 }
 
@@ -482,7 +484,7 @@ fn leases_of_live_keys_are_found_again_at_start() {
     for (key, lease) in [("a", 7), ("b", 0), ("c", 8), ("d", 7), ("a", 9)] {
         txn.put(Bytes::from_static(key.as_bytes()), Bytes::new(), lease);
     }
-    txn.delete_range(&KeyRange::Key(b"d"));
+    txn.delete_range(&KeyRange::Key(b"d"), &mut |_, _| {});
     txn.commit();
     backend.flush().unwrap();
     drop((backend, store));
@@ -545,10 +547,10 @@ fn kv_09_long_ranges_and_deletes_cross_slices() {
     assert_eq!((some.count, some.kvs.len(), some.more), (2_500, 1_700, true));
     assert_eq!(some.kvs[..], all.kvs[..1_700]);
     let mut txn = store.write();
-    assert_eq!(txn.delete_range(&KeyRange::From(b"k00100")).count, 2_400);
+    assert_eq!(txn.delete_range(&KeyRange::From(b"k00100"), &mut |_, _| {}), 2_400);
     let Changes::Events(events) = txn.commit().changes else { panic!("no events") };
     assert_eq!(events.len(), 2_400);
-    assert_eq!(store.events(3, 10).unwrap().unwrap(), [RevisionEvents { revision: 3, events }]);
+    assert_eq!(store.events(3, 10).unwrap().unwrap(), [RevisionEvents::listed(3, events)]);
     assert_eq!(store.range(&request).unwrap().unwrap().count, 100);
 }
 
@@ -723,7 +725,7 @@ fn watch_03_the_index_finds_the_same_events_as_the_history() {
         let mut txn = store.write();
         // More keys than one branch of the index has.
         (0..30).for_each(|_| _ = txn.put(key(&mut random), Bytes::from_static(b"v"), 0));
-        txn.delete_range(&KeyRange::Key(&key(&mut random)));
+        txn.delete_range(&KeyRange::Key(&key(&mut random)), &mut |_, _| {});
         txn.commit();
     }
     store.compact(500).unwrap();

@@ -16,7 +16,7 @@ use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::backend::Bucket;
 use crate::key_range::KeyRange;
-use crate::limits::{KEPT_EVENTS, RANGE_SLICE_KEYS};
+use crate::limits::RANGE_SLICE_KEYS;
 
 /// The number of the field `key` in `KeyValue`.
 const KEY_FIELD: u32 = 1;
@@ -47,8 +47,9 @@ pub struct Committed {
 pub enum Changes {
     /// Their `mod_revision` is the transaction's.
     Events(Vec<Event>),
-    /// Only the keys, of more than [`KEPT_EVENTS`] changes. [`Store::events`] has the events.
-    Keys(Vec<Bytes>),
+    /// More than [`Store::step_keys`] changes, and the bounds of their keys. [`Store::events_of`]
+    /// reads the events.
+    Unlisted { count: usize, least: Bytes, greatest: Bytes },
 }
 
 impl Default for Changes {
@@ -61,31 +62,34 @@ impl Changes {
     fn len(&self) -> usize {
         match self {
             Changes::Events(events) => events.len(),
-            Changes::Keys(keys) => keys.len(),
+            Changes::Unlisted { count, .. } => *count,
         }
     }
 
-    fn push(&mut self, kind: EventType, kv: KeyValue) {
+    fn push(&mut self, kind: EventType, kv: KeyValue, most_listed: usize) {
         match self {
-            Changes::Events(events) if events.len() < KEPT_EVENTS => {
+            Changes::Events(events) if events.len() < most_listed => {
                 events.push(Event { r#type: kind as i32, kv: Some(kv), prev_kv: None });
             }
             Changes::Events(events) => {
-                let kvs = events.drain(..).filter_map(|event| event.kv).chain([kv]);
-                *self = Changes::Keys(kvs.map(|kv| kv.key).collect());
+                let listed = std::mem::take(events);
+                *self = Changes::Unlisted { count: 1, least: kv.key.clone(), greatest: kv.key };
+                listed.into_iter().flat_map(|event| event.kv).for_each(|kv| self.push(kind, kv, 0));
             }
-            Changes::Keys(keys) => keys.push(kv.key),
+            Changes::Unlisted { count, least, greatest } => {
+                *count += 1;
+                if kv.key > *greatest {
+                    *greatest = kv.key;
+                } else if kv.key < *least {
+                    *least = kv.key;
+                }
+            }
         }
     }
 }
 
-/// What a deletion has removed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Deletion {
-    pub count: usize,
-    /// The keys that had a lease, each with that lease.
-    pub leased: Vec<(i64, Bytes)>,
-}
+/// Receives the lease and the key of each deleted key that had a lease.
+type Detach<'a> = dyn FnMut(i64, &[u8]) + 'a;
 
 impl<'a> WriteTxn<'a> {
     pub(super) fn begin(store: &'a Store) -> WriteTxn<'a> {
@@ -129,15 +133,15 @@ impl<'a> WriteTxn<'a> {
             lease,
         };
         let kv = self.write(change, &kv);
-        self.changes.push(EventType::Put, kv);
+        self.changes.push(EventType::Put, kv, self.store.step_keys);
         previous
     }
 
-    /// Deletes every key in `range`.
-    pub fn delete_range(&mut self, range: &KeyRange<&[u8]>) -> Deletion {
+    /// Deletes every key in `range`, and returns their number.
+    pub fn delete_range(&mut self, range: &KeyRange<&[u8]>, detach: &mut Detach<'_>) -> usize {
         self.operations.deletes += 1;
         let main = self.begin + 1;
-        let mut deletion = Deletion::default();
+        let before = self.changes.len();
         let mut after: Option<Box<[u8]>> = None;
         loop {
             let sub = self.next_sub();
@@ -149,16 +153,16 @@ impl<'a> WriteTxn<'a> {
                     self.store.index_mut().delete(range, after, RANGE_SLICE_KEYS, tombstone)
                 }
             };
-            self.write_tombstones(&deleted, &mut deletion);
+            self.write_tombstones(&deleted, detach);
             after = last;
             if after.is_none() {
-                return deletion;
+                return self.changes.len() - before;
             }
         }
     }
 
     /// Stores the tombstones of `deleted`, all in one allocation.
-    fn write_tombstones(&mut self, deleted: &[Ended], deletion: &mut Deletion) {
+    fn write_tombstones(&mut self, deleted: &[Ended], detach: &mut Detach<'_>) {
         let stored_length = |key: &[u8]| field_length(key.len());
         let length =
             |(key, change, _): &Ended| change.stored_key().as_ref().len() + stored_length(key);
@@ -175,13 +179,12 @@ impl<'a> WriteTxn<'a> {
             let stored = bytes.split_to(stored_length(key));
             let key = stored.slice(stored.len() - key.len()..);
             if *lease != 0 {
-                deletion.leased.push((*lease, key.clone()));
+                detach(*lease, &key);
             }
             let kv = KeyValue { key, mod_revision: change.main, ..Default::default() };
-            self.changes.push(EventType::Delete, kv);
+            self.changes.push(EventType::Delete, kv, self.store.step_keys);
             entries.push((stored_key, stored));
         }
-        deletion.count += entries.len();
         self.store.deleted_keys.fetch_add(entries.len() as u64, Ordering::Relaxed);
         self.store.backend.put_all(Bucket::Key, entries);
     }

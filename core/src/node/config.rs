@@ -139,8 +139,10 @@ pub struct Limits {
     pub separates_terms: bool,
     /// See [`BackendOptions`].
     pub large_value_bytes: usize,
-    /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
-    pub long_apply_keys: usize,
+    /// See [`limits::STEP_KEYS`].
+    pub step_keys: usize,
+    /// See [`limits::OVERLAPPING_RENEWALS`].
+    pub overlapping_renewals: usize,
     /// The memory for all long responses together, in bytes.
     pub response_budget_bytes: usize,
     /// A read that needs more memory than this is refused, and such a watcher ended, in bytes.
@@ -149,7 +151,7 @@ pub struct Limits {
     pub buffered_read_bytes: Option<usize>,
     /// See [`limits::SNAPSHOT_LOG_BYTES`].
     pub snapshot_log_bytes: u64,
-    /// A revision with more events ends the watchers that need it.
+    /// A watcher ends at a revision that has more events for it.
     pub largest_revision_events: usize,
     /// An expired lease whose keys [weigh](crate::lease::key_weight) more loses them in several
     /// revisions, because one deletion would take too much memory.
@@ -173,7 +175,8 @@ impl Limits {
         payload_entries: limits::PAYLOAD_ENTRIES,
         separates_terms: false,
         large_value_bytes: limits::LARGE_VALUE_BYTES,
-        long_apply_keys: limits::LONG_APPLY_KEYS,
+        step_keys: limits::STEP_KEYS,
+        overlapping_renewals: limits::OVERLAPPING_RENEWALS,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
         largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
         buffered_read_bytes: Some(limits::BUFFERED_READ_BYTES),

@@ -1,6 +1,8 @@
 //! Lets a host display the state of its node. These calls check no permissions, change nothing, and
 //! are neither counted nor traced.
 
+use bytes::Bytes;
+
 use super::Node;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::error::{Code, Error};
@@ -23,23 +25,8 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Returns one of the keys of a lease.
-    pub fn look_at_key_of_lease(&self, id: i64) -> Option<Vec<u8>> {
-        let mut found = None;
-        self.state.lessor.every_key(id, &mut |key| {
-            found = Some(key.to_vec());
-            false
-        });
-        found
-    }
-
-    /// Passes each key of the first lease above `after` to `visit`, and returns that lease.
-    pub fn look_at_next_lease(&self, after: i64, visit: &mut dyn FnMut(i64, &[u8])) -> Option<i64> {
-        let id = self.state.lessor.first_from(after.checked_add(1)?)?;
-        self.state.lessor.every_key(id, &mut |key| {
-            visit(id, key);
-            true
-        });
-        Some(id)
+    pub fn look_at_key_of_lease(&self, id: i64) -> Option<Bytes> {
+        self.state.lessor.first_key_from(id, &[])
     }
 
     /// Returns all leases. Only the leader knows how much time they have left.

@@ -44,8 +44,10 @@ mod task;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join};
 
 pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
@@ -57,6 +59,7 @@ pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
 pub use leadership::LeaderLoss;
 pub use long_response::{LongResponse, Response};
 pub use service::election::NodeObserver;
+pub use service::keep_alive::{KeepAliveStep, NodeKeepAlive};
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
@@ -145,6 +148,8 @@ struct Counters {
     /// The newest revision whose compaction was reported as finished.
     finished_compaction: AtomicI64,
     proposals_pending: AtomicU64,
+    /// The streams that have renewals under way.
+    renewing_streams: AtomicUsize,
     proposals_failed: AtomicU64,
 }
 
@@ -312,10 +317,16 @@ impl<R: AsyncRuntime> Node<R> {
     /// After this has returned, the node no longer writes to its disk: another node may be started
     /// on it.
     pub async fn shutdown(&self) {
+        self.shutdown_after(Box::pin(async {})).await;
+    }
+
+    /// As [`Node::shutdown`]. The node serves until `drained` has ended, which it polls once
+    /// another member leads.
+    pub async fn shutdown_after(&self, drained: BoxFuture<'_, ()>) {
         let is_damaged = matches!(self.stop.reason(), Some(StopReason::Damaged(_)));
         if !is_damaged {
             self.hand_over.to_any_voter().await;
-            self.refuse_last_writes().await;
+            join(drained, self.refuse_last_writes()).await;
         }
         self.stop.stop(StopReason::Shutdown);
         self.state.hub.close();

@@ -11,7 +11,7 @@ use crate::auth::SimpleTokens;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::lease::Lessor;
-use crate::limits::LEASE_REVOKE_RATE;
+use crate::limits::REVOKE_BATCH;
 use crate::mvcc::Weight;
 use crate::platform::on_worker;
 use crate::raft::types::AsyncRuntime;
@@ -43,7 +43,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.linearize().await?;
         self.state.lessor.resume(self.clock.now(), deadlines);
         loop {
-            let expired = self.state.lessor.expired(self.clock.now(), LEASE_REVOKE_RATE);
+            let expired = self.state.lessor.expired(self.clock.now(), REVOKE_BATCH);
             if expired.is_empty() {
                 return Ok(());
             }

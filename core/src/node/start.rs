@@ -83,10 +83,10 @@ impl<R: AsyncRuntime> Node<R> {
             clock: shared.clock.clone(),
             trace: platform.trace(),
         };
-        let long_keys = config.limits.long_apply_keys;
+        let step_keys = config.limits.step_keys;
         let (log_end, entries) = (log.durable_end(), log.entry_reader());
         let machine =
-            StateMachine::open(state.clone(), shared.clone(), log_end, entries, long_keys)?;
+            StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
         let options = consensus_options(&config, *former_promise);
         let consensus = Consensus::start(host, options, log.clone(), machine).await?;
         if !start.form.is_empty() {
@@ -336,6 +336,7 @@ fn open_applier(
         batch_bytes: config.limits.watch_batch_bytes,
         largest_response_bytes: config.limits.largest_response_bytes,
         largest_revision_events: config.limits.largest_revision_events,
+        step_keys: config.limits.step_keys,
     };
     let keys = match Loaded::of_checkpoint(&**backend, |part| platform.index_checkpoint(part))? {
         Some(keys) => keys,

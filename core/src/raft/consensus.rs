@@ -20,7 +20,7 @@ use super::error::{ConsensusError, ProposeError};
 use super::network::NetworkFactory;
 use super::options::{ConsensusOptions, config};
 use super::storage::log::LogStore;
-use super::storage::state_machine::StateMachine;
+use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
 use super::workarounds::keep_elections_of_seeds;
 use crate::apply::Outcome;
@@ -35,8 +35,7 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) writes: WriteGate,
     /// Changes when the leader's process is found to have ended.
     pub(super) leader_ended: Mutex<WatchSenderOf<TypeConfig<R>, ()>>,
-    /// See [`StateMachine::progress`].
-    pub(super) apply_progress: Box<dyn Fn() -> u64 + Send + Sync>,
+    pub(super) apply_progress: Box<dyn Fn() -> ApplyProgress + Send + Sync>,
 }
 
 impl<R: AsyncRuntime> Consensus<R> {

@@ -74,7 +74,8 @@
 //! 9. A leader resigns when a majority's answers are overdue for 2 *T*. It may still be able to
 //!    send, and its heartbeats would prevent an election. A round trip may take up to 5 *T*.
 //! 10. A leader hands over to a majority of others that answers, if its log has made no progress
-//!     for 2 *T* or its state for 5 *T*: it would soon stop all writes. Without such a majority it
+//!     for 2 *T* or its state for 5 *T*: it would soon stop all writes. The state gets 20 µs more
+//!     for each key of a long entry and each unflushed record. Without such a majority the leader
 //!     resigns when the log has been stuck for 5 *T*, because the others may reach each other.
 //! 11. It also hands over if no majority can call it, because followers serve clients through
 //!     requests to the leader. If too few others answer it, it waits 5 *T* before it does so, or

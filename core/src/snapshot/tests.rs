@@ -176,8 +176,12 @@ fn mnt_07_the_state_is_restored_into_a_new_cluster() {
     assert_eq!(hash(&restored), hash(&applier));
     assert_eq!(restored.store.current_revision(), applier.store.current_revision());
     assert_eq!(restored.lessor.records(), applier.lessor.records());
-    let keys = |applier: &Applier| applier.lessor.keys_of(7);
-    assert!(keys(&restored).is_some_and(|keys| keys.len() > 100));
+    let keys = |applier: &Applier| {
+        let mut keys = Vec::new();
+        assert_eq!(applier.lessor.visit_keys(7, b"", &mut |key| keys.push(key.clone())), None);
+        keys
+    };
+    assert!(keys(&restored).len() > 100);
     assert_eq!(keys(&restored), keys(&applier));
     let all = pb::AlarmType::None;
     assert_eq!(restored.alarms.list(all), applier.alarms.list(all));

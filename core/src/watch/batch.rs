@@ -3,6 +3,10 @@
 //! A batch contains the revisions once and, for each watcher, the positions of its events in them.
 //! Each response is made only when the consumer asks for it. Previous values are read then, and
 //! nothing is copied in advance.
+//!
+//! A message begins with its length, and a watcher without fragments must get a revision in one
+//! message. So the events of a long response are read twice: to measure it, and to send it in
+//! pieces. A compaction in between can shorten them, and the response then cannot be completed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,10 +15,11 @@ use std::task::Poll;
 use super::RevisionEvents;
 use super::hub::Hub;
 use super::previous::PreviousValues;
+use super::stored::{Read, StoredEvents};
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
-use crate::error::{Error, Fatal};
+use crate::error::{Answer, Code, Error, Fatal};
 use crate::limits::{GRPC_OVERHEAD_BYTES, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
 use crate::mvcc::encoded::field_length;
 use prost::Message;
@@ -39,9 +44,11 @@ pub(super) struct Batch {
     /// Whether some fragments of the first delivery were sent, and more follow.
     fragmented: bool,
     /// The beginning of the first delivery's next response.
-    draft: Draft,
+    draft: Option<Draft>,
     /// The rest of the last response, if it was returned without all of its events.
-    unsent: Unsent,
+    unsent: Option<Box<Unsent>>,
+    /// The work since the last response, piece or pause.
+    work: usize,
     previous: PreviousValues,
     /// The last response, if the next delivery has the same events.
     repeatable: Option<Repeatable>,
@@ -61,12 +68,36 @@ impl Repeatable {
 }
 
 /// The events for one watcher, in one response or, if that would be too large, several.
+#[derive(Clone)]
 struct Delivery {
     /// The stream's own number for the watcher, because IDs may be reused.
     serial: u64,
-    events: VecDeque<Place>,
+    events: Events,
+    /// The position in `events` at which the next response begins.
+    next: u32,
     /// With the last of these events, the watcher has everything up to this revision.
     revision: i64,
+}
+
+#[derive(Clone)]
+enum Events {
+    /// Events of the batch's revisions. A position is an index.
+    Held(VecDeque<Place>),
+    /// Those of the delivery's revision, which is unlisted. A position is a sub-revision.
+    Stored(Box<StoredEvents>),
+}
+
+impl Delivery {
+    fn places(&self) -> Option<&VecDeque<Place>> {
+        match &self.events {
+            Events::Held(places) => Some(places),
+            Events::Stored(_) => None,
+        }
+    }
+
+    fn place(&self, position: u32) -> Option<Place> {
+        self.places()?.get(position as usize).copied()
+    }
 }
 
 /// The position of an event: the index of its revision, and its index within that.
@@ -84,20 +115,53 @@ impl Place {
 #[derive(Default)]
 struct Draft {
     events: Vec<Event>,
-    /// Their encoded size.
+    /// The position of the next event.
+    position: u32,
+    /// The encoded size of the events, including those that were only measured.
     bytes: usize,
-    /// The number of events at the last place where the response may be cut.
-    cut: usize,
-    /// The number of further events that were only measured, and the length of their fields.
-    measured: (usize, usize),
+    /// The last place where the response may be cut.
+    cut: Option<Cut>,
+    measured: Option<Measured>,
+    /// The compact revision when the draft began.
+    compacted: i64,
 }
 
-#[derive(Default)]
-struct Unsent {
-    events: VecDeque<Place>,
+#[derive(Clone, Copy)]
+struct Cut {
+    /// The number of events before it.
+    events: usize,
+    position: u32,
+}
+
+/// The further events of a response, which are not kept.
+struct Measured {
+    /// The position of the first.
+    from: u32,
+    revision: i64,
+    count: usize,
     /// The length of their fields in the response.
     bytes: usize,
-    prev_kv: bool,
+}
+
+/// Why [`Batch::fill`] has returned.
+enum Filled {
+    /// A step's work is done.
+    Partly,
+    UpTo(Cut),
+    /// The draft has the rest of the delivery.
+    Wholly,
+    /// The watcher ends with this response.
+    Cancelled(WatchResponse),
+}
+
+struct Unsent {
+    /// Its `next` is the first event that is not sent.
+    delivery: Delivery,
+    /// The position at which the response ends.
+    until: u32,
+    bytes: usize,
+    /// A copy, because the client may cancel the watcher meanwhile.
+    watcher: Watcher,
 }
 
 impl Batch {
@@ -108,11 +172,18 @@ impl Batch {
     /// Adds the events of each watcher from one pass, which covers everything up to `revision`.
     pub(super) fn deliver(&mut self, found: BTreeMap<u64, VecDeque<Place>>, revision: i64) {
         let deliveries = found.into_iter();
-        self.deliveries.extend(deliveries.map(|(serial, events)| Delivery {
+        self.deliveries.extend(deliveries.map(|(serial, places)| Delivery {
             serial,
-            events,
+            events: Events::Held(places),
+            next: 0,
             revision,
         }));
+    }
+
+    /// Adds the events that the unlisted `revision` may have for a watcher.
+    pub(super) fn deliver_stored(&mut self, serial: u64, revision: i64) {
+        let events = Events::Stored(Box::default());
+        self.deliveries.push_back(Delivery { serial, events, next: 0, revision });
     }
 
     /// The watcher that gets the next response.
@@ -138,7 +209,7 @@ impl Batch {
     pub(super) fn repeat(&mut self, watcher: &Watcher, hub: &Hub) -> bool {
         let is_alike = self.repeatable == Some(Repeatable::of(watcher));
         let Some(delivery) = self.deliveries.pop_front_if(|_| is_alike) else { return false };
-        hub.count_events(delivery.events.len());
+        hub.count_events(delivery.places().map_or(0, VecDeque::len));
         self.note_whole(&delivery, watcher);
         self.release();
         true
@@ -146,9 +217,8 @@ impl Batch {
 
     /// Notes that the last response had all of `delivery`.
     fn note_whole(&mut self, delivery: &Delivery, watcher: &Watcher) {
-        let next = self.deliveries.front();
-        let alike =
-            next.filter(|it| it.revision == delivery.revision && it.events == delivery.events);
+        let next = self.deliveries.front().filter(|it| it.revision == delivery.revision);
+        let alike = next.and_then(Delivery::places).filter(|it| Some(*it) == delivery.places());
         self.repeatable = alike.map(|_| Repeatable::of(watcher));
     }
 
@@ -156,8 +226,9 @@ impl Batch {
     /// transport's overhead: between two revisions or, for a watcher that accepts fragments,
     /// between any two events.
     ///
-    /// `Pending` if a step was not enough for it; the next call continues. With `in_pieces`, the
-    /// later events of a large revision are left to [`Batch::next_piece`].
+    /// `Pending` if a step was not enough for it; the next call continues. `None` if an unlisted
+    /// revision has nothing for the watcher. With `in_pieces`, the later events of a large revision
+    /// are left to [`Batch::next_piece`].
     pub(super) fn respond(
         &mut self,
         watcher: &Watcher,
@@ -165,116 +236,225 @@ impl Batch {
         in_pieces: bool,
     ) -> Result<Poll<Option<WatchResponse>>, Fatal> {
         let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
-        let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
-        let Draft { mut events, mut bytes, mut cut, mut measured } =
-            std::mem::take(&mut self.draft);
         self.repeatable = None;
-        let mut work = 0;
-        while let Some(&place) = delivery.events.get(events.len() + measured.0) {
-            if work >= STEP_BYTES {
-                self.draft = Draft { events, bytes, cut, measured };
+        let mut draft = self.draft.take().unwrap_or_else(|| {
+            let compacted = hub.history.compact_revision();
+            Draft { position: delivery.next, compacted, ..Draft::default() }
+        });
+        let cut = match self.fill(&mut draft, &mut delivery, watcher, hub, in_pieces)? {
+            Filled::Cancelled(response) => {
                 self.deliveries.push_front(delivery);
+                return Ok(Poll::Ready(Some(response)));
+            }
+            Filled::UpTo(cut) if !draft.is_outdated(hub) => Some(cut),
+            Filled::Wholly if !draft.is_outdated(hub) => None,
+            _ => {
+                self.draft = Some(draft).filter(|draft| !draft.is_outdated(hub));
+                self.deliveries.push_front(delivery);
+                self.work = 0;
                 return Ok(Poll::Pending);
             }
-            let is_large = bytes >= limit || events.len() >= WATCH_RESPONSE_EVENTS;
-            let next_revision = self.entries[place.0 as usize].revision;
-            if watcher.fragment || events.last().is_some_and(|last| revision(last) != next_revision)
-            {
-                cut = events.len();
+        };
+        let response = self.finish(draft, cut, delivery, watcher, hub);
+        self.release();
+        Ok(Poll::Ready(response))
+    }
+
+    /// Adds events to `draft`, for at most the rest of a step.
+    fn fill(
+        &mut self,
+        draft: &mut Draft,
+        delivery: &mut Delivery,
+        watcher: &Watcher,
+        hub: &Hub,
+        in_pieces: bool,
+    ) -> Result<Filled, Fatal> {
+        let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
+        while self.work < STEP_BYTES {
+            let mut event = match self.read(delivery, &mut draft.position, watcher, hub)? {
+                Read::Event(event) => event,
+                Read::Later { .. } => continue,
+                Read::End => return Ok(Filled::Wholly),
+                Read::Compacted => {
+                    let compacted = compacted(watcher.id, hub.history.compact_revision());
+                    return Ok(Filled::Cancelled(compacted));
+                }
+                Read::TooMany => {
+                    return Ok(Filled::Cancelled(too_large(watcher.id, delivery.revision)));
+                }
+            };
+            let is_large = draft.bytes >= limit || draft.events.len() >= WATCH_RESPONSE_EVENTS;
+            let next_revision = revision(&event);
+            let last = draft.events.last();
+            if last.is_some_and(|last| watcher.fragment || revision(last) != next_revision) {
+                draft.cut = Some(Cut { events: draft.events.len(), position: draft.position });
             }
-            if is_large && cut > 0 {
-                events.truncate(cut);
-                break;
+            if let Some(cut) = draft.cut.filter(|_| is_large) {
+                return Ok(Filled::UpTo(cut));
             }
-            let event = self.event(place, watcher.prev_kv, hub, is_large)?;
-            let length = event.encoded_len();
-            bytes += length + FRAMING_BYTES;
-            work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
-            if bytes >= limit && cut > 0 {
-                events.truncate(cut);
-                break;
+            let length = self.complete(&mut event, delivery.place(draft.position), watcher, hub)?;
+            draft.bytes += length + FRAMING_BYTES;
+            if let Some(cut) = draft.cut.filter(|_| draft.bytes >= limit) {
+                return Ok(Filled::UpTo(cut));
             }
-            if bytes > hub.options.largest_response_bytes {
-                self.deliveries.push_front(delivery);
-                return Ok(Poll::Ready(Some(too_large(watcher.id, next_revision))));
+            if draft.bytes > hub.options.largest_response_bytes {
+                return Ok(Filled::Cancelled(too_large(watcher.id, next_revision)));
             }
             match is_large && in_pieces {
-                true => measured = (measured.0 + 1, measured.1 + field_length(length)),
-                false => events.push(event),
+                true => draft.measure(next_revision, length),
+                false => draft.events.push(event),
             }
+            draft.position += 1;
         }
-        hub.count_events(events.len() + measured.0);
-        if events.len() == delivery.events.len() {
+        Ok(Filled::Partly)
+    }
+
+    /// Makes the response from `draft`, which ends at `cut` or else with the delivery.
+    fn finish(
+        &mut self,
+        draft: Draft,
+        cut: Option<Cut>,
+        mut delivery: Delivery,
+        watcher: &Watcher,
+        hub: &Hub,
+    ) -> Option<WatchResponse> {
+        let Draft { mut events, position, measured, .. } = draft;
+        if events.is_empty() && !self.fragmented {
+            return None;
+        }
+        events.truncate(cut.map_or(usize::MAX, |cut| cut.events));
+        let until = cut.map_or(position, |cut| cut.position);
+        hub.count_events(events.len() + measured.as_ref().map_or(0, |measured| measured.count));
+        if let Some(Measured { from, bytes, .. }) = measured {
+            let delivery = Delivery { next: from, ..delivery.clone() };
+            let watcher = watcher.clone();
+            self.unsent = Some(Box::new(Unsent { delivery, until, bytes, watcher }));
+        } else if cut.is_none() && delivery.next == 0 {
             self.note_whole(&delivery, watcher);
         }
-        delivery.events.drain(..events.len());
-        let unsent = delivery.events.drain(..measured.0).collect();
-        self.unsent = Unsent { events: unsent, bytes: measured.1, prev_kv: watcher.prev_kv };
-        let more = !delivery.events.is_empty();
         let covered = match events.last() {
-            Some(last) if more && !watcher.fragment => revision(last),
+            Some(last) if cut.is_some() && !watcher.fragment => revision(last),
             _ => delivery.revision,
         };
-        if more {
+        if cut.is_some() {
+            delivery.next = until;
             self.deliveries.push_front(delivery);
         }
-        self.fragmented = more && watcher.fragment;
-        let fragment = self.fragmented;
-        self.release();
-        Ok(Poll::Ready(Some(WatchResponse {
+        self.fragmented = cut.is_some() && watcher.fragment;
+        self.work = 0;
+        Some(WatchResponse {
             header: Some(ResponseHeader { revision: covered, ..ResponseHeader::default() }),
             watch_id: watcher.id,
-            fragment,
+            fragment: self.fragmented,
             events,
             ..WatchResponse::default()
-        })))
+        })
     }
 
     /// The encoded length of the events that the last response lacks.
     pub(super) fn unsent_bytes(&self) -> usize {
-        self.unsent.bytes
+        self.unsent.as_ref().map_or(0, |unsent| unsent.bytes)
     }
 
-    /// The next of those events, encoded as fields of a `WatchResponse`.
-    pub(super) fn next_piece(&mut self, hub: &Hub) -> Result<Vec<u8>, Fatal> {
-        let mut piece = Vec::with_capacity(self.unsent.bytes.min(RANGE_STEP_BYTES * 5 / 4));
-        while piece.len() < RANGE_STEP_BYTES
-            && let Some(place) = self.unsent.events.pop_front()
-        {
-            // The previous value is the one that was measured, because the batch still shares it.
-            let event = self.event(place, self.unsent.prev_kv, hub, true)?;
+    /// The next of those events, encoded as fields of a `WatchResponse`; none if a step has found
+    /// none. Fails if the events are no longer as long as they were measured.
+    pub(super) fn next_piece(&mut self, hub: &Hub) -> Answer<Vec<u8>> {
+        let Some(mut unsent) = self.unsent.take() else { return Ok(Ok(Vec::new())) };
+        let Unsent { delivery, until, bytes, watcher } = &mut *unsent;
+        let mut piece = Vec::with_capacity((RANGE_STEP_BYTES * 5 / 4).min(*bytes));
+        let mut position = delivery.next;
+        while piece.len() < RANGE_STEP_BYTES.min(*bytes) && self.work < STEP_BYTES {
+            let mut event = match self.read(delivery, &mut position, watcher, hub)? {
+                Read::Event(event) if position < *until => event,
+                Read::Later { .. } => continue,
+                _ => return Ok(Err(lost_rest())),
+            };
+            self.complete(&mut event, delivery.place(position), watcher, hub)?;
             prost::encoding::message::encode(EVENTS_FIELD, &event, &mut piece);
+            position += 1;
         }
-        self.unsent.bytes -= piece.len();
+        let Some(left) = bytes.checked_sub(piece.len()) else { return Ok(Err(lost_rest())) };
+        (*bytes, delivery.next, self.work) = (left, position, 0);
+        self.unsent = Some(unsent).filter(|_| left > 0);
         self.release();
-        Ok(piece)
+        Ok(Ok(piece))
     }
 
-    fn event(
+    /// Looks for the first event of `delivery` from `position` on, and moves `position` to it.
+    fn read(
         &mut self,
-        place: Place,
-        with_prev_kv: bool,
+        delivery: &mut Delivery,
+        position: &mut u32,
+        watcher: &Watcher,
         hub: &Hub,
-        is_large: bool,
-    ) -> Result<Event, Fatal> {
-        let event = &self.entries[place.0 as usize].events[place.1 as usize];
-        let prev_kv = match with_prev_kv {
-            true => self.previous.read((place, event), hub, is_large)?,
-            false => None,
+    ) -> Result<Read, Fatal> {
+        let read = match &mut delivery.events {
+            Events::Stored(stored) => stored.read(delivery.revision, position, watcher, hub)?,
+            Events::Held(places) => places.get(*position as usize).map_or(Read::End, |place| {
+                Read::Event(self.entries[place.0 as usize].events[place.1 as usize].clone())
+            }),
         };
-        Ok(Event { prev_kv, ..event.clone() })
+        if let Read::Later { work } = read {
+            self.work += work;
+        }
+        Ok(read)
+    }
+
+    /// Adds the previous value to `event` if the watcher wants it. Returns the encoded length.
+    fn complete(
+        &mut self,
+        event: &mut Event,
+        place: Option<Place>,
+        watcher: &Watcher,
+        hub: &Hub,
+    ) -> Result<usize, Fatal> {
+        if watcher.prev_kv {
+            event.prev_kv = self.previous.read(event, place, hub)?;
+        }
+        let length = event.encoded_len();
+        self.work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
+        Ok(length)
     }
 
     /// Frees the revisions after the last delivery.
     fn release(&mut self) {
-        if self.deliveries.is_empty() && self.unsent.events.is_empty() {
+        if self.deliveries.is_empty() && self.unsent.is_none() {
             *self = Batch::default();
         }
     }
 }
 
+impl Draft {
+    /// Counts the event at `position`, whose encoding has this `length`.
+    fn measure(&mut self, revision: i64, length: usize) {
+        let first = Measured { from: self.position, revision, count: 0, bytes: 0 };
+        let measured = self.measured.get_or_insert(first);
+        measured.count += 1;
+        measured.bytes += field_length(length);
+    }
+
+    /// Whether a compaction has removed previous values that may have been measured.
+    fn is_outdated(&self, hub: &Hub) -> bool {
+        self.measured.as_ref().is_some_and(|Measured { revision, .. }| {
+            self.compacted < *revision && *revision <= hub.history.compact_revision()
+        })
+    }
+}
+
+fn lost_rest() -> Error {
+    let text = "a compaction has removed the rest of a long watch response; watch again";
+    Error::Other(Code::Unavailable, text.to_owned())
+}
+
+/// Ends watcher `id`, whose next revision is compacted (WATCH-09). As in etcd, the response has no
+/// reason and no revision in its header, only the revision from which the client can watch again.
+pub(super) fn compacted(id: i64, compact_revision: i64) -> WatchResponse {
+    let header = Some(ResponseHeader::default());
+    WatchResponse { header, watch_id: id, canceled: true, compact_revision, ..Default::default() }
+}
+
 /// Ends watcher `id` at `revision`. Clients handle it like a compaction, and read the keys again.
-pub(super) fn too_large(id: i64, revision: i64) -> WatchResponse {
+fn too_large(id: i64, revision: i64) -> WatchResponse {
     WatchResponse {
         header: Some(ResponseHeader { revision: revision - 1, ..ResponseHeader::default() }),
         watch_id: id,

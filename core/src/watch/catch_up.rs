@@ -1,15 +1,13 @@
 //! Unsynced watchers: their positions, and reading the revisions that they missed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use super::hub::Hub;
 use super::{RevisionEvents, revision_bytes};
-use crate::error::{Error, Fatal};
+use crate::error::Fatal;
 use crate::key_range::KeyRange;
-use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS, WATCH_RESPONSE_EVENTS};
-use crate::sync::Mutex;
+use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS};
 
 /// The unsynced watchers of a stream, grouped by the next revision that they need.
 ///
@@ -22,38 +20,12 @@ pub(super) struct CatchUp {
     last_turn: i64,
 }
 
-/// The large revisions that the ring or a stream holds. The next write removes such a revision from
-/// the ring, and each stream would then read a copy of its own from the history.
-#[derive(Default)]
-pub(super) struct LargeRevisions(Mutex<BTreeMap<i64, Weak<RevisionEvents>>>);
-
-impl LargeRevisions {
-    /// `entry` must have all events of its revision.
-    pub(super) fn share(&self, entry: RevisionEvents) -> Arc<RevisionEvents> {
-        let entry = Arc::new(entry);
-        if entry.events.len() > WATCH_RESPONSE_EVENTS {
-            let mut revisions = self.0.lock();
-            revisions.retain(|_, held| held.strong_count() > 0);
-            revisions.insert(entry.revision, Arc::downgrade(&entry));
-        }
-        entry
-    }
-
-    fn first_in(&self, revisions: Range<i64>) -> Option<Arc<RevisionEvents>> {
-        let held = self.0.lock();
-        let mut held = held.range(revisions.start..).take_while(|(at, _)| **at < revisions.end);
-        held.find_map(|(_, entry)| entry.upgrade())
-    }
-}
-
 /// The revisions that were read for a group.
 pub(super) enum Past {
     /// What the group needs of the revisions from its position to before `next`.
     Slice { entries: Vec<Arc<RevisionEvents>>, next: i64 },
     /// Older revisions are compacted.
     Compacted(i64),
-    /// The group needs its next revision, which has too many events.
-    TooLarge,
 }
 
 impl CatchUp {
@@ -109,13 +81,6 @@ pub(super) fn read_past(
         let next = entries.last().map_or(until, |entry| entry.revision + 1);
         return Ok(Past::Slice { entries, next });
     }
-    let until = match hub.large.first_in(from..until) {
-        Some(large) if large.revision == from => {
-            return Ok(Past::Slice { entries: vec![large], next: from + 1 });
-        }
-        Some(large) => large.revision,
-        None => until,
-    };
     if !is_dense {
         match hub.history.events_in(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
             Ok(Some((entries, next))) => {
@@ -134,15 +99,7 @@ pub(super) fn read_past(
             Ok(read) => read,
             // Compacted meanwhile, but the revisions that were already read are valid.
             Err(_) if next > from => break,
-            Err(Error::Compacted) => return Ok(Past::Compacted(hub.history.compact_revision())),
-            Err(_) => {
-                return Ok(match hub.history.events_in(ranges, from..from + 1, 1, 0)? {
-                    Ok(Some((entries, next))) if entries.is_empty() => {
-                        Past::Slice { entries: Vec::new(), next }
-                    }
-                    _ => Past::TooLarge,
-                });
-            }
+            Err(_) => return Ok(Past::Compacted(hub.history.compact_revision())),
         };
         // A read may end early, because its size is limited. Only one that finds nothing or reaches
         // `until` is complete.
@@ -155,7 +112,7 @@ pub(super) fn read_past(
                 break;
             }
             next = entry.revision + 1;
-            entries.push(hub.large.share(entry));
+            entries.push(Arc::new(entry));
         }
         if complete && !cut {
             next = until;

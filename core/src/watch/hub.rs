@@ -8,12 +8,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering as Memory};
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 
-use super::catch_up::LargeRevisions;
 use super::interests::Interests;
 use super::previous::SharedPrevious;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
 use crate::key_range::KeyRange;
-use crate::limits::RANGE_SLICE_KEYS;
 use crate::sync::Mutex;
 
 /// Passes applied revisions to all watch streams of a member.
@@ -24,7 +22,6 @@ pub struct Hub {
     pub(super) history: Arc<dyn History>,
     pub(super) options: WatchOptions,
     pub(super) previous: SharedPrevious,
-    pub(super) large: LargeRevisions,
     state: Mutex<State>,
     /// The number of events in responses so far.
     events: AtomicU64,
@@ -52,8 +49,6 @@ struct State {
     /// Streams to wake at the next publication, whatever its keys.
     awaiting: BTreeSet<StreamHandle>,
     next_stream: u64,
-    /// How many ranges were registered so far.
-    joins: u64,
     closed: bool,
     watchers: usize,
     slow_watchers: usize,
@@ -104,20 +99,13 @@ impl Hub {
             streams: BTreeMap::new(),
             awaiting: BTreeSet::new(),
             next_stream: 1,
-            joins: 0,
             closed: false,
             watchers: 0,
             slow_watchers: 0,
         };
         let previous = SharedPrevious::default();
-        Arc::new(Hub {
-            history,
-            options,
-            previous,
-            large: LargeRevisions::default(),
-            state: Mutex::new(state),
-            events: AtomicU64::new(0),
-        })
+        let state = Mutex::new(state);
+        Arc::new(Hub { history, options, previous, state, events: AtomicU64::new(0) })
     }
 
     /// A new stream without watchers; each RPC has one.
@@ -142,7 +130,7 @@ impl Hub {
     /// # Panics
     /// If the revision does not follow the last one, because watchers would miss events.
     pub fn publish(&self, entry: RevisionEvents) {
-        let (entry, mut woken) = (self.large.share(entry), Vec::new());
+        let (entry, mut woken) = (Arc::new(entry), Vec::new());
         let mut guard = self.state.lock();
         let state = &mut *guard;
         assert_eq!(entry.revision, state.published + 1, "revisions are published once, in order");
@@ -153,36 +141,14 @@ impl Hub {
                 }
             });
         }
+        if entry.unlisted.is_some() {
+            let streams = state.streams.values();
+            woken.extend(streams.filter(|stream| stream.mark(entry.revision)).cloned());
+        }
         woken.extend(std::mem::take(&mut state.awaiting));
         state.push(entry, &self.options);
         drop(guard);
         wake_all(woken);
-    }
-
-    /// Passes over the next revision, which has changed `keys`, if no stream wants any of them.
-    /// Otherwise returns false, and the caller must publish the revision.
-    pub fn skip_if_unwatched(&self, revision: i64, keys: &[Bytes]) -> bool {
-        let joins = self.state.lock().joins;
-        let mut is_watched = false;
-        for keys in keys.chunks(RANGE_SLICE_KEYS) {
-            let state = self.state.lock();
-            keys.iter().for_each(|key| state.interests.visit(key, &mut |_| is_watched = true));
-            if is_watched {
-                return false;
-            }
-        }
-        let mut state = self.state.lock();
-        if state.joins != joins {
-            return false;
-        }
-        assert_eq!(revision, state.published + 1, "revisions are published once, in order");
-        // The ring must have no gaps. Streams that still need it read the history.
-        let dropped = std::mem::take(&mut state.ring);
-        (state.ring_bytes, state.published) = (0, revision);
-        let woken = Vec::from_iter(std::mem::take(&mut state.awaiting));
-        drop((state, dropped));
-        wake_all(woken);
-        true
     }
 
     /// Continues at `revision` after a raft snapshot was installed in the store. Watchers continue
@@ -241,7 +207,6 @@ impl Hub {
         let mut state = self.state.lock();
         state.interests.add(range, stream);
         state.watchers += 1;
-        state.joins += 1;
         stream.pending().unwrap_or(state.published + 1)
     }
 

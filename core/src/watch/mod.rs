@@ -27,6 +27,9 @@
 //! watcher becomes synced when it reaches the stream's cursor; from then on it gets its events from
 //! the ring.
 //!
+//! A revision with very many events is *unlisted*: the ring and the batches have only the bounds of
+//! its keys, and each watcher reads its events from the history, a page at a time (`stored`).
+//!
 //! Invariants:
 //! - a watcher gets "created", then events ordered by revision and sub-revision, then "canceled";
 //! - all events of one revision are in one response, or in marked fragments (WATCH-08);
@@ -49,6 +52,7 @@ mod hub;
 mod interests;
 mod intervals;
 mod previous;
+mod stored;
 mod stream;
 mod watcher;
 
@@ -57,8 +61,11 @@ use std::ops::Range;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::error::{Answer, Error, Fatal};
 use crate::key_range::KeyRange;
-use crate::limits::{MAX_REQUEST_BYTES, WATCH_RING_BYTES, WATCH_RING_REVISIONS};
+use crate::limits::{
+    MAX_REQUEST_BYTES, STEP_KEYS, WATCH_BATCH_BYTES, WATCH_RING_BYTES, WATCH_RING_REVISIONS,
+};
 pub use crate::mvcc::RevisionEvents;
+use crate::mvcc::{ChangeSearch, NumberedEvent};
 
 pub use hub::{Hub, HubStats};
 pub use stream::{SavedStream, WatchStream};
@@ -95,6 +102,19 @@ pub trait History: Send + Sync + 'static {
         Ok(Ok(None))
     }
 
+    /// Takes one step of the search for the changes that `revision` has made in `range`. Returns
+    /// the number of keys that it has visited. Fails like [`History::events`].
+    fn search_changes(
+        &self,
+        range: &KeyRange<&[u8]>,
+        revision: i64,
+        search: &mut ChangeSearch,
+    ) -> Result<usize, Error>;
+
+    /// The first events of `revision` whose numbers are in `subs`; none only if there are none.
+    /// Fails like [`History::events`].
+    fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>>;
+
     /// `key` at `revision`; `None` if it did not exist or is compacted.
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal>;
 }
@@ -111,9 +131,11 @@ pub struct WatchOptions {
     pub ring_bytes: usize,
     /// Lowers the bytes of events that a stream reads at once.
     pub batch_bytes: usize,
-    /// A watcher ends at a revision whose response has more bytes, or that has more events.
+    /// A watcher ends at a revision whose response has more bytes, or that has more events for it.
     pub largest_response_bytes: usize,
     pub largest_revision_events: usize,
+    /// See [`STEP_KEYS`].
+    pub step_keys: usize,
 }
 
 impl Default for WatchOptions {
@@ -125,6 +147,7 @@ impl Default for WatchOptions {
             batch_bytes: usize::MAX,
             largest_response_bytes: usize::MAX,
             largest_revision_events: usize::MAX,
+            step_keys: STEP_KEYS,
         }
     }
 }
@@ -138,9 +161,12 @@ fn event_bytes(event: &Event) -> usize {
     EVENT_OVERHEAD_BYTES + kv
 }
 
-/// The approximate memory for a revision's events, in bytes.
+/// The approximate memory for a revision's events, in bytes. An unlisted one fills a batch.
 fn revision_bytes(entry: &RevisionEvents) -> usize {
-    entry.events.iter().map(event_bytes).sum()
+    match entry.unlisted {
+        Some(_) => WATCH_BATCH_BYTES,
+        None => entry.events.iter().map(event_bytes).sum(),
+    }
 }
 
 #[cfg(test)]

@@ -7,14 +7,14 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use super::batch::{Batch, Place, too_large};
+use super::batch::{Batch, Place, compacted};
 use super::catch_up::{CatchUp, Past, read_past};
 use super::hub::{Hub, Position, StreamHandle};
 use super::interests::Interests;
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::error::{Error, Fatal};
+use crate::error::{Answer, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{
     WATCH_BATCH_BYTES, WATCH_BATCH_EVENTS, WATCH_BATCH_REVISIONS, WATCH_FRAGMENTED_BATCH_BYTES,
@@ -270,11 +270,12 @@ impl WatchStream {
         self.batch.unsent_bytes()
     }
 
-    /// The next of those bytes.
+    /// The next of those bytes; none if a step has found none.
     ///
     /// # Errors
-    /// As [`WatchStream::next`].
-    pub fn next_piece(&mut self) -> Result<Vec<u8>, Fatal> {
+    /// As [`WatchStream::next`], or if a compaction has removed them. The caller must then abort
+    /// the message and end the stream, and the client resumes after its last whole response.
+    pub fn next_piece(&mut self) -> Answer<Vec<u8>> {
         self.batch.next_piece(&self.hub)
     }
 
@@ -315,12 +316,16 @@ impl WatchStream {
                 self.batch.skip();
                 continue;
             };
+            let response = match self.batch.respond(watcher, &self.hub, self.in_pieces)? {
+                Poll::Ready(Some(response)) => response,
+                Poll::Ready(None) => continue,
+                Poll::Pending => return Ok(Poll::Pending),
+            };
             watcher.quiet = false;
-            let response = self.batch.respond(watcher, &self.hub, self.in_pieces)?;
-            if matches!(&response, Poll::Ready(Some(response)) if response.canceled) {
+            if response.canceled {
                 self.end(serial);
             }
-            return Ok(response);
+            return Ok(Poll::Ready(Some(response)));
         }
         Ok(Poll::Ready(None))
     }
@@ -412,6 +417,18 @@ impl WatchStream {
                 self.hub.return_pending(&self.handle, entry.revision);
                 break;
             }
+            if let Some(keys) = &entry.unlisted {
+                batch.deliver(std::mem::take(&mut found), entry.revision - 1);
+                for (serial, watcher) in &self.watchers {
+                    if watcher.synced
+                        && watcher.next <= entry.revision
+                        && watcher.range.touches(keys)
+                    {
+                        batch.deliver_stored(*serial, entry.revision);
+                        total += 1;
+                    }
+                }
+            }
             for (place, event) in entry.events.iter().enumerate() {
                 let Some(kv) = &event.kv else { continue };
                 self.interests.visit(&kv.key, &mut |serial| {
@@ -448,12 +465,6 @@ impl WatchStream {
         let max_bytes = max_bytes.min(self.hub.options.batch_bytes);
         match read_past(&self.hub, (from, until), (&ranges, self.is_past_dense), max_bytes)? {
             Past::Compacted(compact_revision) => self.cancel_compacted(group, compact_revision),
-            Past::TooLarge => {
-                for serial in group {
-                    let ended = self.end(serial).map(|id| too_large(id, from));
-                    self.replies.extend(ended);
-                }
-            }
             Past::Slice { entries, next } => {
                 let next = self.match_past(from, next, &group, entries);
                 self.move_on(group, next);
@@ -475,10 +486,20 @@ impl WatchStream {
         let mut found: BTreeMap<u64, VecDeque<_>> = BTreeMap::new();
         let mut total = 0;
         let mut reached = next;
+        let mut batch = Batch::new(entries.clone());
         for (index, entry) in entries.iter().enumerate() {
             if total > WATCH_BATCH_EVENTS {
                 reached = entry.revision;
                 break;
+            }
+            if let Some(keys) = &entry.unlisted {
+                batch.deliver(std::mem::take(&mut found), entry.revision - 1);
+                for serial in group {
+                    if self.watchers.get(serial).is_some_and(|it| it.range.touches(keys)) {
+                        batch.deliver_stored(*serial, entry.revision);
+                        total += 1;
+                    }
+                }
             }
             for (place, event) in entry.events.iter().enumerate() {
                 let Some(kv) = &event.kv else { continue };
@@ -505,7 +526,6 @@ impl WatchStream {
         }
         let read: usize = entries.iter().map(|entry| entry.events.len()).sum();
         self.is_past_dense = total * 2 > read && entries.len() as i64 * 2 > next - from;
-        let mut batch = Batch::new(entries);
         batch.deliver(found, reached - 1);
         self.batch = batch;
         reached
@@ -536,17 +556,11 @@ impl WatchStream {
         Some(id)
     }
 
-    /// Cancels the watchers of `group`, whose next revision is compacted (WATCH-09). As in etcd,
-    /// the response has no reason and no revision in its header, only the revision from which the
-    /// client can watch again.
+    /// Cancels the watchers of `group`, whose next revision is compacted.
     fn cancel_compacted(&mut self, group: BTreeSet<u64>, compact_revision: i64) {
         for serial in group {
             let Some(id) = self.end(serial) else { continue };
-            self.replies.push_back(WatchResponse {
-                canceled: true,
-                compact_revision,
-                ..reply(0, id)
-            });
+            self.replies.push_back(compacted(id, compact_revision));
         }
     }
 }

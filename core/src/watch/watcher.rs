@@ -9,6 +9,7 @@ use crate::api::mvccpb::event::EventType;
 use crate::key_range::KeyRange;
 
 /// A watcher of a stream. While it is synced, its position is the stream's cursor.
+#[derive(Clone)]
 pub(super) struct Watcher {
     /// The ID that the client knows.
     pub(super) id: i64,

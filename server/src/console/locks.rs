@@ -108,10 +108,11 @@ impl Reporter {
 /// The first names, and one more if there are more.
 async fn names(member: &Member, prefix: &[u8], rights: Option<&Rights>) -> BTreeSet<Vec<u8>> {
     let mut names = BTreeSet::new();
-    let mut after = Some(i64::MIN);
+    let mut next_lease = member.lessor().first_from(i64::MIN);
+    let mut from = Bytes::new();
     let mut work = 0;
-    while let Some(previous) = after {
-        after = member.look_at_next_lease(previous, &mut |lease, key| {
+    while let Some(lease) = next_lease {
+        let next_key = member.lessor().visit_keys(lease, &from, &mut |key| {
             work += 1;
             if let Some(name) = name_in(key, lease).filter(|name| name.starts_with(prefix))
                 && rights.is_none_or(|rights| rights.may_read(&KeyRange::Key(key)))
@@ -121,6 +122,10 @@ async fn names(member: &Member, prefix: &[u8], rights: Option<&Rights>) -> BTree
                 names.pop_last();
             }
         });
+        if next_key.is_none() {
+            next_lease = lease.checked_add(1).and_then(|next| member.lessor().first_from(next));
+        }
+        from = next_key.unwrap_or_default();
         work += 1;
         if work >= STEP {
             work = 0;

@@ -438,7 +438,7 @@ impl Responses {
     }
 
     pub(crate) fn send_piece(&mut self, piece: Bytes) {
-        if let Some(send) = &self.send {
+        if let Some(send) = self.send.as_ref().filter(|_| !piece.is_empty()) {
             send.send_piece(piece);
         }
     }
@@ -454,9 +454,7 @@ impl Responses {
             .await
             .then(|| self.begin_message(message.len()))
             .ok_or(Abort::Gone)?;
-        if !message.is_empty() {
-            self.send_piece(message);
-        }
+        self.send_piece(message);
         Ok(())
     }
 

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use coracle_core::api::etcdserverpb::{LeaseKeepAliveRequest, RangeRequest, SnapshotRequest};
 use coracle_core::api::v3electionpb::LeaderRequest;
 use coracle_core::auth::Caller;
+use coracle_core::error::Error;
+use coracle_core::node::KeepAliveStep;
 use coracle_core::platform::yield_now;
 use prost::Message;
 
@@ -75,9 +77,16 @@ pub(super) async fn lease_keep_alive(
     responses: &mut Responses,
 ) -> Result<(), Abort> {
     let renewals = async {
-        while let Some(request) = requests.next().await {
-            let renewal = context.member.lease_keep_alive(&by, request?);
-            let response = responses.unless_gone(renewal).await??;
+        let mut renewals = context.member.keep_alive(&by);
+        loop {
+            let request = async {
+                Some(requests.next().await?.map_err(|it| Error::Other(it.code, it.message)))
+            };
+            let response = match responses.unless_gone(renewals.next(request)).await?? {
+                KeepAliveStep::Read => continue,
+                KeepAliveStep::Answer(response) => response,
+                KeepAliveStep::End => return Ok(()),
+            };
             if let Some(holder) = responses.holder.as_mut().filter(|_| response.ttl > 0) {
                 holder.renewed(response.id);
             }
@@ -86,7 +95,6 @@ pub(super) async fn lease_keep_alive(
             }
             responses.send_when_ready(&response).await?;
         }
-        Ok(())
     };
     context.unless_leader_lost(renewals).await
 }

@@ -260,8 +260,8 @@ impl LeaseKeeper for NoLeases {
     }
     fn attach(&self, _: i64, _: Bytes) {}
     fn detach(&self, _: i64, _: &[u8]) {}
-    fn every_key(&self, _: i64, _: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        true
+    fn first_key_from(&self, _: i64, _: &[u8]) -> Option<Bytes> {
+        None
     }
 }
 

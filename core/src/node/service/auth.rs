@@ -245,6 +245,20 @@ impl<R: AsyncRuntime> Node<R> {
         _by: &Caller,
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
+        self.log_in(request).await.map_err(|error| match self.stop.reason() {
+            // etcd's Go client logs in before it reopens a watch. It gives the watch up after one
+            // of etcd's own texts, and tries again after any other with this code.
+            Some(_) if error.code() == Code::Unavailable => {
+                Error::Other(Code::Unavailable, "the member is stopping; log in again".to_owned())
+            }
+            _ => error,
+        })
+    }
+
+    async fn log_in(
+        &self,
+        request: pb::AuthenticateRequest,
+    ) -> Result<pb::AuthenticateResponse, Error> {
         self.linearize().await?;
         let passwords = self.passwords()?;
         loop {

@@ -76,8 +76,14 @@ impl<R: AsyncRuntime> Node<R> {
         if lease != 0 {
             return Ok(lease);
         }
-        let grant = pb::LeaseGrantRequest { ttl: SESSION_TTL, id: 0 };
-        self.lease_grant(by, grant).await.map(|granted| granted.id)
+        self.grant_session(by, 0).await
+    }
+
+    /// Grants the lease for a lock or an election whose client brings none. A host that counts its
+    /// clients' leases calls this first, with an `id` of its choice.
+    pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
+        let granted = self.lease_grant(by, pb::LeaseGrantRequest { ttl: SESSION_TTL, id }).await;
+        granted.map(|granted| granted.id).map_err(as_its_client_says)
     }
 
     /// Puts the session's key into the queue `name`, or finds it there.

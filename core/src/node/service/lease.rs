@@ -1,8 +1,11 @@
 //! The Lease service. Leases are replicated, but only the leader measures their time: followers ask
 //! it to renew a lease and for the time that is left.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 
@@ -18,7 +21,7 @@ use crate::lease::Renewal;
 use crate::limits;
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::platform::TransportError;
+use crate::platform::{TransportError, yield_now};
 use crate::quota::LEASE_COST;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
@@ -223,7 +226,7 @@ impl<R: AsyncRuntime> Node<R> {
             .map_err(|error| self.no_leader_after_timeout(error))?;
         if keys {
             self.linearize().await?;
-            reply = self.with_keys(&who, id, reply)?;
+            reply = self.with_keys(&who, id, reply).await?;
         }
         Ok(pb::LeaseTimeToLiveResponse {
             header: Some(self.header(self.state.store.current_revision())),
@@ -293,7 +296,7 @@ impl<R: AsyncRuntime> Node<R> {
             return self.state.auth.check_user(who).map(|()| reply);
         }
         // Only members of older releases ask for the keys, and they cannot receive more.
-        let reply = self.with_keys(who, request.id, reply)?;
+        let reply = self.with_keys(who, request.id, reply).await?;
         if reply.encoded_len() > limits::PORTABLE_MESSAGE_BYTES {
             let text = "etcdserver: the lease has too many keys for this member; ask the leader";
             return Err(Error::Other(Code::ResourceExhausted, text.to_owned()));
@@ -301,17 +304,25 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(reply)
     }
 
-    fn with_keys(
+    /// Adds the lease's keys, in steps. A key that is attached or detached meanwhile may be listed
+    /// or not.
+    async fn with_keys(
         &self,
         who: &Identity,
         id: i64,
         reply: LeaseTimeToLiveReply,
     ) -> Result<LeaseTimeToLiveReply, Error> {
-        let keys = self.state.lessor.keys_of(id).filter(|_| reply != NO_LEASE);
-        // The check covers exactly the keys that are returned: others may be attached to the lease
-        // at any moment. AUTH-07.
-        self.permit(who).tell_keys(keys.iter().flatten())?;
-        Ok(keys.map_or(NO_LEASE, |keys| LeaseTimeToLiveReply { keys, ..reply }))
+        let lessor = &self.state.lessor;
+        let mut keys = Vec::with_capacity(lessor.key_count(id));
+        let mut from = Bytes::new();
+        while let Some(next) = lessor.visit_keys(id, &from, &mut |key| keys.push(key.clone())) {
+            from = next;
+            yield_now().await;
+        }
+        let exists = reply != NO_LEASE && lessor.exists(id);
+        // The check covers exactly the keys that are returned. AUTH-07.
+        self.permit(who).tell_keys(if exists { &keys } else { &[] })?;
+        Ok(if exists { LeaseTimeToLiveReply { keys, ..reply } } else { NO_LEASE })
     }
 
     /// Lease.LeaseLeases: this member's list. LEASE-07.
@@ -321,9 +332,28 @@ impl<R: AsyncRuntime> Node<R> {
         _request: pb::LeaseLeasesRequest,
     ) -> Result<pb::LeaseLeasesResponse, Error> {
         let who = self.identify(by).await?;
-        let leases = self.state.lessor.leases();
-        self.permit(&who).all_lease_keys(&leases)?;
-        let leases = leases.into_iter().map(|id| pb::LeaseStatus { id }).collect();
+        self.state.auth.check_user(&who)?;
+        // Unlike a sort, a heap can be filled and emptied in steps.
+        let mut sorted = BinaryHeap::with_capacity(self.state.lessor.count());
+        let mut from = Some(i64::MIN);
+        while let Some(first) = from {
+            let mut places = Vec::new();
+            from = self.state.lessor.list(first, &mut places);
+            for place in places {
+                self.permit(&who).lease_keys(place.id)?;
+                sorted.push(Reverse(place));
+            }
+            if from.is_some() {
+                yield_now().await;
+            }
+        }
+        let mut leases = Vec::with_capacity(sorted.len());
+        while let Some(Reverse(place)) = sorted.pop() {
+            leases.push(pb::LeaseStatus { id: place.id });
+            if leases.len().is_multiple_of(self.config.limits.step_keys) {
+                yield_now().await;
+            }
+        }
         Ok(pb::LeaseLeasesResponse {
             header: Some(self.header(self.state.store.current_revision())),
             leases,

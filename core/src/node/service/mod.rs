@@ -5,6 +5,7 @@ mod cluster;
 mod concurrency;
 pub(super) mod election;
 mod encoded;
+pub(super) mod keep_alive;
 mod kv;
 mod lease;
 mod lock;

@@ -144,7 +144,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
 
     /// See [`WatchStream::next_piece`].
     pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
-        self.node.or_stop(self.stream.next_piece())
+        self.node.or_stop(self.stream.next_piece())?
     }
 
     /// Why the stream has ended.

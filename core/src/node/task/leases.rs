@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::api::coraclepb::command::Request as CommandRequest;
@@ -16,6 +17,7 @@ use crate::apply::Outcome;
 use crate::lease::{Lessor, key_weight};
 use crate::limits;
 use crate::node::Node;
+use crate::platform::yield_now;
 use crate::raft::Role;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
@@ -25,11 +27,20 @@ const LEASE_TICK: Duration = Duration::from_millis(500);
 /// The weight of the keys that one entry deletes, if a lease has too many for a single deletion.
 const PART_WEIGHT: usize = 256 * 1024;
 
+/// Expired leases that may be revoked.
+#[derive(Default)]
+struct Expired {
+    ids: Vec<i64>,
+    /// Whether the batch is full, so that more may have expired.
+    is_full: bool,
+}
+
 impl<R: AsyncRuntime> Node<R> {
     pub(super) async fn expire_leases(self: &Arc<Self>) {
         let mut continued_term = None;
         loop {
             R::sleep(LEASE_TICK).await;
+            self.advance_lease_clock().await;
             let Role { term, is_leader, .. } = self.leadership.role();
             if !is_leader || !self.state.lessor.is_primary() {
                 continue;
@@ -37,31 +48,69 @@ impl<R: AsyncRuntime> Node<R> {
             if continued_term != Some(term) && self.continue_leases(term).await {
                 continued_term = Some(term);
             }
-            let now = self.clock.now();
-            self.state.lessor.tick(now);
-            let expired = self.state.lessor.expired(now, limits::LEASE_REVOKE_RATE);
-            self.meters.leases_expired.add(expired.len() as u64);
-            for id in &expired {
-                self.trace.emit(|| Event::LeaseExpired { id: *id });
-            }
-            // A leader that lost its quorum must not revoke leases that a newer leader keeps alive.
-            if !expired.is_empty() && self.linearize().await.is_ok() {
-                self.revoke_all(term, expired).await;
-            }
-            let now = self.clock.now();
-            let mut due =
-                self.state.lessor.due_checkpoints(now, limits::MAX_LEASE_CHECKPOINT_BATCH);
-            if due.is_empty() {
-                due = self.state.lessor.due_marks(limits::MAX_LEASE_CHECKPOINT_BATCH);
-            }
-            if !due.is_empty() {
-                let request = LeaseCheckpointRequest { checkpoints: due };
-                // Without a checkpoint a lease may live longer after a change of leader, nothing
-                // worse.
-                let checkpoint = CommandRequest::LeaseCheckpoint(request);
-                let _ = self.propose_as_leader(term, checkpoint).await;
-            }
+            self.revoke_and_checkpoint(term).await;
         }
+    }
+
+    async fn advance_lease_clock(&self) {
+        while self.state.lessor.advance(self.clock.now()) {
+            yield_now().await;
+        }
+    }
+
+    /// Proposes revocations and checkpoints until none is due. While one batch is revoked, the
+    /// leadership is confirmed for the next. A batch grows by the grants since the one before, so
+    /// that clients cannot grant leases faster than they are revoked.
+    async fn revoke_and_checkpoint(self: &Arc<Self>, term: u64) {
+        let mut grants = self.state.lessor.grants();
+        let mut expired = self.find_expired(term, limits::REVOKE_BATCH).await;
+        loop {
+            let Expired { ids, is_full } = std::mem::take(&mut expired);
+            if !is_full {
+                self.revoke_all(term, ids).await;
+                while self.propose_checkpoints(term).await {}
+                return;
+            }
+            self.advance_lease_clock().await;
+            let former = std::mem::replace(&mut grants, self.state.lessor.grants());
+            let size = limits::REVOKE_BATCH + (grants - former) as usize;
+            let next = self.find_expired(term, size.min(limits::LARGEST_REVOKE_BATCH));
+            let revoked = join(self.revoke_all(term, ids), self.propose_checkpoints(term));
+            expired = join(revoked, next).await.1;
+        }
+    }
+
+    /// Up to `limit` expired leases; none unless this member still leads.
+    async fn find_expired(&self, term: u64, limit: usize) -> Expired {
+        if self.leadership.term() != term {
+            return Expired::default();
+        }
+        let ids = self.state.lessor.expired(self.clock.now(), limit);
+        self.meters.leases_expired.add(ids.len() as u64);
+        for id in &ids {
+            self.trace.emit(|| Event::LeaseExpired { id: *id });
+        }
+        // A leader that lost its quorum must not revoke leases that a newer leader keeps alive.
+        if ids.is_empty() || self.linearize().await.is_err() {
+            return Expired::default();
+        }
+        Expired { is_full: ids.len() == limit, ids }
+    }
+
+    /// Proposes one entry of checkpoints, if any are due. Returns whether it was full, and applied.
+    async fn propose_checkpoints(&self, term: u64) -> bool {
+        let (lessor, limit) = (&self.state.lessor, limits::MAX_LEASE_CHECKPOINT_BATCH);
+        let mut checkpoints = lessor.due_checkpoints(self.clock.now(), limit);
+        let is_full = checkpoints.len() == limit;
+        if checkpoints.is_empty() {
+            checkpoints = lessor.due_marks(limit);
+        }
+        if checkpoints.is_empty() {
+            return false;
+        }
+        // Without a checkpoint a lease may live longer after a change of leader, nothing worse.
+        let request = CommandRequest::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints });
+        self.propose_as_leader(term, request).await.is_ok() && is_full
     }
 
     /// Shortens the leases whose last renewals this member has recorded. Returns whether it has.
@@ -77,21 +126,15 @@ impl<R: AsyncRuntime> Node<R> {
         is_current
     }
 
-    /// Proposes the revocations, a bounded number at once, for the term by whose clock the leases
-    /// expired: the next leader has a clock of its own. Leases whose revocation fails are still
-    /// expired, and the next round finds them again.
-    pub(in crate::node) async fn revoke_all(self: &Arc<Self>, term: u64, ids: Vec<i64>) {
-        let mut waiting = ids.into_iter();
-        let mut under_way = FuturesUnordered::new();
-        loop {
-            while under_way.len() < limits::MAX_PENDING_REVOKES {
-                let Some(id) = waiting.next() else { break };
-                under_way.push(self.revoke_expired(term, id));
-            }
-            if under_way.next().await.is_none() {
-                return;
-            }
-        }
+    /// Proposes the revocations for the term by whose clock the leases expired: the next leader has
+    /// a clock of its own. Leases whose revocation fails are still expired, and a later round finds
+    /// them again.
+    pub(in crate::node) async fn revoke_all(self: &Arc<Self>, term: u64, mut ids: Vec<i64>) {
+        // A lease may have been revoked since it was found, and its ID granted again.
+        let now = self.clock.now();
+        ids.retain(|id| self.state.lessor.has_expired(*id, now));
+        let revocations = ids.into_iter().map(|id| self.revoke_expired(term, id));
+        FuturesUnordered::from_iter(revocations).count().await;
     }
 
     async fn revoke_expired(&self, term: u64, id: i64) -> Outcome {

@@ -1,12 +1,16 @@
-//! Leases, when leaders change.
+//! Leases, when leaders change and when there are many.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::future::try_join_all;
 
 use super::cluster::{Cluster, TestNode};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
+use crate::node::KeepAliveStep;
 use crate::platform::step::Tag;
 
 const LEASE: i64 = 7;
@@ -175,4 +179,75 @@ fn lease_10_a_follower_does_not_forward_commands_of_leaders() {
         assert_eq!(refused, Err(Error::NotLeader));
     }
     assert!(cluster.nodes[&leader].state.lessor.exists(LEASE));
+}
+
+fn grant_many(cluster: &Cluster, tag: Tag, ids: std::ops::Range<i64>, ttl: i64) {
+    let node = cluster.nodes[&tag].clone();
+    cluster.run_on(tag, async move {
+        let grant = |id| node.lease_grant(&Caller::Internal, pb::LeaseGrantRequest { ttl, id });
+        try_join_all(ids.map(grant)).await.expect("grants on a healthy cluster");
+    });
+}
+
+/// The answers to renewals of `ids` on one stream that then ends with `last`, and its result.
+async fn renew_all(
+    node: Arc<TestNode>,
+    ids: Vec<i64>,
+    last: Option<Error>,
+) -> (Vec<pb::LeaseKeepAliveResponse>, Result<(), Error>) {
+    let mut renewals = node.keep_alive(&Caller::Internal);
+    let requests = ids.into_iter().map(|id| Ok(pb::LeaseKeepAliveRequest { id }));
+    let mut requests = requests.chain(last.map(Err));
+    let mut answers = Vec::new();
+    loop {
+        match renewals.next(async { requests.next() }).await {
+            Ok(KeepAliveStep::Read) => {}
+            Ok(KeepAliveStep::Answer(answer)) => answers.push(answer),
+            ended => return (answers, ended.map(drop)),
+        }
+    }
+}
+
+#[test]
+fn lease_05_renewals_of_a_stream_overlap_at_each_member_and_are_answered_in_order() {
+    let cluster = Cluster::with(3, |config| config.limits.overlapping_renewals = 100);
+    let leader = cluster.leader();
+    grant_many(&cluster, leader, 1..300, TTL);
+    cluster.delay(Duration::from_millis(10));
+    for (tag, last) in [(leader, None), (cluster.others(leader)[0], Some(Error::Canceled))] {
+        let (node, begun) = (cluster.nodes[&tag].clone(), cluster.executor.now());
+        let ids = Vec::from_iter((1..=300).rev());
+        let (answers, end) = cluster.run_on(tag, renew_all(node, ids.clone(), last.clone()));
+        assert!(answers.iter().map(|answer| answer.id).eq(ids));
+        assert!(answers.iter().all(|it| it.ttl == if it.id == 300 { 0 } else { TTL }));
+        assert_eq!(end.err(), last);
+        let round_trips = (cluster.executor.now() - begun).as_millis() / 20;
+        assert!((3..15).contains(&round_trips), "{round_trips}");
+    }
+}
+
+#[test]
+fn lease_09_a_renewal_that_waits_for_the_log_does_not_hold_up_those_behind_it() {
+    let cluster = Cluster::with(1, |config| config.limits.step_keys = 0);
+    grant(&cluster, 1);
+    cluster.slow_down(1, "backend", Duration::from_millis(800));
+    let node = cluster.nodes[&1].clone();
+    let (writer, put) = (node.clone(), pb::PutRequest { key: "a".into(), ..Default::default() });
+    let _write = cluster.spawn_on(1, async move { writer.put(&Caller::Internal, put).await });
+    cluster.until("an entry waits", |nodes| nodes[&1].info().committed > nodes[&1].info().applied);
+    let mut renewed = cluster.spawn_on(1, renew_all(node.clone(), vec![8, LEASE], None));
+    cluster.run(Duration::from_millis(100));
+    assert_eq!(node.meters().leases_renewed.get(), 1);
+    assert!(renewed.try_recv().unwrap().is_none());
+}
+
+#[test]
+fn lease_03_thousands_of_expired_leases_are_revoked_at_once() {
+    let cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    grant_many(&cluster, leader, 100..4_100, 2);
+    cluster.delay(Duration::from_millis(10));
+    cluster.run(Duration::from_millis(3_500));
+    assert_eq!(cluster.nodes[&leader].state.lessor.count(), 0);
+    assert_eq!(cluster.nodes[&leader].meters().leases_expired.get(), 4_000);
 }

@@ -8,17 +8,20 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use prost::Message;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, TestNode};
 use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
-use crate::error::Error;
-use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES, WATCH_INDEX_LOOKS, WATCH_RESPONSE_EVENTS};
-use crate::node::{LongResponse, Response};
+use crate::error::{Code, Error};
+use crate::limits::{RANGE_STEP_BYTES, STEP_KEYS, WATCH_RESPONSE_EVENTS};
+use crate::node::{LongResponse, NodeWatch, Response};
 use crate::platform::step::StepRuntime;
 use crate::platform::step::Tag;
 use crate::platform::{Disk, yield_now};
+
+type TestWatch = NodeWatch<StepRuntime>;
 
 const BY: &Caller = &Caller::Internal;
 
@@ -256,7 +259,7 @@ fn delete(prefix: &'static str) -> pb::DeleteRangeRequest {
 
 #[test]
 fn del_01_a_large_deletion_is_applied_by_the_worker() {
-    let cluster = Cluster::with(3, |config| config.limits.long_apply_keys = 200);
+    let cluster = Cluster::with(3, |config| config.limits.step_keys = 200);
     let leader = cluster.leader();
     fill(&cluster, leader, "k", 300, |_| 1);
     fill(&cluster, leader, "few", 10, |_| 1);
@@ -275,7 +278,7 @@ fn del_01_a_large_deletion_is_applied_by_the_worker() {
 #[test]
 fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_entry() {
     let cluster = Cluster::with(3, |config| {
-        (config.limits.long_apply_keys, config.backend_cache_bytes) = (200, 90_000)
+        (config.limits.step_keys, config.backend_cache_bytes) = (200, 90_000)
     });
     let leader = cluster.leader();
     let [asked, other] = cluster.others(leader)[..] else { panic!("not three members") };
@@ -293,7 +296,7 @@ fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_en
 }
 
 #[test]
-fn watch_06_previous_values_of_a_large_revision_are_read_in_steps_and_shared() {
+fn watch_06_previous_values_of_a_large_revision_are_read_in_steps() {
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "k", 1_500, |_| 10_000);
     flush(&cluster);
@@ -318,13 +321,12 @@ fn watch_06_previous_values_of_a_large_revision_are_read_in_steps_and_shared() {
             events.map(|event| event.prev_kv.unwrap()).collect::<Vec<_>>()
         });
         assert!(one == before && other == before);
-        assert_eq!(one[1_000].value.as_ptr(), other[1_000].value.as_ptr());
     });
 }
 
 #[test]
 fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
-    const KEYS: usize = KEPT_EVENTS + 100;
+    const KEYS: usize = STEP_KEYS + 100;
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "watched", KEYS, |_| 0);
     fill(&cluster, 1, "unwatched", KEYS, |_| 0);
@@ -359,63 +361,155 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
     });
 }
 
+/// A watcher of the keys `k…` with previous values, whose reply is taken.
+async fn watch_with_previous(node: &Arc<TestNode>, start: i64, fragment: bool) -> TestWatch {
+    let mut request = watch_from("k", "l", start);
+    if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
+        (create.prev_kv, create.fragment) = (true, fragment);
+    }
+    let mut watch = node.watch(Caller::Internal).await;
+    watch.respond_in_pieces();
+    watch.request(request);
+    assert!(watch.next().await.unwrap().created);
+    watch
+}
+
+/// The next response, joined from pieces of a limited size.
+async fn joined(watch: &mut TestWatch) -> Result<pb::WatchResponse, Error> {
+    let first = watch.next().await.unwrap();
+    assert!(first.events.len() <= WATCH_RESPONSE_EVENTS);
+    let mut bytes = first.encode_to_vec();
+    let length = bytes.len() + watch.unsent_bytes();
+    while watch.unsent_bytes() > 0 {
+        let piece = watch.next_piece()?;
+        assert!(piece.len() < 2 * RANGE_STEP_BYTES);
+        bytes.extend(piece);
+    }
+    assert_eq!(bytes.len(), length);
+    Ok(pb::WatchResponse::decode(Bytes::from(bytes)).unwrap())
+}
+
 #[test]
-fn watch_08_a_large_revision_in_pieces_equals_the_whole_one_also_after_a_compaction() {
+fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragments() {
+    // The first revision is held in memory, and the second is unlisted.
+    for keys in [WATCH_RESPONSE_EVENTS + 500, 3 * WATCH_RESPONSE_EVENTS] {
+        let cluster = Cluster::with(1, |config| config.limits.watch_ring_revisions = 2);
+        fill(&cluster, 1, "k", keys, |n| n % 300);
+        let node = cluster.nodes[&1].clone();
+        cluster.run_on(1, async move {
+            let before = node.range(BY, all()).await.unwrap().kvs;
+            let deleted = node.state.store.current_revision() + 1;
+            let mut watches = Vec::new();
+            for fragment in [false, true] {
+                watches.push(watch_with_previous(&node, 0, fragment).await);
+            }
+            node.delete_range(BY, delete("k")).await.unwrap();
+            for round in 0..2 {
+                for mut watch in watches.drain(..) {
+                    let mut responses = vec![joined(&mut watch).await.unwrap()];
+                    while responses.last().unwrap().fragment {
+                        responses.push(joined(&mut watch).await.unwrap());
+                    }
+                    let events = responses.into_iter().flat_map(|response| response.events);
+                    assert!(events.map(|it| it.prev_kv.unwrap()).eq(before.clone()), "{round}");
+                }
+                for _ in 0..3 {
+                    let put = pb::PutRequest { key: "k".into(), ..Default::default() };
+                    node.put(BY, put).await.unwrap();
+                }
+                node.state.backend.flush().unwrap();
+                for fragment in [false, true] {
+                    watches.push(watch_with_previous(&node, deleted, fragment).await);
+                }
+            }
+        });
+    }
+}
+
+#[test]
+fn watch_08_a_compaction_within_a_long_response_ends_the_stream_and_shortens_nothing() {
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "k", 3 * WATCH_RESPONSE_EVENTS, |n| n % 300);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
-        let mut request = watch_from("k", "l", 0);
-        if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
-            create.prev_kv = true;
-        }
-        let mut watches = [node.watch(Caller::Internal).await, node.watch(Caller::Internal).await];
-        for watch in &mut watches {
-            watch.request(request.clone());
-            assert!(watch.next().await.unwrap().created);
-        }
-        let [whole, pieces] = &mut watches;
-        pieces.respond_in_pieces();
-        node.delete_range(BY, delete("k")).await.unwrap();
-        let put = pb::PutRequest { key: "k".into(), ..Default::default() };
-        let revision = node.put(BY, put).await.unwrap().header.unwrap().revision;
-        let expected = whole.next().await.unwrap();
-        let first = pieces.next().await.unwrap();
-        assert_eq!(first.events.len(), WATCH_RESPONSE_EVENTS);
-        let length = first.encoded_len() + pieces.unsent_bytes();
-        let after = whole.next().await.unwrap();
+        let mut sending = watch_with_previous(&node, 0, false).await;
+        let mut measuring = watch_with_previous(&node, 0, false).await;
+        let revision = node.delete_range(BY, delete("k")).await.unwrap().header.unwrap().revision;
+        sending.next().await.unwrap();
+        (0..3).for_each(|_| assert!(measuring.next().now_or_never().is_none()));
         node.compact(BY, pb::CompactionRequest { revision, physical: true }).await.unwrap();
-        let mut bytes = first.encode_to_vec();
-        while pieces.unsent_bytes() > 0 {
-            bytes.extend(pieces.next_piece().unwrap());
-        }
-        assert!(bytes.len() == length && bytes == expected.encode_to_vec());
-        assert_eq!(pieces.next().await.unwrap(), after);
+        let lost = std::iter::repeat_with(|| sending.next_piece()).take(100).find_map(Result::err);
+        assert_eq!(lost.unwrap().code(), Code::Unavailable);
+        let events = joined(&mut measuring).await.unwrap().events;
+        assert_eq!(events.len(), 3 * WATCH_RESPONSE_EVENTS);
+        assert!(events.iter().all(|event| event.prev_kv.is_none()));
     });
 }
 
 #[test]
-fn watchers_share_a_large_revision_that_has_left_the_ring() {
-    let cluster = Cluster::with(1, |config| {
-        config.limits.watch_ring_revisions = 1;
-        // Without a cache, each read of the history makes new bytes.
-        config.backend_cache_bytes = 0;
-    });
-    // More than the index finds for one stream.
-    fill(&cluster, 1, "k", WATCH_INDEX_LOOKS, |_| 0);
+fn watch_08_an_unlisted_revision_keeps_its_order_and_progress_follows_it() {
+    let cluster = Cluster::with(1, |config| config.limits.step_keys = 4);
+    ["a", "b", "c"].into_iter().for_each(|prefix| fill(&cluster, 1, prefix, 9, |_| 1));
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
-        let deleted = node.delete_range(BY, delete("k")).await.unwrap().header.unwrap().revision;
-        node.put(BY, pb::PutRequest { key: "k".into(), ..Default::default() }).await.unwrap();
-        node.state.backend.flush().unwrap();
-        let mut firsts = Vec::new();
-        for _ in 0..2 {
-            let mut watch = node.watch(Caller::Internal).await;
-            watch.respond_in_pieces();
-            watch.request(watch_from("k", "l", deleted));
+        let mut watch = node.watch(Caller::Internal).await;
+        for (key, end) in [("b00007", "c00002"), ("a00004", ""), ("a1", "a2"), ("d", "e")] {
+            watch.request(watch_from(key, end, 0));
             assert!(watch.next().await.unwrap().created);
-            firsts.push((watch.next().await.unwrap().events.remove(0).kv.unwrap(), watch));
         }
-        assert_eq!(firsts[0].0.key.as_ptr(), firsts[1].0.key.as_ptr());
+        let op = |prefix| pb::RequestOp { request: Some(Op::RequestDeleteRange(delete(prefix))) };
+        let success = ["c", "a", "b"].map(op).into();
+        node.txn(BY, pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+        let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
+        watch.request(pb::WatchRequest { request_union: Some(progress) });
+        for expected in [&["c00000", "c00001", "b00007", "b00008"][..], &["a00004"], &[]] {
+            let events = watch.next().await.unwrap().events;
+            assert_eq!(Vec::from_iter(events.into_iter().map(|it| it.kv.unwrap().key)), expected);
+        }
     });
+}
+
+#[test]
+fn lease_07_lists_of_leases_and_of_their_keys_are_whole_in_small_steps() {
+    let cluster = Cluster::with(1, |config| config.limits.step_keys = 4);
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        let keys = Vec::from_iter((1..10).map(|n| Bytes::from(format!("k{n}"))));
+        for (id, key) in (1..).zip(keys.clone()) {
+            node.lease_grant(BY, pb::LeaseGrantRequest { id, ttl: 100 - id }).await.unwrap();
+            node.put(BY, pb::PutRequest { key, lease: 1, ..Default::default() }).await.unwrap();
+        }
+        while node.state.lessor.advance(node.clock.now()) {}
+        let leases = node.lease_leases(BY, pb::LeaseLeasesRequest {}).await.unwrap().leases;
+        assert!(leases.iter().map(|lease| lease.id).eq((1..10).rev()));
+        let asked = pb::LeaseTimeToLiveRequest { id: 1, keys: true };
+        assert_eq!(node.lease_time_to_live(BY, asked).await.unwrap().keys, keys);
+    });
+}
+
+#[test]
+fn mnt_02_a_follower_catches_up_before_it_refuses_a_write_for_an_alarm() {
+    let cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    let follower = cluster.others(leader)[0];
+    let alarm = |action: AlarmAction| {
+        let (node, alarm) = (cluster.nodes[&leader].clone(), pb::AlarmType::Nospace.into());
+        let request = pb::AlarmRequest { action: action.into(), member_id: 123, alarm };
+        cluster.run_on(leader, async move { node.alarm(BY, request).await }).unwrap();
+    };
+    let put = || {
+        let node = cluster.nodes[&follower].clone();
+        let request = pb::PutRequest { key: "k".into(), ..Default::default() };
+        cluster.run_on(follower, async move { node.put(BY, request).await.map(drop) })
+    };
+    alarm(AlarmAction::Activate);
+    flush(&cluster);
+    let logged = cluster.nodes[&leader].progress().last_log_index;
+    assert_eq!(put(), Err(Error::NoSpace));
+    assert_eq!(cluster.nodes[&leader].progress().last_log_index, logged);
+    cluster.lose(move |sent| sent.to == follower);
+    alarm(AlarmAction::Deactivate);
+    assert_eq!(cluster.nodes[&follower].put_refusal(), Some(Error::NoSpace));
+    cluster.heal();
+    assert_eq!(put(), Ok(()));
 }

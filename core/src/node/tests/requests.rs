@@ -337,10 +337,10 @@ fn lease_09_a_known_lease_is_renewed_without_waiting_for_pending_entries() {
     for fast in [true, false] {
         let mut cluster = Cluster::unstarted(1);
         // Every entry counts as long, so the backend's worker applies it.
-        cluster.adjust = |config| config.limits.long_apply_keys = 0;
+        cluster.adjust = |config| config.limits.step_keys = 0;
         if !fast {
             cluster.adjust = |config| {
-                config.limits.long_apply_keys = 0;
+                config.limits.step_keys = 0;
                 config.fast_lease_keep_alive = false;
             };
         }

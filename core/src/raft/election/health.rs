@@ -57,7 +57,16 @@ pub(super) struct LeaderHealth {
     no_quorum: Duration,
     log_stalled: Duration,
     apply_stalled: Duration,
+    /// The largest allowance during that stall.
+    apply_allowance: Duration,
     not_callable: Duration,
+}
+
+/// Committed entries wait, and applying has made no progress since the last heartbeat.
+#[derive(Clone, Copy)]
+pub(super) struct ApplyStall {
+    /// How long a large entry and its flush may take on a healthy disk.
+    pub allowance: Duration,
 }
 
 /// How a leadership ends.
@@ -86,7 +95,7 @@ impl LeaderHealth {
         self,
         quorum: Quorum,
         log_stalled: Duration,
-        is_apply_stalled: bool,
+        apply_stall: Option<ApplyStall>,
         timeouts: &Timeouts,
     ) -> LeaderHealth {
         assert!(quorum.cut_off <= quorum.answering);
@@ -98,7 +107,9 @@ impl LeaderHealth {
             quorum,
             no_quorum: longer(self.no_quorum).min(quorum.silence),
             log_stalled: longer(self.log_stalled).min(log_stalled),
-            apply_stalled: longer_if(is_apply_stalled, self.apply_stalled),
+            apply_stalled: longer_if(apply_stall.is_some(), self.apply_stalled),
+            apply_allowance: apply_stall
+                .map_or(Duration::ZERO, |stall| stall.allowance.max(self.apply_allowance)),
             not_callable: longer_if(callers < quorum.needed, self.not_callable),
         }
     }
@@ -106,8 +117,9 @@ impl LeaderHealth {
     /// Whether the leadership must end.
     pub(super) fn judge(&self, timeouts: &Timeouts) -> Option<Exit> {
         let Quorum { majority, others, answering, .. } = self.quorum;
+        let apply_stalled = self.apply_stalled.saturating_sub(self.apply_allowance);
         // The voters that do not answer this member may still answer its successor.
-        let useless_for = self.not_callable.max(self.apply_stalled);
+        let useless_for = self.not_callable.max(apply_stalled);
         let may_be_partitioned = others >= majority && useless_for >= timeouts.hung_disk;
         if self.no_quorum >= timeouts.resign_without_quorum {
             Some(Exit::Resign(Cause::NoQuorum))
@@ -116,7 +128,7 @@ impl LeaderHealth {
             (hangs && others >= majority).then_some(Exit::Resign(Cause::LogStalled))
         } else if self.log_stalled >= timeouts.log_stall {
             Some(Exit::HandOver(Cause::LogStalled))
-        } else if self.apply_stalled >= timeouts.hung_disk {
+        } else if apply_stalled >= timeouts.hung_disk {
             Some(Exit::HandOver(Cause::ApplyStalled))
         } else if self.not_callable >= timeouts.election {
             Some(Exit::HandOver(Cause::NotCallable))
@@ -154,11 +166,25 @@ mod tests {
             let quorum = Quorum { majority: 2, needed: 1, others, answering, cut_off, silence };
             let (timeouts, mut health) = (&Timeouts::of_etcd(), LeaderHealth::default());
             let ended = (1..=100).find_map(|heartbeat| {
-                let is_stalled = fault == Some(ApplyStalled);
-                health = health.tick(quorum, lasts(LogStalled), is_stalled, timeouts);
+                let stall = ApplyStall { allowance: Duration::ZERO };
+                let stall = (fault == Some(ApplyStalled)).then_some(stall);
+                health = health.tick(quorum, lasts(LogStalled), stall, timeouts);
                 Some((heartbeat * 100, health.judge(timeouts)?))
             });
             assert_eq!(ended, expected, "rule {rule}: {fault:?}, {quorum:?}");
         }
+    }
+
+    #[test]
+    fn a_large_entry_extends_the_limit_and_a_hung_disk_still_ends_the_leadership() {
+        let quorum = Quorum { majority: 2, needed: 1, others: 2, answering: 2, ..<_>::default() };
+        let (timeouts, mut health) = (&Timeouts::of_etcd(), LeaderHealth::default());
+        let ended = (1..=1_000).find(|heartbeat| {
+            // The flush ends a moment before the next entry is applied.
+            let allowance = Duration::from_secs(if *heartbeat < 100 { 20 } else { 0 });
+            health = health.tick(quorum, Duration::ZERO, Some(ApplyStall { allowance }), timeouts);
+            health.judge(timeouts).is_some()
+        });
+        assert_eq!(ended, Some(250));
     }
 }

@@ -13,7 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
-use super::health::{Exit, LeaderHealth, Quorum};
+use super::health::{ApplyStall, Exit, LeaderHealth, Quorum};
 use crate::humanize::humanize_duration;
 use crate::raft::Consensus;
 use crate::raft::replication::followers::Contact;
@@ -86,13 +86,15 @@ impl<R: AsyncRuntime> Consensus<R> {
                 let metrics = self.metrics.borrow_watched();
                 (metrics.last_applied, metrics.local_committed)
             };
-            let progress = (applied, (self.apply_progress)());
+            let apply = (self.apply_progress)();
+            let progress = (applied, apply.deleted_keys);
             let is_apply_stalled = applied < committed && progress == former_progress;
+            let apply_stall = is_apply_stalled.then_some(ApplyStall { allowance: apply.allowance });
             former_progress = progress;
             let (quorum, _) = self.contact_with_voters();
             context.state().followers.note_quorum(quorum.silence, quorum.cut_off > 0);
 
-            health = health.tick(quorum, context.log.stalled_for(), is_apply_stalled, timeouts);
+            health = health.tick(quorum, context.log.stalled_for(), apply_stall, timeouts);
             if let Some(exit) = health.judge(timeouts) {
                 return Some(exit);
             }

@@ -20,9 +20,10 @@ use super::snapshot::{self, RaftSnapshot};
 use crate::api::coraclepb::Command;
 use crate::apply::{self, Applier, Outcome, Reply};
 use crate::error::Fatal;
+use crate::limits::BYTES_PER_KEY;
 use crate::lineage::AppliedCommand;
 use crate::meters::Meters;
-use crate::platform::{Clock, Worker};
+use crate::platform::{Clock, Worker, yield_now};
 use crate::raft::types::{
     CommittedLeaderId, LogId, Membership, Payload, StoredMembership, TypeConfig,
 };
@@ -33,6 +34,8 @@ use crate::trace::{Change, Event, Trace, change_of_command};
 const APPLY_GROUP: usize = 256;
 /// A group also ends at this size, in bytes.
 const APPLY_GROUP_BYTES: usize = 8 << 20;
+/// How long a slow machine may need to delete one key, or to flush one record.
+const TIME_PER_KEY: Duration = Duration::from_micros(20);
 
 type Group<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
 type Meta = SnapshotMeta<CommittedLeaderId, Membership>;
@@ -48,9 +51,29 @@ pub struct StateMachine {
     read_entries: EntryReader,
     /// If more applied bytes than this are only in memory, applying waits for a flush.
     max_pending_bytes: usize,
-    /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
-    long_apply_keys: usize,
+    /// See [`STEP_KEYS`](crate::limits::STEP_KEYS).
+    step_keys: usize,
+    /// The work on the node's thread since this task last yielded, in the same unit.
+    work: usize,
+    /// The work of the long entry that is being applied, or 0.
+    long_work: Arc<AtomicUsize>,
     shared: Arc<StateMachineShared>,
+}
+
+/// The thread on which entries are applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Thread {
+    Node,
+    Worker,
+}
+
+/// What tells a leader whether applying is slow or hangs.
+#[derive(Clone, Copy, Default)]
+pub(in crate::raft) struct ApplyProgress {
+    /// Grows while a long entry deletes keys.
+    pub deleted_keys: u64,
+    /// For how long the current long entry and the next flush may show no progress.
+    pub allowance: Duration,
 }
 
 /// What the node shares with its state machine.
@@ -137,7 +160,7 @@ impl StateMachine {
         shared: Arc<StateMachineShared>,
         log: DurableEnd,
         read_entries: EntryReader,
-        long_apply_keys: usize,
+        step_keys: usize,
     ) -> Result<StateMachine, Fatal> {
         let (applied, membership) = snapshot::load_applied(&applier.backend)?;
         shared.applied.advance(applied.map_or(0, |id| id.index));
@@ -149,7 +172,9 @@ impl StateMachine {
             log,
             read_entries,
             max_pending_bytes,
-            long_apply_keys,
+            step_keys,
+            work: 0,
+            long_work: Arc::default(),
             shared,
         })
     }
@@ -179,47 +204,58 @@ impl StateMachine {
         Ok(entries.into_iter().zip(responders).collect())
     }
 
-    /// Applies all of `group`. A long entry is applied on the backend's worker, so that this thread
-    /// goes on sending heartbeats.
+    /// Applies all of `group`. So that this thread goes on sending heartbeats, a long entry is
+    /// applied on the backend's worker, and short ones in steps.
     async fn apply_all<R: AsyncRuntime>(&mut self, group: &mut Group<R>) -> Result<(), Fatal> {
-        loop {
-            self.make_room().await?;
-            self.apply_group(group, Some(self.long_apply_keys))?;
-            if !group.is_empty() && self.is_over_limit() {
-                continue;
+        while !group.is_empty() {
+            if self.work >= self.step_keys {
+                self.work = 0;
+                yield_now().await;
             }
-            let Some(long) = group.pop_front() else { return Ok(()) };
-            let mut machine = self.clone();
-            let apply = move || machine.apply_group(&mut [long].into(), None).map(|()| machine);
-            *self = crate::platform::on_worker(&self.shared.worker, apply).await?;
-            if group.is_empty() {
-                return Ok(());
+            self.make_room().await?;
+            let is_next_long = self.apply_group(group, Thread::Node)?;
+            if let Some(long) = group.pop_front_if(|_| is_next_long && !self.is_over_limit()) {
+                let mut machine = self.clone();
+                let apply = move || {
+                    machine.apply_group(&mut [long].into(), Thread::Worker).map(|_| machine)
+                };
+                *self = crate::platform::on_worker(&self.shared.worker, apply).await?;
+                self.work = 0;
+                self.long_work.store(0, Ordering::Relaxed);
             }
         }
+        Ok(())
     }
 
     fn is_over_limit(&self) -> bool {
         self.applier.backend.pending_bytes() > self.max_pending_bytes
     }
 
-    /// Returns a number that grows while a long entry is being applied.
-    pub(in crate::raft) fn progress(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
-        let store = Arc::downgrade(&self.applier.store);
-        move || store.upgrade().map_or(0, |store| store.deleted_keys())
+    pub(in crate::raft) fn progress(&self) -> impl Fn() -> ApplyProgress + Send + Sync + use<> {
+        let (applier, long_work) = (Arc::downgrade(&self.applier), self.long_work.clone());
+        move || {
+            let Some(applier) = applier.upgrade() else { return ApplyProgress::default() };
+            let keys = long_work.load(Ordering::Relaxed) + applier.backend.unflushed_records();
+            let allowance = TIME_PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX);
+            ApplyProgress { deleted_keys: applier.store.deleted_keys(), allowance }
+        }
     }
 
-    /// Applies consecutive entries, then answers all of them. Stops before an entry that takes as
-    /// long as deleting `long_keys` keys, and when a flush is needed.
+    /// Applies consecutive entries, then answers all of them. On the node's thread, it stops after
+    /// the work of a step, when a flush is needed, and before a long entry. Returns whether it has
+    /// stopped before such an entry.
     fn apply_group<R: AsyncRuntime>(
         &mut self,
         group: &mut Group<R>,
-        long_keys: Option<usize>,
-    ) -> Result<(), Fatal> {
+        thread: Thread,
+    ) -> Result<bool, Fatal> {
+        let mut is_next_long = false;
         let mut answers = Vec::with_capacity(group.len());
         {
             // After an error in the middle the batch stays open, so none of it ever becomes
             // durable.
-            let batch = self.applier.backend.batch();
+            let backend = self.applier.backend.clone();
+            let batch = backend.batch();
             let mut has_begun = false;
             while let Some((entry, responder)) = group.pop_front() {
                 let decoded = match &entry.payload {
@@ -232,12 +268,13 @@ impl StateMachine {
                         && (responder.is_some() || self.shared.forwarded.awaits(*id))
                 });
                 let permitted = self.applier.permitted(decoded, is_awaited);
-                if let (Some(keys), Ok(command @ Command { request: Some(_), .. })) =
-                    (long_keys, &permitted.command)
-                    && (self.is_long(command, keys) || (has_begun && self.is_over_limit()))
-                {
-                    group.push_front((entry, responder));
-                    break;
+                if let Ok(command @ Command { request: Some(_), .. }) = &permitted.command {
+                    let pauses = has_begun && (self.work >= self.step_keys || self.is_over_limit());
+                    is_next_long = !pauses && !self.take_on(command, thread);
+                    if pauses || is_next_long {
+                        group.push_front((entry, responder));
+                        break;
+                    }
                 }
                 has_begun = true;
                 let log_id = entry.log_id();
@@ -252,6 +289,7 @@ impl StateMachine {
                         Ok(Reply::Empty)
                     }
                     EntryPayload::Normal(command) => {
+                        self.work += command.0.len() / BYTES_PER_KEY;
                         let start = self.shared.clock.now();
                         let (id, operation, outcome) =
                             self.applier.apply_permitted(log_id.index, permitted)?;
@@ -276,14 +314,24 @@ impl StateMachine {
                 responder.send(outcome);
             }
         }
-        Ok(())
+        Ok(is_next_long)
     }
 
-    /// Whether `command` takes as long as deleting `keys` keys. A comparison's mark reads all
-    /// leases.
-    fn is_long(&self, command: &Command, keys: usize) -> bool {
-        command.request.as_ref().is_some_and(|request| self.applier.is_long(request, keys))
-            || (command.comparison_mark.is_some() && self.applier.lessor.count() >= keys)
+    /// Counts the work of `command`. Returns false if it is too much for `thread`.
+    fn take_on(&mut self, command: &Command, thread: Thread) -> bool {
+        let most = if thread == Thread::Node { self.step_keys } else { usize::MAX };
+        let work = match &command.request {
+            // A comparison's mark reads all leases.
+            _ if command.comparison_mark.is_some() => self.applier.lessor.count(),
+            Some(request) => self.applier.work(request, most),
+            None => 0,
+        };
+        match thread {
+            Thread::Node if work >= most => return false,
+            Thread::Node => self.work += work.max(1),
+            Thread::Worker => self.long_work.store(work, Ordering::Relaxed),
+        }
+        true
     }
 
     fn store_applied(&self) {
@@ -544,7 +592,9 @@ mod tests {
         };
         let entries = futures_util::stream::iter(indexes.map(named));
         let applied = RaftStateMachine::<TypeConfig<StepRuntime>>::apply(machine, entries);
-        applied.now_or_never().expect("the worker works at once")
+        let mut applied = std::pin::pin!(applied);
+        // The worker works at once, so the task only yields.
+        std::iter::repeat_with(|| applied.as_mut().now_or_never()).flatten().next().unwrap()
     }
 
     fn entry(index: u64, request: Option<Request>) -> EntryResponder<TypeConfig<StepRuntime>> {
@@ -570,6 +620,17 @@ mod tests {
     }
 
     #[test]
+    fn short_entries_add_up_to_a_step_also_in_separate_groups() {
+        let mut machine = open(&MemoryDisk::default());
+        let yields = (1..=9).map(|index| {
+            let mut group = [entry(index, put("a"))].into();
+            let mut applied = std::pin::pin!(machine.apply_all(&mut group));
+            std::iter::repeat_with(|| applied.as_mut().now_or_never()).position(|it| it.is_some())
+        });
+        assert_eq!(Vec::from_iter(yields.flatten()), [0, 0, 0, 1, 0, 0, 1, 0, 0]);
+    }
+
+    #[test]
     fn applying_pauses_while_too_much_is_only_in_memory() {
         let mut machine = open(&MemoryDisk::default());
         let mut highest = [0, 0];
@@ -589,17 +650,18 @@ mod tests {
     fn an_interrupted_group_is_applied_again_from_its_beginning() {
         let disk = MemoryDisk::default();
         let mut machine = open(&disk);
-        machine.apply_group(&mut [entry(1, put("a"))].into(), None).unwrap();
+        machine.apply_group(&mut [entry(1, put("a"))].into(), Thread::Worker).unwrap();
         machine.applier.backend.flush().unwrap();
         // The second entry has an unknown kind.
-        let broken = machine.apply_group(&mut [entry(2, put("b")), entry(3, None)].into(), None);
+        let broken =
+            machine.apply_group(&mut [entry(2, put("b")), entry(3, None)].into(), Thread::Worker);
         assert!(broken.is_err());
         assert!(machine.applier.backend.flush().is_err(), "half of it must not become durable");
         drop(machine);
         let mut machine = open(&disk);
         assert_eq!(machine.applied.map(|log_id| log_id.index), Some(1));
         assert_eq!(machine.applier.store.current_revision(), 2);
-        machine.apply_group(&mut [entry(2, put("b"))].into(), None).unwrap();
+        machine.apply_group(&mut [entry(2, put("b"))].into(), Thread::Worker).unwrap();
         assert_eq!(machine.applier.store.current_revision(), 3, "it took place once");
     }
 }

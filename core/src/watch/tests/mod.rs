@@ -4,6 +4,7 @@ mod behaviour;
 mod load;
 mod randomized;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -17,13 +18,17 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
-use crate::error::{Error, Fatal};
+use crate::error::{Answer, Error, Fatal};
+use crate::key_range::KeyRange;
 use crate::limits::WATCH_BATCH_BYTES;
+use crate::mvcc::{ChangeSearch, NumberedEvent};
 use crate::sync::Mutex;
 
 /// A store that keeps everything, but refuses compacted revisions. Revision 1 is empty.
 pub(super) struct TestStore {
     state: Mutex<StoreState>,
+    /// A revision with more events is unlisted.
+    step_keys: usize,
     /// The number of calls to [`History::events`].
     pub(super) reads: AtomicUsize,
     /// The same for [`History::value_at`].
@@ -74,9 +79,25 @@ impl TestStore {
                 },
             }
         });
-        let entry = RevisionEvents { revision, events: events.collect() };
+        let entry = RevisionEvents::listed(revision, events.collect());
         self.state.lock().log.push(entry.clone());
-        entry
+        self.as_read(&entry)
+    }
+
+    fn as_read(&self, entry: &RevisionEvents) -> RevisionEvents {
+        let keys = || entry.events.iter().map(|event| &event.kv.as_ref().unwrap().key);
+        if entry.events.len() <= self.step_keys {
+            return entry.clone();
+        }
+        let end = [keys().max().unwrap(), &b"\0"[..]].concat().into();
+        RevisionEvents::unlisted(entry.revision, (keys().min().unwrap().clone(), Some(end)))
+    }
+
+    /// The events of `revision`, unless it is compacted.
+    fn numbered(&self, revision: i64) -> Result<Vec<NumberedEvent>, Error> {
+        let events = self.between(revision, revision).remove(0).events;
+        let events = (0..).zip(events).map(|(sub, event)| NumberedEvent { sub, event });
+        (revision >= self.compact_revision()).then(|| events.collect()).ok_or(Error::Compacted)
     }
 
     /// The key-value of `key` before `revision`, even if it is compacted.
@@ -114,9 +135,29 @@ impl History for TestStore {
                 break;
             }
             bytes += revision_bytes(entry);
-            read.push(entry.clone());
+            read.push(self.as_read(entry));
         }
         Ok(Ok(read))
+    }
+
+    fn search_changes(
+        &self,
+        range: &KeyRange<&[u8]>,
+        revision: i64,
+        search: &mut ChangeSearch,
+    ) -> Result<usize, Error> {
+        let mut events = self.numbered(revision)?;
+        events.retain(|it| range.contains(&it.event.kv.as_ref().unwrap().key));
+        events.iter().for_each(|it| search.found(it.sub));
+        search.is_complete = true;
+        Ok(events.len())
+    }
+
+    fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
+        let events = self.numbered(revision).map(|events| {
+            events.into_iter().filter(|it| subs.contains(&it.sub)).take(self.step_keys).collect()
+        });
+        Ok(events)
     }
 
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
@@ -145,6 +186,7 @@ impl Harness {
     pub(super) fn with(options: WatchOptions) -> Harness {
         let store = Arc::new(TestStore {
             state: Mutex::new(StoreState { log: Vec::new(), compacted: -1 }),
+            step_keys: options.step_keys,
             reads: AtomicUsize::new(0),
             lookups: AtomicUsize::new(0),
         });

@@ -127,7 +127,10 @@ impl Checked {
             self.seen.canceled += 1;
             if response.compact_revision != 0 {
                 self.seen.compacted += 1;
-                assert_eq!(expected.partial, []);
+                // Only an unlisted revision can be compacted between its fragments.
+                let begun = expected.partial.first().map(mod_revision);
+                let begun = begun.map(|revision| store.between(revision, revision).remove(0));
+                assert!(begun.is_none_or(|entry| entry.events.len() > store.step_keys));
                 assert!(response.compact_revision <= store.compact_revision());
                 assert!(expected.next < response.compact_revision);
             }
@@ -237,12 +240,13 @@ fn commit(harness: &Harness, random: &mut Random) -> RevisionEvents {
     harness.store.commit(&changes)
 }
 
-fn run(seed: u64, seen: &mut Seen) {
+fn run(seed: u64, step_keys: usize, seen: &mut Seen) {
     let random = &mut Random(seed);
     let harness = Harness::with(WatchOptions {
         max_request_bytes: 1,
         ring_revisions: usize::try_from(1 + random.below(12)).unwrap(),
         ring_bytes: 1_000_000,
+        step_keys,
         ..WatchOptions::default()
     });
     let mut unpublished = Vec::new();
@@ -311,10 +315,19 @@ fn run(seed: u64, seen: &mut Seen) {
 
 #[test]
 fn watch_14_random_watchers_receive_exactly_the_events_of_the_model() {
+    run_seeds(WatchOptions::default().step_keys);
+}
+
+#[test]
+fn watch_14_so_they_do_if_many_revisions_are_unlisted() {
+    run_seeds(2);
+}
+
+fn run_seeds(step_keys: usize) {
     let mut seen = Seen::default();
     for seed in 0..40 {
         println!("seed {seed}");
-        run(seed, &mut seen);
+        run(seed, step_keys, &mut seen);
     }
     let rarest = [seen.progress, seen.fragments, seen.canceled, seen.several_revisions];
     assert!(rarest.into_iter().min() > Some(50) && seen.compacted > 10, "{seen:?}");

@@ -75,7 +75,7 @@ const LOW_LIMITS: Limits = Limits {
     ..LIMITS
 };
 /// The low limits of the simulator, whose nodes also lose unsynced writes.
-const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, long_apply_keys: 3, ..LOW_LIMITS };
+const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, step_keys: 3, ..LOW_LIMITS };
 
 /// A process: a disk, and at most one node that uses it.
 pub struct NodeProcess {

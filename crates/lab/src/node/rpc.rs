@@ -12,7 +12,8 @@ use coracle_core::api::etcdserverpb::{
     LeaseKeepAliveRequest, RangeRequest, SnapshotRequest, WatchRequest,
 };
 use coracle_core::auth::Caller;
-use coracle_core::error::Error;
+use coracle_core::error::{Code, Error};
+use coracle_core::node::KeepAliveStep;
 use coracle_core::platform::step::{Executor, Tag};
 use futures_channel::mpsc;
 use futures_util::StreamExt;
@@ -248,11 +249,18 @@ async fn keep_alive(
     mut requests: mpsc::UnboundedReceiver<Vec<u8>>,
     replies: &Replies,
 ) -> Result<(), Failure> {
-    while let Some(data) = requests.next().await {
-        let request: LeaseKeepAliveRequest = decode(data)?;
-        replies.send(&node.lease_keep_alive(by, request).await.map_err(failure)?);
+    let mut renewals = node.keep_alive(by);
+    loop {
+        let request = async {
+            let request = LeaseKeepAliveRequest::decode(Bytes::from(requests.next().await?));
+            Some(request.map_err(|error| Error::Other(Code::InvalidArgument, error.to_string())))
+        };
+        match renewals.next(request).await.map_err(failure)? {
+            KeepAliveStep::Read => {}
+            KeepAliveStep::Answer(response) => replies.send(&response),
+            KeepAliveStep::End => return Ok(()),
+        }
     }
-    Ok(())
 }
 
 async fn snapshot(

@@ -11,7 +11,7 @@ use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::coraclepb::{Asker, AuthCommand, Command};
 use coracle_core::api::etcdserverpb::TxnRequest;
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
-use coracle_core::apply::{Applier, LeaseKeeper, Permit};
+use coracle_core::apply::{Applier, Permit};
 use coracle_core::auth::Identity;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::Members;
@@ -79,11 +79,7 @@ fn settle(applier: &Applier, index: u64, entry: &mut Option<Command>) -> Result<
     let permit = Permit { auth: &applier.auth, leases: &*applier.lessor, who: &who };
     let permitted = match &request {
         // etcd checks only the keys.
-        Request::LeaseRevoke(lease)
-            if LeaseKeeper::every_key(&*applier.lessor, lease.id, &mut |_| false) =>
-        {
-            Ok(())
-        }
+        Request::LeaseRevoke(lease) if applier.lessor.key_count(lease.id) == 0 => Ok(()),
         // Only later releases accept an administrator whose token is outdated.
         Request::LeaseRevoke(_)
             if applier.auth.is_enabled()

@@ -1,0 +1,156 @@
+//! One stream of Lease.LeaseKeepAlive: its renewals overlap, and are answered in order. LEASE-05.
+//!
+//! A client library renews all its leases on one stream, and each renewal takes a round trip to a
+//! majority. One that must wait for the log delays the later answers, but not the later renewals.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use crate::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::node::Node;
+use crate::raft::types::AsyncRuntime;
+
+/// A stream may have this many renewals under way, however many other streams there are.
+const LEAST_OVERLAP: usize = 4;
+/// For each of those, this many answers may wait behind an earlier one.
+const ANSWERS_PER_RENEWAL: usize = 16;
+
+type Answer = Result<LeaseKeepAliveResponse, Error>;
+
+pub struct NodeKeepAlive<'a, R: AsyncRuntime> {
+    node: &'a Node<R>,
+    by: &'a Caller,
+    running: FuturesUnordered<BoxFuture<'a, Renewed>>,
+    /// One for each unanswered request, in their order; `None` while it is running.
+    answers: VecDeque<Option<Answer>>,
+    /// How many answers were returned.
+    answered: u64,
+    has_last_request: bool,
+    /// Whether it counts among the node's streams with running renewals.
+    is_counted: bool,
+}
+
+struct Renewed {
+    /// The number of its request.
+    number: u64,
+    answer: Answer,
+}
+
+/// What [`NodeKeepAlive::next`] has done.
+#[derive(Debug, PartialEq)]
+pub enum KeepAliveStep {
+    /// It has taken the request, or the end of the requests.
+    Read,
+    /// The host must send this.
+    Answer(LeaseKeepAliveResponse),
+    /// The client has finished its side, and has all answers.
+    End,
+}
+
+impl<R: AsyncRuntime> Node<R> {
+    /// Opens a stream of renewals.
+    pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a, R> {
+        NodeKeepAlive {
+            node: self,
+            by,
+            running: FuturesUnordered::new(),
+            answers: VecDeque::new(),
+            answered: 0,
+            has_last_request: false,
+            is_counted: false,
+        }
+    }
+}
+
+impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
+    /// Waits for the next answer, or for the client's next `request`, which is `None` at the end of
+    /// its side. That future may be dropped unfinished. An error comes after all earlier answers,
+    /// and ends the stream.
+    pub async fn next(
+        &mut self,
+        request: impl Future<Output = Option<Result<LeaseKeepAliveRequest, Error>>>,
+    ) -> Result<KeepAliveStep, Error> {
+        let mut request = pin!(request);
+        poll_fn(|cx| match self.poll_answer(cx) {
+            Poll::Pending if self.has_room() => request.as_mut().poll(cx).map(|request| {
+                self.take(request);
+                Ok(KeepAliveStep::Read)
+            }),
+            polled => polled,
+        })
+        .await
+    }
+
+    /// Whether every request has its answer.
+    pub fn is_idle(&self) -> bool {
+        self.answers.is_empty()
+    }
+
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<KeepAliveStep, Error>> {
+        while let Poll::Ready(Some(Renewed { number, answer })) = self.running.poll_next_unpin(cx) {
+            self.answers[(number - self.answered) as usize] = Some(answer);
+        }
+        self.count(!self.running.is_empty());
+        if let Some(answer) = self.answers.pop_front_if(|first| first.is_some()).flatten() {
+            self.answered += 1;
+            if self.answers.is_empty() {
+                self.answers.shrink_to(LEAST_OVERLAP);
+            }
+            return Poll::Ready(answer.map(KeepAliveStep::Answer));
+        }
+        match self.has_last_request && self.is_idle() {
+            true => Poll::Ready(Ok(KeepAliveStep::End)),
+            false => Poll::Pending,
+        }
+    }
+
+    /// The streams with running renewals share the member's limit equally.
+    fn has_room(&self) -> bool {
+        let streams = self.node.counters.renewing_streams.load(Relaxed).max(1);
+        let share = (self.node.config.limits.overlapping_renewals / streams).max(LEAST_OVERLAP);
+        !self.has_last_request
+            && self.running.len() < share
+            && self.answers.len() < share * ANSWERS_PER_RENEWAL
+    }
+
+    fn take(&mut self, request: Option<Result<LeaseKeepAliveRequest, Error>>) {
+        match request {
+            Some(Ok(request)) => {
+                let (node, by) = (self.node, self.by);
+                let number = self.answered + self.answers.len() as u64;
+                self.answers.push_back(None);
+                self.running.push(Box::pin(async move {
+                    Renewed { number, answer: node.lease_keep_alive(by, request).await }
+                }));
+            }
+            Some(Err(error)) => {
+                self.answers.push_back(Some(Err(error)));
+                self.has_last_request = true;
+            }
+            None => self.has_last_request = true,
+        }
+    }
+
+    fn count(&mut self, is_renewing: bool) {
+        let streams = &self.node.counters.renewing_streams;
+        match (std::mem::replace(&mut self.is_counted, is_renewing), is_renewing) {
+            (false, true) => _ = streams.fetch_add(1, Relaxed),
+            (true, false) => _ = streams.fetch_sub(1, Relaxed),
+            _ => {}
+        }
+    }
+}
+
+impl<R: AsyncRuntime> Drop for NodeKeepAlive<'_, R> {
+    fn drop(&mut self) {
+        self.count(false);
+    }
+}
