@@ -19,8 +19,8 @@ use crate::front::rounds::caller_id;
 
 /// The most lines that limits write to the log between two rotations.
 const LOGGED_LINES: u64 = 20;
-/// A caller's leases are checked so rarely that each tick checks this many on average.
-const LEASES_PER_TICK: u64 = 5_000;
+/// Each tick checks this many of a caller's leases.
+const LEASES_PER_TICK: usize = 5_000;
 /// After this time, a grant without a result whose lease does not exist counts as failed.
 const GRANT_DOUBT: Duration = Duration::from_secs(5);
 
@@ -78,6 +78,8 @@ struct State {
     /// The leases include those that are being granted.
     held: [u64; Resource::ALL.len()],
     leases: BTreeSet<i64>,
+    /// The lease at which the next check begins.
+    unchecked: i64,
     unanswered: Vec<Unanswered>,
     earlier: Period,
     current: Period,
@@ -137,6 +139,7 @@ impl Account {
             budget: None,
             held: Default::default(),
             leases: BTreeSet::new(),
+            unchecked: i64::MIN,
             unanswered: Vec::new(),
             earlier: Period::new(),
             current: Period::new(),
@@ -218,7 +221,7 @@ impl Account {
     }
 
     /// Forgets leases that have expired, or that another caller or member has revoked.
-    pub(super) fn check_leases(&self, tick: u64, exists: impl Fn(i64) -> bool) {
+    pub(super) fn check_leases(&self, exists: impl Fn(i64) -> bool) {
         let unanswered = std::mem::take(&mut self.state.lock().unanswered);
         for grant in unanswered {
             if exists(grant.lease) {
@@ -229,12 +232,14 @@ impl Account {
                 self.release(Resource::Leases, 1);
             }
         }
-        let state = self.state.lock();
-        if tick.is_multiple_of(1 + state.leases.len() as u64 / LEASES_PER_TICK) {
-            let leases = Vec::from_iter(state.leases.iter().copied());
-            drop(state);
-            leases.into_iter().filter(|id| !exists(*id)).for_each(|id| self.revoked(id));
-        }
+        let leases = {
+            let State { leases, unchecked, .. } = &mut *self.state.lock();
+            let mut rest = leases.range(*unchecked..).copied();
+            let checked = Vec::from_iter(rest.by_ref().take(LEASES_PER_TICK));
+            *unchecked = rest.next().unwrap_or(i64::MIN);
+            checked
+        };
+        leases.into_iter().filter(|id| !exists(*id)).for_each(|id| self.revoked(id));
     }
 
     /// Counts what `limit` has done, and logs the first such effect of each period.

@@ -35,6 +35,8 @@ pub(super) enum Kind {
         has_value: bool,
     },
     Login,
+    /// Sets a password. It takes turns with logins, which use the same threads.
+    Password,
     Read,
     /// A read of a range of keys.
     List,
@@ -45,7 +47,7 @@ pub(super) enum Kind {
     Revoke {
         lease: i64,
     },
-    /// `Lock` and `Campaign`, which write and then wait for other clients.
+    /// `Lock` and `Campaign`, which write and then watch the keys of other clients.
     Lock,
     /// `Unlock` and `Resign`.
     Unlock,
@@ -105,6 +107,10 @@ fn kind_of(request: &dyn Any) -> Kind {
         Kind::Revoke { lease: *id }
     } else if request.is::<pb::AuthenticateRequest>() {
         Kind::Login
+    } else if request.is::<pb::AuthUserAddRequest>()
+        || request.is::<pb::AuthUserChangePasswordRequest>()
+    {
+        Kind::Password
     } else if request.is::<lock::LockRequest>() || request.is::<election::CampaignRequest>() {
         Kind::Lock
     } else if request.is::<lock::UnlockRequest>() || request.is::<election::ResignRequest>() {

@@ -22,18 +22,22 @@ const UNQUEUED_BYTES: u64 = 16 << 10;
 /// How long a write whose end is unknown keeps its part of the window. Without that, a client
 /// whose deadlines pass just after its turns could fill the log.
 const UNKNOWN_END: Duration = Duration::from_millis(50);
-const LOGIN_WAIT: Duration = Duration::from_secs(60);
+/// One thread checks about 10,000 passwords in this time.
+const LOGIN_WAIT: Duration = Duration::from_secs(600);
+/// While the waiting logins cost more than this together, a caller may add only a few.
+const WAITING_LOGIN_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Work {
-    /// The cost is in bytes.
+    /// Shared by bytes.
     Write,
-    /// Each costs 1.
+    /// Shared by number.
     Login,
 }
 
 pub(super) struct Lane {
     longest_wait: Duration,
+    waiting_bytes: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -68,7 +72,7 @@ impl Lane {
 
     fn new(capacity: Capacity, longest_wait: Duration) -> Lane {
         let state = State { capacity, running: 0, waiting: FairQueue::default(), tickets: 0 };
-        Lane { longest_wait, state: Mutex::new(state) }
+        Lane { longest_wait, waiting_bytes: AtomicU64::new(0), state: Mutex::new(state) }
     }
 }
 
@@ -94,7 +98,7 @@ pub(super) struct Ticket {
     session: Arc<Session>,
     work: Work,
     position: Position,
-    cost: u64,
+    bytes: u64,
     /// `None` once the call knows that it has its turn.
     turn: Option<oneshot::Receiver<()>>,
     pub(super) was_applied: bool,
@@ -108,6 +112,11 @@ impl Work {
         }
     }
 
+    /// How much of its lane a call takes.
+    fn cost(self, bytes: u64) -> u64 {
+        if self == Work::Write { bytes } else { 1 }
+    }
+
     fn own_costs(self, session: &Session) -> &AtomicU64 {
         match self {
             Work::Write => &session.account.writing,
@@ -117,8 +126,9 @@ impl Work {
 }
 
 impl Ticket {
-    pub(super) fn take(session: Arc<Session>, work: Work, cost: u64) -> Ticket {
-        let own_costs = work.own_costs(&session).fetch_add(cost, Relaxed) + cost;
+    pub(super) fn take(session: Arc<Session>, work: Work, bytes: u64) -> Ticket {
+        let own_costs = work.own_costs(&session).fetch_add(bytes, Relaxed) + bytes;
+        let cost = work.cost(bytes);
         let mut state = work.lane(&session).state.lock();
         state.tickets += 1;
         let position = Position {
@@ -138,7 +148,7 @@ impl Ticket {
             Some(turn)
         };
         drop(state);
-        Ticket { session, work, position, cost, turn, was_applied: false }
+        Ticket { session, work, position, bytes, turn, was_applied: false }
     }
 
     pub(super) fn must_wait(&self) -> bool {
@@ -148,10 +158,15 @@ impl Ticket {
     /// Returns the time by which the work must end.
     /// Fails as the node does when it is too busy for this kind of work.
     pub(super) async fn wait(&mut self) -> Result<Instant, Error> {
-        let deadline = Instant::now() + self.work.lane(&self.session).longest_wait;
+        let lane = self.work.lane(&self.session);
+        let deadline = Instant::now() + lane.longest_wait;
         let Some(turn) = &mut self.turn else { return Ok(deadline) };
         let own_costs = self.work.own_costs(&self.session).load(Relaxed);
-        if self.work == Work::Login && own_costs > 4 * MAX_PASSWORD_JOBS as u64 {
+        let all = Counted::add(&lane.waiting_bytes, self.bytes);
+        if self.work == Work::Login
+            && all.before > WAITING_LOGIN_BYTES
+            && own_costs > UNQUEUED_BYTES
+        {
             return Err(Error::RequestTooManyRequests);
         }
         let _waiting = Counted::add(&self.session.account.waiting, 1);
@@ -173,12 +188,12 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.work.own_costs(&self.session).fetch_sub(self.cost, Relaxed);
+        self.work.own_costs(&self.session).fetch_sub(self.bytes, Relaxed);
         let mut state = self.work.lane(&self.session).state.lock();
         if self.turn.is_some() && state.waiting.remove(self.position) {
             return;
         }
-        state.running -= self.cost;
+        state.running -= self.work.cost(self.bytes);
         if let Capacity::Measured(window) = &mut state.capacity {
             window.ended(self.position.number, self.was_applied);
         }

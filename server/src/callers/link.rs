@@ -1,6 +1,7 @@
 //! A client's connection, and the users that call through it.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -214,6 +215,22 @@ impl Session {
             true => Standing::Excess { needed_until: Instant::now() + EXCESS_GRACE },
             false => Standing::Counted,
         };
+        Session::new(callers, account, connection, standing)
+    }
+
+    /// A session of `address` that counts as none of its connections.
+    pub(super) fn uncounted(callers: &Arc<Callers>, address: Option<IpAddr>) -> Arc<Session> {
+        let address = address.map(|address| address.to_canonical());
+        let account = callers.account(Names { address, ..Names::default() });
+        Session::new(callers, account, u64::MAX, Standing::Uncounted)
+    }
+
+    fn new(
+        callers: &Arc<Callers>,
+        account: Arc<Account>,
+        connection: u64,
+        standing: Standing,
+    ) -> Arc<Session> {
         Arc::new(Session {
             callers: callers.clone(),
             usage: Arc::new(Usage::new(account.names.clone())),
@@ -223,7 +240,7 @@ impl Session {
             vital_calls: AtomicU64::new(0),
             ending: CancellationToken::new(),
             first: Default::default(),
-            was_excess: is_excess.into(),
+            was_excess: matches!(standing, Standing::Excess { .. }).into(),
             standing: Mutex::new(standing),
         })
     }

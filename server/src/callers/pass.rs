@@ -1,6 +1,7 @@
 //! The way of one call through its caller's limits and its lane.
 
 use std::future::poll_fn;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -21,7 +22,7 @@ use super::budget::{Budget, Limit, Resource};
 use super::demand::{HEALTH_KEY, Kind, LARGEST_HEALTH_CHECK};
 use super::lane::{Ticket, Work};
 use super::link::EXCESS_GRACE;
-use super::{Demand, Session};
+use super::{Callers, Demand, Session};
 
 /// How long a call waits for its rates. It is below etcdctl's timeout of 5 seconds, so that the
 /// client learns the reason.
@@ -39,6 +40,8 @@ pub(crate) struct Pass {
     prepaid: Option<Prepaid>,
     /// The lease that it grants, which counts for its caller already.
     lease: Option<i64>,
+    /// The member watches keys for a call that waits for a lock.
+    watchers: Option<Watchers>,
     /// Whether it keeps a connection open that is beyond the limit.
     is_vital: bool,
     /// Whether it has passed all limits because the value of [`HEALTH_KEY`] was small.
@@ -85,9 +88,12 @@ impl Pass {
             session.hold(Resource::Leases)?;
             self.lease = Some(lease);
         }
+        if self.demand.kind == Kind::Lock {
+            self.watchers.insert(Watchers::new(Some(session.clone()))).add()?;
+        }
         let mut ticket = match self.demand.kind {
             Kind::Monitoring | Kind::Read | Kind::List | Kind::Other => return Ok(()),
-            Kind::Login => Ticket::take(session, Work::Login, 1),
+            Kind::Login | Kind::Password => Ticket::take(session, Work::Login, self.demand.cost()),
             _ => Ticket::take(session, Work::Write, self.demand.cost()),
         };
         if ticket.must_wait() {
@@ -262,6 +268,20 @@ impl Pass {
     }
 }
 
+impl Callers {
+    /// Waits for the turn of a login at the console, which no limit applies to. The turn ends when
+    /// the result is dropped.
+    pub(crate) async fn console_login(
+        self: &Arc<Self>,
+        address: Option<IpAddr>,
+        bytes: usize,
+    ) -> Result<impl Send + use<>, Error> {
+        let cost = Demand { kind: Kind::Login, bytes: bytes as u64 }.cost();
+        let mut ticket = Ticket::take(Session::uncounted(self, address), Work::Login, cost);
+        ticket.wait().await.map(|_| ticket)
+    }
+}
+
 impl Drop for Pass {
     fn drop(&mut self) {
         self.settle(|| 0);
@@ -318,6 +338,7 @@ impl Session {
             Kind::Read
             | Kind::HealthKey { .. }
             | Kind::List
+            | Kind::Password
             | Kind::Write
             | Kind::Grant { .. }
             | Kind::Lock

@@ -163,9 +163,9 @@ async fn a_grant_counts_although_its_client_has_left() {
     call(&link, GRANT, 0).await.unwrap().failed(&Error::LeaseTTLTooLarge);
     assert_eq!([fate(&link, GRANT), fate(&link, GRANT)], [Fate::Passes, Fate::IsRefused]);
     let account = &callers.all_accounts()[0];
-    account.check_leases(1, |_| true);
+    account.check_leases(|_| true);
     assert_eq!(only_caller(&callers).leases, 1);
-    account.check_leases(2, |_| false);
+    account.check_leases(|_| false);
     assert_eq!(fate(&link, GRANT), Fate::Passes);
 }
 
@@ -274,4 +274,34 @@ async fn a_health_check_is_charged_if_its_answer_turns_out_large() {
     let check = call(&link, Kind::HealthKey { revision: 0, has_value: true }, 8);
     check.await.unwrap().answered(&|| 1_000_000);
     assert_eq!(fate(&link, Kind::Read), Fate::Waits);
+}
+
+#[tokio::test]
+async fn logins_wait_until_their_bytes_fill_the_queue_and_then_a_new_caller_still_may() {
+    let callers = with_rules("");
+    let [burst, other] = [1, 2].map(|host| connect(&callers, host));
+    let mut waiting = Vec::new();
+    let mut running = Vec::new();
+    for bytes in [10; 5_000].into_iter().chain([60 << 20]) {
+        let mut login = call(&burst, Kind::Login, bytes);
+        match (&mut login).now_or_never() {
+            Some(pass) => running.push(pass.unwrap()),
+            None => waiting.push(login),
+        }
+    }
+    assert_eq!(fate(&burst, Kind::Login), Fate::IsRefused);
+    assert_eq!(fate(&other, Kind::Password), Fate::Waits);
+    assert!(callers.console_login(None, 10).now_or_never().is_none());
+    waiting.pop();
+    assert_eq!(fate(&burst, Kind::Login), Fate::Waits);
+}
+
+#[tokio::test]
+async fn a_call_for_a_lock_counts_as_a_watcher_until_it_ends() {
+    let callers = with_rules("{address: '*', watchers: 1}");
+    let link = connect(&callers, 1);
+    let waiter = call(&link, Kind::Lock, 0).await.unwrap();
+    assert_eq!(fate(&link, Kind::Lock), Fate::IsRefused);
+    waiter.answered(&|| 0);
+    assert_eq!(fate(&link, Kind::Lock), Fate::Passes);
 }

@@ -118,7 +118,7 @@ impl Console {
         }
         match call.name.as_str() {
             GetSession::NAME => call.run(|_: GetSession| self.session(by)).await,
-            LogIn::NAME => call.run(|request| self.log_in(by, request)).await,
+            LogIn::NAME => call.run(|request| self.log_in(&call, request)).await,
             GetCluster::NAME => {
                 call.run(|request| self.reporter.cluster(&self.member, by, request).err_into())
                     .await
@@ -169,9 +169,11 @@ impl Console {
         Ok(Session { auth_enabled, user, can_write, is_demo: false, max_put_bytes })
     }
 
-    async fn log_in(&self, by: &Caller, LogIn { name, password }: LogIn) -> Result<Token, Refusal> {
+    async fn log_in(&self, call: &Call, LogIn { name, password }: LogIn) -> Result<Token, Refusal> {
+        let address = call.head.extensions.get::<Remote>().and_then(|it| Some(it.address?.ip()));
+        let _turn = self.reporter.callers.console_login(address, call.body.len()).await?;
         let request = AuthenticateRequest { name, password };
-        Ok(Token { token: self.member.authenticate(by, request).await?.token })
+        Ok(Token { token: self.member.authenticate(&caller(call), request).await?.token })
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::console::{Failure, PATH, Route};
+use coracle_api::console::{Failure, LogIn, PATH, Route};
 use coracle_core::error::{Code, Error};
 use coracle_gateway::http_status;
 use coracle_gateway::pages::{JSON, content, error};
@@ -156,7 +156,9 @@ impl Site {
         let late = |_| Refusal::new(Code::DeadlineExceeded, "the request has taken too long");
         let body = timeout(BODY_LIMIT, Limited::new(body, self.max_body_bytes).collect());
         let body = body.await.map_err(late)?.map_err(|_| Error::RequestTooLarge)?.to_bytes();
-        let _permit = self.requests.try_acquire().map_err(|_| Error::RequestTooManyRequests)?;
+        // Logins wait in a queue that has its own bound.
+        let permit = (name != LogIn::NAME).then(|| self.requests.try_acquire());
+        let _permit = permit.transpose().map_err(|_| Error::RequestTooManyRequests)?;
         timeout(WORK_LIMIT, route(Call { name, head, body })).await.map_err(late)?
     }
 

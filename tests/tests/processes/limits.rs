@@ -7,10 +7,11 @@ use anyhow::Result;
 use coracle_api::console::{Callers, Disconnect, GetCallers, Who};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
+use coracle_core::api::v3lockpb::LockRequest;
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::console::Console;
-use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
+use coracle_tests::grpc::{KvClient, LeaseClient, LockClient, WatchClient};
 use coracle_tests::http::HttpClient;
 use coracle_tests::wait::{DEADLINE, eventually_async};
 use futures_util::stream;
@@ -34,6 +35,23 @@ async fn callers_when(console: &Console, condition: impl Fn(&Callers) -> bool) -
 fn watch(key: &'static str) -> WatchRequest {
     let create = WatchCreateRequest { key: key.into(), ..Default::default() };
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+}
+
+#[tokio::test]
+async fn the_lease_that_the_member_grants_for_a_lock_counts_for_its_caller() -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, "limits: [{address: '*', leases: 1}]")?;
+    let flag = format!("--limits-file={}", file.path().display());
+    let (_cluster, console, channel) = start(&[&flag]).await?;
+    let mut locks = LockClient::new(channel.clone());
+    locks.lock(LockRequest { name: "a".into(), lease: 0 }).await?;
+    let refused = locks.lock(LockRequest { name: "b".into(), lease: 0 }).await.unwrap_err();
+    assert_eq!(refused.message(), TOO_MANY);
+    let leases = LeaseClient::new(channel).lease_leases(LeaseLeasesRequest {}).await?;
+    let [only] = leases.into_inner().leases[..] else { panic!("not one lease") };
+    locks.lock(LockRequest { name: "b".into(), lease: only.id }).await?;
+    callers_when(&console, |it| it.callers.iter().any(|caller| caller.leases == 1)).await?;
+    Ok(())
 }
 
 #[tokio::test]
