@@ -45,6 +45,7 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
 use crate::activity::Sampling;
 use crate::announcements::{self, Served};
@@ -68,6 +69,9 @@ use crate::turns;
 
 /// Time limit for transferring leadership and for the last flush.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
+/// How long a planned stop waits for calls that were on their way, and for running calls to end.
+const LAST_CALLS: Duration = Duration::from_millis(50);
+const DRAIN_LIMIT: Duration = Duration::from_secs(3);
 
 /// Why a server did not start. Each message is for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -151,6 +155,7 @@ pub struct Server {
     member: Arc<Member>,
     /// The first serves metrics and the console, the second clients.
     fronts: [Front; 2],
+    short_calls: TaskTracker,
     node: NodeThread,
     sampling: Option<Sampling>,
     _upkeep: Upkeep,
@@ -285,7 +290,19 @@ impl Server {
         tracing::info!("ready to serve client requests");
         served.announce_clients();
         let fronts = [monitoring, clients];
-        Ok(Server { member, fronts, node, sampling, _upkeep, serving, traces, backup, restart })
+        let short_calls = services.router.short_calls.clone();
+        Ok(Server {
+            member,
+            fronts,
+            short_calls,
+            node,
+            sampling,
+            _upkeep,
+            serving,
+            traces,
+            backup,
+            restart,
+        })
     }
 
     /// Waits until the node stops by itself; returns the reason.
@@ -305,8 +322,11 @@ impl Server {
         // Clients that watch this server's health learn of the stop before calls fail.
         self.serving.send_replace(false);
         let member = self.member.clone();
-        let shutdown = self.node.handle.spawn(async move { member.shutdown().await }.boxed());
-        let has_stopped = matches!(timeout(SHUTDOWN_LIMIT, shutdown).await, Ok(Ok(())));
+        let drained = drain(self.fronts[1].leaving(), self.short_calls).boxed();
+        let shutdown = async move { member.shutdown_after(drained).await };
+        let shutdown = self.node.handle.spawn(shutdown.boxed());
+        let has_stopped =
+            matches!(timeout(SHUTDOWN_LIMIT + DRAIN_LIMIT, shutdown).await, Ok(Ok(())));
         if !has_stopped {
             tracing::warn!("the node did not stop in time");
         }
@@ -326,6 +346,15 @@ impl Server {
         tracing::info!(local_member_id, "closed etcd server");
         has_stopped
     }
+}
+
+/// Sends the clients away, and waits for their short calls. Streams end only afterwards, so that a
+/// client reopens them at another member, or at this one after its next start.
+async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
+    leaving.cancel();
+    tokio::time::sleep(LAST_CALLS).await;
+    short_calls.close();
+    _ = timeout(DRAIN_LIMIT, short_calls.wait()).await;
 }
 
 /// Returns when the member may serve clients, or has stopped.

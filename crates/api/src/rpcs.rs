@@ -7,7 +7,7 @@
 /// | kind | carried out by |
 /// |---|---|
 /// | `unary` | the method of `Node` with the function's name, in every host |
-/// | `by_host` | each host's own function, because it traces the call or responds in pieces |
+/// | `by_host` | a host's own function, if it traces, responds in pieces or counts a new lease |
 /// | `server_stream`, `bidi_stream` | each host's own function |
 #[macro_export]
 macro_rules! rpcs {
@@ -69,12 +69,12 @@ macro_rules! rpcs {
                 "RoleRevokePermission" unary role_revoke_permission "/v3/auth/role/revoke";
             }
             "v3lockpb.Lock" {
-                "Lock" unary lock "/v3/lock/lock";
+                "Lock" by_host lock "/v3/lock/lock";
                 "Unlock" unary unlock "/v3/lock/unlock";
             }
             "v3electionpb.Election" {
-                "Campaign" unary campaign_in "/v3/election/campaign";
-                "Proclaim" unary proclaim "/v3/election/proclaim";
+                "Campaign" by_host campaign_in "/v3/election/campaign";
+                "Proclaim" by_host proclaim "/v3/election/proclaim";
                 "Leader" unary leader "/v3/election/leader";
                 "Observe" server_stream observe "/v3/election/observe";
                 "Resign" unary resign "/v3/election/resign";

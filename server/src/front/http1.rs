@@ -13,11 +13,10 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::{self, OnUpgrade};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio_util::sync::CancellationToken;
 
 use super::body::{self, Session};
 use super::io::{Socket, flushing};
-use super::{Handler, Settings, limits, report_disconnected};
+use super::{Handler, Settings, Stop, limits, report_disconnected};
 use crate::callers::Link;
 
 /// Serves a connection until the client closes it, or the server stops.
@@ -28,7 +27,7 @@ pub(super) async fn serve<H: Handler>(
     settings: Settings,
     remote: Remote,
     link: Option<Arc<Link>>,
-    stopping: CancellationToken,
+    stop: Stop,
 ) {
     let next: Mutex<Option<(OnUpgrade, Session)>> = Mutex::default();
     let service = service_fn(|mut request: http::Request<Incoming>| {
@@ -56,10 +55,10 @@ pub(super) async fn serve<H: Handler>(
         .max_buf_size(limits::MAX_HEADER_LIST as usize);
     let connection = builder.serve_connection(TokioIo::new(socket.io(replay)), service);
     let mut connection = pin!(connection.with_upgrades());
-    let mut stop = pin!(stopping.cancelled());
+    let mut leaving = pin!(stop.leaving.cancelled());
     let mut stopped = false;
     let run = poll_fn(|cx| {
-        if !stopped && stop.as_mut().poll(cx).is_ready() {
+        if !stopped && leaving.as_mut().poll(cx).is_ready() {
             stopped = true;
             connection.as_mut().graceful_shutdown();
         }
@@ -83,6 +82,6 @@ pub(super) async fn serve<H: Handler>(
             // Writes what is left; the client may be gone.
             _ = socket.drained().await;
         }
-        () = stopping.cancelled() => {}
+        () = stop.ending.cancelled() => {}
     }
 }

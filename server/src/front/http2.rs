@@ -39,7 +39,7 @@ use super::keepalive::{Pinger, Strikes};
 use super::messages::Messages;
 use super::stream::{RequestStream, ResponseStream, Shared};
 use super::wire::Inbound;
-use super::{Handler, Plain, Settings, body, deadline, headers, limits, report_disconnected};
+use super::{Handler, Plain, Settings, Stop, body, deadline, headers, limits, report_disconnected};
 use crate::callers::Link;
 
 type Calls = FuturesUnordered<BoxFuture<'static, ()>>;
@@ -49,8 +49,8 @@ thread_local! {
     static INPUT: RefCell<Box<[u8]>> = RefCell::new(vec![0; limits::READ_BYTES].into());
 }
 
-/// Serves a connection until it ends. After `stopping` it ends with its last call. `replay` was
-/// read from the stream before.
+/// Serves a connection until it ends. Once the front is leaving, it ends with its last call.
+/// `replay` was read from the stream before.
 pub(super) async fn serve<H: Handler>(
     stream: Stream,
     replay: Bytes,
@@ -58,7 +58,7 @@ pub(super) async fn serve<H: Handler>(
     settings: Settings,
     remote: Remote,
     link: Option<Arc<Link>>,
-    stopping: CancellationToken,
+    stop: Stop,
 ) {
     // etcd has no minimum time between pings where gRPC shares a TLS port with HTTP.
     let limits_pings = settings.grpc && (!remote.secure || settings.http == Plain::Nothing);
@@ -77,23 +77,17 @@ pub(super) async fn serve<H: Handler>(
         remote,
         link,
     };
-    let ended = {
-        let mut stop = pin!(stopping.cancelled());
-        let run = poll_fn(|cx| match driver.poll(cx) {
-            Poll::Pending => stop.as_mut().poll(cx).map(|()| None),
-            Poll::Ready(end) => Poll::Ready(Some(end)),
-        });
-        run.await
-    };
+    let mut ended = driver.run_until(&stop.leaving).await;
+    if ended.is_none() {
+        driver.connection.lock().leave();
+        ended = driver.run_until(&stop.ending).await;
+    }
     match ended {
         Some(End::Closed) => {}
         Some(End::SentAway) => {
             _ = timeout(limits::STOP_GRACE, driver.hang_up()).await;
         }
-        None => {
-            driver.connection.lock().leave();
-            _ = timeout(limits::STOP_GRACE, poll_fn(|cx| driver.poll(cx))).await;
-        }
+        None => _ = timeout(limits::STOP_GRACE, poll_fn(|cx| driver.poll(cx))).await,
     }
 }
 
@@ -183,6 +177,16 @@ struct Driver<H> {
 }
 
 impl<H: Handler> Driver<H> {
+    /// `None` if `stop` is cancelled before the connection ends.
+    async fn run_until(&mut self, stop: &CancellationToken) -> Option<End> {
+        let mut stop = pin!(stop.cancelled());
+        poll_fn(|cx| match self.poll(cx) {
+            Poll::Pending => stop.as_mut().poll(cx).map(|()| None),
+            Poll::Ready(end) => Poll::Ready(Some(end)),
+        })
+        .await
+    }
+
     /// Reads, runs the calls and writes, in turn; ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         if self.pinger.poll(cx, &mut self.connection.lock(), self.reads).is_ready() {

@@ -127,6 +127,16 @@ pub(crate) enum Plain {
 pub(crate) struct Front {
     threads: Vec<JoinHandle<()>>,
     running: DropGuard,
+    leaving: CancellationToken,
+}
+
+/// The two steps in which a front stops.
+#[derive(Clone)]
+struct Stop {
+    /// The listeners close, and clients are told to make no further calls on their connections.
+    leaving: CancellationToken,
+    /// Calls get a last moment, and the connections close. This also cancels `leaving`.
+    ending: CancellationToken,
 }
 
 impl Front {
@@ -136,9 +146,11 @@ impl Front {
         threads: usize,
         handler: &Arc<H>,
     ) -> std_io::Result<Front> {
-        let stopping = CancellationToken::new();
+        let ending = CancellationToken::new();
+        let (running, leaving) = (ending.clone().drop_guard(), ending.child_token());
+        let stop = Stop { leaving: leaving.clone(), ending };
         let mut queues = Vec::new();
-        let mut front = Front { threads: Vec::new(), running: stopping.clone().drop_guard() };
+        let mut front = Front { threads: Vec::new(), running, leaving };
         let mut workers = Vec::new();
         for _ in 0..threads.max(1) {
             let (queue, accepted) = mpsc::channel(limits::ACCEPTED_QUEUE);
@@ -150,15 +162,16 @@ impl Front {
         for (index, accepted) in workers.into_iter().enumerate() {
             let accepting = listeners.take().unwrap_or_default();
             let runtime = turns::runtime()?;
-            let (handler, stopping, queues) = (handler.clone(), stopping.clone(), queues.clone());
+            let (handler, stop, queues) = (handler.clone(), stop.clone(), queues.clone());
             let run = move || {
                 turns::block_on(&runtime, async move {
                     for (listener, settings) in accepting {
-                        let accept = accept(listener, settings, queues.clone(), stopping.clone());
+                        let accept =
+                            accept(listener, settings, queues.clone(), stop.leaving.clone());
                         tokio::spawn(accept.boxed());
                     }
                     drop(queues);
-                    serve_accepted(accepted, handler, stopping).await;
+                    serve_accepted(accepted, handler, stop).await;
                 });
                 // Does not wait for a disk that is still reading a certificate's file.
                 runtime.shutdown_background();
@@ -167,6 +180,11 @@ impl Front {
             front.threads.push(thread);
         }
         Ok(front)
+    }
+
+    /// Cancelling this closes the listeners and sends clients away. Their running calls go on.
+    pub(crate) fn leaving(&self) -> CancellationToken {
+        self.leaving.clone()
     }
 
     /// Stops accepting, gives current calls a moment to end, and closes all connections.
@@ -221,26 +239,27 @@ async fn accept(
 async fn serve_accepted<H: Handler>(
     mut accepted: mpsc::Receiver<Handed>,
     handler: Arc<H>,
-    stopping: CancellationToken,
+    stop: Stop,
 ) {
     let connections = tokio_util::task::TaskTracker::new();
     tokio::spawn(rounds::begin_rounds().boxed());
     loop {
         let next = tokio::select! {
             next = accepted.recv() => next,
-            () = stopping.cancelled() => None,
+            () = stop.leaving.cancelled() => None,
         };
         let Some((Placed { stream, place }, settings)) = next else { break };
         let control = Arc::new(Control::new(place.address));
         let connection =
-            connection(stream, settings, handler.clone(), control.clone(), stopping.clone())
-                .boxed();
+            connection(stream, settings, handler.clone(), control.clone(), stop.clone()).boxed();
         turns::spawn(connections.track_future(async move {
             rounds::in_rounds(&control, pin!(control.closing.run_until_cancelled(connection)))
                 .await;
             drop(place);
         }));
     }
+    drop(accepted);
+    stop.ending.cancelled().await;
     connections.close();
     _ = timeout(limits::STOP_GRACE + Duration::from_secs(1), connections.wait()).await;
 }
@@ -250,7 +269,7 @@ async fn connection<H: Handler>(
     settings: Settings,
     handler: Arc<H>,
     control: Arc<Control>,
-    stopping: CancellationToken,
+    stop: Stop,
 ) {
     // Fails if the client is gone already.
     let Ok(stream) = accepted.into_async() else { return };
@@ -263,7 +282,7 @@ async fn connection<H: Handler>(
     // A connection that stays silent counts for its address.
     let mut link = enter(&Remote { address, ..Remote::default() });
     let opening = open(stream, settings.tls.as_deref(), settings.plain);
-    let opened = in_time(limits::HANDSHAKE_DEADLINE, address, opening, &stopping).await;
+    let opened = in_time(limits::HANDSHAKE_DEADLINE, address, opening, &stop.leaving).await;
     let Some(Opened { stream, remote, http2, replay }) = opened else { return };
     if remote.common_name.is_some() {
         drop(link);
@@ -273,10 +292,10 @@ async fn connection<H: Handler>(
         return;
     }
     if http2 {
-        http2::serve(stream, replay, handler, settings, remote, link, stopping).await;
+        http2::serve(stream, replay, handler, settings, remote, link, stop).await;
     } else if settings.http != Plain::Nothing {
         let socket = Socket::new(stream);
-        http1::serve(socket, replay, handler, settings, remote, link, stopping).await;
+        http1::serve(socket, replay, handler, settings, remote, link, stop).await;
     } else {
         report_disconnected(address, "it does not use HTTP/2, and this port serves only gRPC");
     }

@@ -9,6 +9,7 @@ mod health;
 mod kv;
 mod messages;
 mod reflection;
+mod sessions;
 mod streams;
 mod watch;
 
@@ -23,9 +24,12 @@ use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
 use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 pub(crate) use self::health::is_health_check;
 use self::kv::{delete_range, put, range, txn};
+use self::sessions::{campaign_in, lock, proclaim};
 use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
 use crate::callers::{Demand, Pass, Session};
@@ -62,6 +66,8 @@ pub(crate) struct Context {
     requires_leader: bool,
     /// The caller of a stream.
     session: Option<Arc<Session>>,
+    /// A planned stop waits for the calls that have this.
+    _short_call: Option<TaskTrackerToken>,
 }
 
 /// A method of a kind in the table of RPCs. If a client resets a call, its future is dropped.
@@ -152,6 +158,8 @@ pub(crate) struct Router {
     watch_sends: Arc<WatchSends>,
     /// `None` without `--enable-distributed-tracing`.
     traces: Option<Arc<Traces>>,
+    /// The running unary calls that do not wait for other clients.
+    pub(crate) short_calls: TaskTracker,
 }
 
 impl Router {
@@ -169,8 +177,18 @@ impl Router {
             |methods: &&[Method]| reflection || !methods[0].service.starts_with("grpc.reflection.");
         let methods = SERVICES.into_iter().filter(is_on).flatten().chain(OWN);
         let by_path = methods.map(|method| (method.path, (method, Arc::default()))).collect();
-        let (client_versions, watch_sends) = Default::default();
-        Router { member, by_path, outlook, serving, slow, client_versions, watch_sends, traces }
+        let (client_versions, watch_sends, short_calls) = Default::default();
+        Router {
+            member,
+            by_path,
+            outlook,
+            serving,
+            slow,
+            client_versions,
+            watch_sends,
+            traces,
+            short_calls,
+        }
     }
 
     /// Returns the work of a call, or the call with an error.
@@ -204,6 +222,7 @@ impl Router {
         if requires_leader && !has_leader() {
             return Err((call, Error::NoLeader.into()));
         }
+        let is_short = method.kind == "unary" && !matches!(method.name, "Lock" | "Campaign");
         let context = Context {
             member: self.member.clone(),
             outlook: self.outlook.clone(),
@@ -211,6 +230,7 @@ impl Router {
             watch_sends: self.watch_sends.clone(),
             requires_leader,
             session: None,
+            _short_call: is_short.then(|| self.short_calls.token()),
         };
         Ok((method.run)(context, call.watched(self.slow.clone(), method.path)))
     }

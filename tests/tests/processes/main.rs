@@ -48,6 +48,7 @@ mod rolling;
 mod services;
 mod snapshots;
 mod startup;
+mod stopping;
 mod takeover;
 mod tls;
 mod traces;
