@@ -31,6 +31,9 @@ pub(crate) struct Options {
     /// Compare only how a quiet client fares beside one that floods, and measure the limits.
     #[arg(long, group = "part")]
     floods: bool,
+    /// Compare only how small requests fare beside huge deletions and many leases.
+    #[arg(long, group = "part")]
+    work: bool,
     /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
     #[arg(long, group = "part")]
     growth: bool,
@@ -92,6 +95,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.patterns => "patterns",
         _ if options.distance => "distance",
         _ if options.floods => "floods",
+        _ if options.work => "work",
         _ if options.growth => "growth",
         _ if options.console => "console",
         _ if options.history => "history",

@@ -21,7 +21,7 @@ use crate::report::{self, Comparison, Unit};
 use crate::{machine, process};
 
 /// Pairs of (connections, streams on each).
-const SHAPES: [(u32, u32); 2] = [(8, 32), (100, 10)];
+const SHAPES: [(u32, u32); 4] = [(8, 32), (100, 10), (100, 1), (500, 1)];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -51,6 +51,9 @@ pub(crate) struct Runs {
     /// Bytes per value.
     #[arg(long, default_value_t = 256)]
     pub(crate) value_size: usize,
+    /// Members in each cluster. They share one core, and the first gets the requests.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) members: usize,
     /// Let the server and h2load share all cores instead of giving each its own.
     #[arg(long)]
     pub(crate) unpinned: bool,
@@ -75,13 +78,13 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     }
 }
 
-/// The processor time of one member per request, for each load and shape.
+/// The processor time of the members per request, for each load and shape.
 pub(crate) fn measure(programs: &Programs, runs: &Runs) -> Result<Vec<Comparison>> {
     let pinned = !runs.unpinned && can_pin();
     let cores = if pinned { Cores::First } else { Cores::All };
     let mut clusters = Vec::new();
     for system in SYSTEMS {
-        clusters.push((system, Cluster::start(programs, system, 1, cores)?));
+        clusters.push((system, Cluster::start(programs, system, runs.members, cores)?));
     }
     let mut rows = Vec::new();
     for load in loads(programs.folder(), runs.value_size)? {

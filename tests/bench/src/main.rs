@@ -7,6 +7,7 @@
 //! | `coracle-bench patterns` | measures both with the loads of etcd's benchmark, and disk wear |
 //! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
 //! | `coracle-bench floods` | measures a quiet client of both beside one that floods them |
+//! | `coracle-bench work` | measures small requests of both beside huge deletions and many leases |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench console` | measures what a closed and an open console cost |
 //! | `coracle-bench history` | measures what the history and the counts by client cost |
@@ -53,6 +54,7 @@ mod schedule;
 mod scrub;
 mod summary;
 mod watch;
+mod work;
 
 use std::process::ExitCode;
 
@@ -77,6 +79,8 @@ enum Command {
     Distance(distance::Options),
     /// Measure a quiet client beside one that floods the cluster, and the limits.
     Floods(floods::Options),
+    /// Measure small requests beside huge deletions, many expiries and a change of leader.
+    Work(work::Options),
     /// Measure one member of Coracle with stores of several gigabytes.
     Growth(kubernetes::growth::Options),
     /// Measure what the console costs at 10,000 puts a second.
@@ -106,6 +110,7 @@ fn main() -> ExitCode {
         Command::Patterns(options) => patterns::main(&options),
         Command::Distance(options) => distance::main(&options),
         Command::Floods(options) => floods::main(&options),
+        Command::Work(options) => work::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Console(options) => console::main(&options),
         Command::History(options) => history::main(&options),

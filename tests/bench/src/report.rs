@@ -29,6 +29,8 @@ pub(crate) const PATTERNS: &str = "patterns";
 pub(crate) const DISTANCE: &str = "distance";
 /// The part about stores of several gigabytes.
 pub(crate) const GROWTH: &str = "growth";
+/// The part about huge deletions and many leases.
+pub(crate) const WORK: &str = "work";
 /// The part about the console.
 pub(crate) const CONSOLE: &str = "console";
 pub(crate) const HISTORY: &str = "history";

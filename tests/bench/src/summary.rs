@@ -37,6 +37,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         requests: 100_000,
         rounds: 3,
         value_size: 256,
+        members: 1,
         unpinned: false,
     };
     let mut rows = h2load::measure(programs, &runs)?;
