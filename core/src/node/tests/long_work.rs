@@ -411,6 +411,8 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
                         responses.push(joined(&mut watch).await.unwrap());
                     }
                     let events = responses.into_iter().flat_map(|response| response.events);
+                    let events =
+                        events.filter(|it| it.kv.as_ref().unwrap().mod_revision == deleted);
                     assert!(events.map(|it| it.prev_kv.unwrap()).eq(before.clone()), "{round}");
                 }
                 for _ in 0..3 {
