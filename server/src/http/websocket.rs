@@ -21,6 +21,8 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
@@ -30,6 +32,8 @@ use crate::front::body::{self, Answer, ResponseBody, whole};
 
 /// The subprotocol that carries a token, because browsers do not let pages set other headers.
 const BEARER: &str = "Bearer";
+/// A longer line is sent in several frames, so that it is never in memory as a whole.
+const FRAME_BYTES: usize = 256 << 10;
 
 /// Whether a request asks for WebSocket.
 pub(super) fn is_asked_for(headers: &HeaderMap) -> bool {
@@ -114,6 +118,7 @@ async fn receive(
 /// Sends each line of the answer as a text message.
 async fn send_lines(sink: &mut (impl futures_util::Sink<Message> + Unpin), mut body: ResponseBody) {
     let mut line = Vec::new();
+    let mut kind = Data::Text;
     loop {
         let has_ended = match body.frame().await {
             Some(Ok(frame)) => {
@@ -124,14 +129,40 @@ async fn send_lines(sink: &mut (impl futures_util::Sink<Message> + Unpin), mut b
             None => true,
         };
         // A long line comes in several pieces. The answer of a unary call has no line break.
-        if line.pop_if(|last| *last == b'\n').is_some() || (has_ended && !line.is_empty()) {
-            let Ok(text) = String::from_utf8(std::mem::take(&mut line)) else { return };
-            if sink.send(Message::text(text)).await.is_err() {
+        let has_begun = !line.is_empty() || kind == Data::Continue;
+        let is_last = line.pop_if(|last| *last == b'\n').is_some() || (has_ended && has_begun);
+        if is_last || line.len() >= FRAME_BYTES {
+            let frame = Frame::message(std::mem::take(&mut line), OpCode::Data(kind), is_last);
+            if sink.send(Message::Frame(frame)).await.is_err() {
                 return;
             }
+            kind = if is_last { Data::Text } else { Data::Continue };
         }
         if has_ended {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_line_is_one_message_in_frames_of_a_limited_size() {
+        let long = || Bytes::from(vec![b'a'; FRAME_BYTES]);
+        let pieces = [long(), long(), "b\n".into(), "c\n".into(), long()];
+        let (mut sink, sent) = mpsc::unbounded();
+        send_lines(&mut sink, body::pieces(futures_util::stream::iter(pieces))).await;
+        drop(sink);
+        let frames = sent.map(|message| {
+            let Message::Frame(frame) = message else { panic!("no frame") };
+            let is_first = frame.header().opcode == OpCode::Data(Data::Text);
+            (is_first, frame.payload().len(), frame.header().is_final)
+        });
+        let (begins, goes_on) = ((true, FRAME_BYTES, false), (false, FRAME_BYTES, false));
+        let expected =
+            [begins, goes_on, (false, 1, true), (true, 1, true), begins, (false, 0, true)];
+        assert_eq!(frames.collect::<Vec<_>>().await, expected);
     }
 }
