@@ -80,8 +80,11 @@ impl Demand {
 }
 
 fn kind_of(request: &dyn Any) -> Kind {
-    if request.is::<pb::PutRequest>() || request.is::<election::ProclaimRequest>() {
+    if request.is::<pb::PutRequest>() {
         Kind::Write
+    } else if let Some(election::ProclaimRequest { leader, .. }) = request.downcast_ref() {
+        // Without a lease it must not keep its turn, because its grant waits for one too.
+        if leader.as_ref().is_some_and(|it| it.lease == 0) { Kind::Lock } else { Kind::Write }
     } else if let Some(range) = request.downcast_ref::<pb::RangeRequest>() {
         match (&range.key[..], &range.range_end[..]) {
             (HEALTH_KEY, []) => Kind::HealthKey {

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering::Relaxed;
 
 use coracle_api::console::{CallerState, Disconnected, Who};
+use coracle_core::api::v3electionpb::{LeaderKey, ProclaimRequest};
 use coracle_core::error::Error;
 use coracle_net::socket::Remote;
 use futures_util::FutureExt;
@@ -304,4 +305,13 @@ async fn a_call_for_a_lock_counts_as_a_watcher_until_it_ends() {
     assert_eq!(fate(&link, Kind::Lock), Fate::IsRefused);
     waiter.answered(&|| 0);
     assert_eq!(fate(&link, Kind::Lock), Fate::Passes);
+}
+
+#[tokio::test]
+async fn a_call_that_needs_a_lease_keeps_no_turn_for_which_its_grant_would_wait() {
+    let callers = with_rules("");
+    let link = connect(&callers, 1);
+    let mut request = ProclaimRequest { leader: Some(LeaderKey::default()), ..Default::default() };
+    let _proclaiming = call(&link, Demand::of(&mut request, 0).kind, 1 << 30).await.unwrap();
+    call(&link, GRANT, 0).await.unwrap();
 }

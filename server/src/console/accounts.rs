@@ -54,6 +54,12 @@ impl Console {
         change: Manage,
     ) -> Result<Option<String>, Refusal> {
         let member = &self.member;
+        let _turn = match change {
+            Manage::AddUser { .. } | Manage::SetPassword { .. } => {
+                Some(self.reporter.callers.console_login(None, 0).await?)
+            }
+            _ => None,
+        };
         match change {
             Manage::AddUser { user: name, password } => {
                 let options = Some(UserAddOptions { no_password: password.is_empty() });
