@@ -44,7 +44,7 @@ mod task;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
@@ -75,6 +75,7 @@ use self::leadership::Leadership;
 use self::member_change::MemberChanges;
 use self::read_index::ReadIndexQueue;
 use self::response_budget::ResponseBudget;
+use self::service::keep_alive::Renewing;
 use self::space::SpaceKeeper;
 use self::stop::StopSignal;
 use self::task::commit_stall::CommitStall;
@@ -148,8 +149,7 @@ struct Counters {
     /// The newest revision whose compaction was reported as finished.
     finished_compaction: AtomicI64,
     proposals_pending: AtomicU64,
-    /// The streams that have renewals under way.
-    renewing_streams: AtomicUsize,
+    renewing: Renewing,
     proposals_failed: AtomicU64,
 }
 

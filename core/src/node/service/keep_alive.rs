@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
@@ -18,9 +19,8 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::raft::types::AsyncRuntime;
 
-/// A stream may have this many renewals under way, however many other streams there are.
-const LEAST_OVERLAP: usize = 4;
-/// For each of those, this many answers may wait behind an earlier one.
+/// For each renewal that a stream may have under way, this many answers may wait behind an earlier
+/// one.
 const ANSWERS_PER_RENEWAL: usize = 16;
 
 type Answer = Result<LeaseKeepAliveResponse, Error>;
@@ -34,8 +34,16 @@ pub struct NodeKeepAlive<'a, R: AsyncRuntime> {
     /// How many answers were returned.
     answered: u64,
     has_last_request: bool,
-    /// Whether it counts among the node's streams with running renewals.
-    is_counted: bool,
+    /// Its part of [`Renewing::renewals`].
+    counted: usize,
+}
+
+/// What all streams of a member have under way.
+#[derive(Default)]
+pub(in crate::node) struct Renewing {
+    /// Those that have any.
+    streams: AtomicUsize,
+    renewals: AtomicUsize,
 }
 
 struct Renewed {
@@ -65,7 +73,7 @@ impl<R: AsyncRuntime> Node<R> {
             answers: VecDeque::new(),
             answered: 0,
             has_last_request: false,
-            is_counted: false,
+            counted: 0,
         }
     }
 }
@@ -98,11 +106,11 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
         while let Poll::Ready(Some(Renewed { number, answer })) = self.running.poll_next_unpin(cx) {
             self.answers[(number - self.answered) as usize] = Some(answer);
         }
-        self.count(!self.running.is_empty());
+        self.count(self.running.len());
         if let Some(answer) = self.answers.pop_front_if(|first| first.is_some()).flatten() {
             self.answered += 1;
             if self.answers.is_empty() {
-                self.answers.shrink_to(LEAST_OVERLAP);
+                self.answers.shrink_to(ANSWERS_PER_RENEWAL);
             }
             return Poll::Ready(answer.map(KeepAliveStep::Answer));
         }
@@ -112,12 +120,14 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
         }
     }
 
-    /// The streams with running renewals share the member's limit equally.
+    /// The streams with running renewals share the member's limit equally. Each may have one.
     fn has_room(&self) -> bool {
-        let streams = self.node.counters.renewing_streams.load(Relaxed).max(1);
-        let share = (self.node.config.limits.overlapping_renewals / streams).max(LEAST_OVERLAP);
+        let Renewing { streams, renewals } = &self.node.counters.renewing;
+        let limit = self.node.config.limits.overlapping_renewals;
+        let share = (limit / streams.load(Relaxed).max(1)).max(1);
+        let may_overlap = self.running.len() < share && renewals.load(Relaxed) < limit;
         !self.has_last_request
-            && self.running.len() < share
+            && (self.running.is_empty() || may_overlap)
             && self.answers.len() < share * ANSWERS_PER_RENEWAL
     }
 
@@ -139,18 +149,19 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
         }
     }
 
-    fn count(&mut self, is_renewing: bool) {
-        let streams = &self.node.counters.renewing_streams;
-        match (std::mem::replace(&mut self.is_counted, is_renewing), is_renewing) {
-            (false, true) => _ = streams.fetch_add(1, Relaxed),
-            (true, false) => _ = streams.fetch_sub(1, Relaxed),
-            _ => {}
+    fn count(&mut self, running: usize) {
+        let Renewing { streams, renewals } = &self.node.counters.renewing;
+        let former = std::mem::replace(&mut self.counted, running);
+        if former != running {
+            // Adding a wrapped difference subtracts.
+            renewals.fetch_add(running.wrapping_sub(former), Relaxed);
+            streams.fetch_add(running.min(1).wrapping_sub(former.min(1)), Relaxed);
         }
     }
 }
 
 impl<R: AsyncRuntime> Drop for NodeKeepAlive<'_, R> {
     fn drop(&mut self) {
-        self.count(false);
+        self.count(0);
     }
 }

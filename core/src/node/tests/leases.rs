@@ -1,6 +1,7 @@
 //! Leases, when leaders change and when there are many.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -250,4 +251,24 @@ fn lease_03_thousands_of_expired_leases_are_revoked_at_once() {
     cluster.run(Duration::from_millis(3_500));
     assert_eq!(cluster.nodes[&leader].state.lessor.count(), 0);
     assert_eq!(cluster.nodes[&leader].meters().leases_expired.get(), 4_000);
+}
+
+#[test]
+fn streams_that_begin_one_after_another_stay_within_the_members_limit() {
+    let cluster = Cluster::with(3, |config| config.limits.overlapping_renewals = 100);
+    let leader = cluster.leader();
+    grant(&cluster, leader);
+    let sent = Arc::new(AtomicUsize::new(0));
+    let counted = sent.clone();
+    cluster.lose(move |sent| {
+        let is_renewal = matches!(sent.request, Request::LeaseKeepAlive(_));
+        counted.fetch_add(usize::from(is_renewal && !sent.is_answer), Ordering::Relaxed);
+        is_renewal
+    });
+    let tag = cluster.others(leader)[0];
+    let stream =
+        |_| cluster.spawn_on(tag, renew_all(cluster.nodes[&tag].clone(), vec![LEASE; 200], None));
+    let _streams = Vec::from_iter((0..5).map(stream));
+    cluster.run(Duration::from_millis(15));
+    assert_eq!(sent.load(Ordering::Relaxed), 100 + 4);
 }
