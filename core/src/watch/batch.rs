@@ -83,6 +83,9 @@ struct Delivery {
 enum Events {
     /// Events of the batch's revisions. A position is an index.
     Held(VecDeque<Place>),
+    /// Those of the batch's revision with this index that the watcher wants. A position is an index
+    /// in that revision.
+    Unmatched(usize),
     /// Those of the delivery's revision, which is unlisted. A position is a sub-revision.
     Stored(Box<StoredEvents>),
 }
@@ -91,12 +94,15 @@ impl Delivery {
     fn places(&self) -> Option<&VecDeque<Place>> {
         match &self.events {
             Events::Held(places) => Some(places),
-            Events::Stored(_) => None,
+            Events::Unmatched(_) | Events::Stored(_) => None,
         }
     }
 
     fn place(&self, position: u32) -> Option<Place> {
-        self.places()?.get(position as usize).copied()
+        match self.events {
+            Events::Unmatched(index) => Some(Place::new(index, position as usize)),
+            _ => self.places()?.get(position as usize).copied(),
+        }
     }
 }
 
@@ -180,10 +186,29 @@ impl Batch {
         }));
     }
 
-    /// Adds the events that the unlisted `revision` may have for a watcher.
-    pub(super) fn deliver_stored(&mut self, serial: u64, revision: i64) {
-        let events = Events::Stored(Box::default());
-        self.deliveries.push_back(Delivery { serial, events, next: 0, revision });
+    /// Lets each of `watchers` find its own events in the revision with this `index`, which is
+    /// unlisted or has too many for them all. Those that were `found` before it come first.
+    pub(super) fn deliver_unmatched<'a>(
+        &mut self,
+        mut found: BTreeMap<u64, VecDeque<Place>>,
+        index: usize,
+        watchers: impl Iterator<Item = (&'a u64, &'a Watcher)>,
+    ) {
+        let entry = self.entries[index].clone();
+        let revision = entry.revision;
+        found.retain(|_, places| {
+            places.truncate(places.partition_point(|place| *place < Place::new(index, 0)));
+            !places.is_empty()
+        });
+        self.deliver(found, revision - 1);
+        for (&serial, watcher) in watchers {
+            let events = match &entry.unlisted {
+                Some(keys) if watcher.range.touches(keys) => Events::Stored(Box::default()),
+                Some(_) => continue,
+                None => Events::Unmatched(index),
+            };
+            self.deliveries.push_back(Delivery { serial, events, next: 0, revision });
+        }
     }
 
     /// The watcher that gets the next response.
@@ -226,7 +251,7 @@ impl Batch {
     /// transport's overhead: between two revisions or, for a watcher that accepts fragments,
     /// between any two events.
     ///
-    /// `Pending` if a step was not enough for it; the next call continues. `None` if an unlisted
+    /// `Pending` if a step was not enough for it; the next call continues. `None` if an unmatched
     /// revision has nothing for the watcher. With `in_pieces`, the later events of a large revision
     /// are left to [`Batch::next_piece`].
     pub(super) fn respond(
@@ -390,6 +415,13 @@ impl Batch {
     ) -> Result<Read, Fatal> {
         let read = match &mut delivery.events {
             Events::Stored(stored) => stored.read(delivery.revision, position, watcher, hub)?,
+            Events::Unmatched(index) => {
+                let rest = &self.entries[*index].events[*position as usize..];
+                let skipped = rest.iter().take_while(|event| !watcher.wants(event)).count();
+                *position += skipped as u32;
+                self.work += skipped * EVENT_WORK / 4;
+                rest.get(skipped).cloned().map_or(Read::End, Read::Event)
+            }
             Events::Held(places) => places.get(*position as usize).map_or(Read::End, |place| {
                 Read::Event(self.entries[place.0 as usize].events[place.1 as usize].clone())
             }),

@@ -12,6 +12,7 @@ use super::interests::Interests;
 use super::previous::SharedPrevious;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
 use crate::key_range::KeyRange;
+use crate::limits::WATCH_BATCH_EVENTS;
 use crate::sync::Mutex;
 
 /// Passes applied revisions to all watch streams of a member.
@@ -134,14 +135,20 @@ impl Hub {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         assert_eq!(entry.revision, state.published + 1, "revisions are published once, in order");
+        // Beyond this, it is cheaper to let every stream look at the revision itself.
+        let mut visits_left = state.streams.len() + WATCH_BATCH_EVENTS;
         for kv in entry.events.iter().filter_map(|event| event.kv.as_ref()) {
             state.interests.visit(&kv.key, &mut |stream| {
+                visits_left = visits_left.saturating_sub(1);
                 if stream.mark(entry.revision) {
                     woken.push(stream.clone());
                 }
             });
+            if visits_left == 0 {
+                break;
+            }
         }
-        if entry.unlisted.is_some() {
+        if entry.unlisted.is_some() || visits_left == 0 {
             let streams = state.streams.values();
             woken.extend(streams.filter(|stream| stream.mark(entry.revision)).cloned());
         }

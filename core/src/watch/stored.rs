@@ -83,9 +83,8 @@ impl StoredEvents {
         self.covered = from..self.page.last().map_or(end, |last| last.sub + 1);
         let mut work = SEARCH_WORK;
         self.page.retain(|NumberedEvent { event, .. }| {
-            let Some(kv) = &event.kv else { return false };
-            work += DECODE_WORK + kv.key.len() + kv.value.len();
-            watcher.range.contains(&kv.key) && watcher.passes(event)
+            work += DECODE_WORK + event.kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
+            watcher.wants(event)
         });
         Ok(Read::Later { work })
     }

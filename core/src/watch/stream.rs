@@ -27,6 +27,8 @@ const NO_WATCHER: i64 = -1;
 const PASSES_PER_POLL: usize = 8;
 /// In groups of up to this many unsynced watchers, each one is checked for every event.
 const SMALL_GROUP: usize = 16;
+/// Noting an event for a watcher is this many times less work than deleting a key.
+const MATCHES_PER_KEY: usize = 64;
 
 /// A client's watch stream: takes requests, and returns responses.
 ///
@@ -44,6 +46,8 @@ pub struct WatchStream {
     /// cancels it, which gets a reply.
     compacted_ids: BTreeSet<i64>,
     interests: Interests<u64>,
+    /// How many watchers have each [`Watcher::progress_floor`].
+    floors: BTreeMap<i64, usize>,
     catch_up: CatchUp,
     /// Whether unsynced watchers have had their turn, so that the ring is next.
     ring_turn: bool,
@@ -83,6 +87,7 @@ impl WatchStream {
             serials: BTreeMap::new(),
             compacted_ids: BTreeSet::new(),
             interests: Interests::default(),
+            floors: BTreeMap::new(),
             catch_up: CatchUp::default(),
             ring_turn: true,
             is_past_dense: false,
@@ -164,6 +169,7 @@ impl WatchStream {
             self.catch_up.insert(watcher.next, serial);
             self.hub.count_slow(1, 0);
         }
+        *self.floors.entry(watcher.progress_floor).or_default() += 1;
         self.serials.insert(watcher.id, serial);
         self.watchers.insert(serial, watcher);
     }
@@ -209,6 +215,9 @@ impl WatchStream {
     fn remove(&mut self, serial: u64) {
         let Some(watcher) = self.watchers.remove(&serial) else { return };
         self.serials.remove(&watcher.id);
+        if let Some(others) = self.floors.remove(&watcher.progress_floor).filter(|all| *all > 1) {
+            self.floors.insert(watcher.progress_floor, others - 1);
+        }
         self.interests.remove(&watcher.range, &serial);
         self.hub.leave(&self.handle, &watcher.range);
         self.progress_due.remove(&serial);
@@ -225,10 +234,14 @@ impl WatchStream {
     /// it does not answer, and the client asks again (WATCH-11).
     fn request_progress(&mut self) {
         let current = self.hub.history.current_revision();
-        let known = |watcher: &Watcher| watcher.synced && watcher.progress_floor <= current;
-        if !self.watchers.is_empty() && self.watchers.values().all(known) {
+        if self.catch_up.is_empty() && self.may_report(current) {
             self.progress_requests.push_back(current);
         }
+    }
+
+    /// Whether there are watchers, and none has a floor above `revision`.
+    fn may_report(&self, revision: i64) -> bool {
+        self.floors.last_key_value().is_some_and(|(highest, _)| *highest <= revision)
     }
 }
 
@@ -377,8 +390,7 @@ impl WatchStream {
         let due = self.progress_requests.front().is_some_and(|&reached| reached <= revision);
         if due && self.catch_up.is_empty() {
             self.progress_requests.pop_front();
-            let known = |watcher: &Watcher| watcher.progress_floor <= revision;
-            if !self.watchers.is_empty() && self.watchers.values().all(known) {
+            if self.may_report(revision) {
                 self.replies.push_back(reply(revision, NO_WATCHER));
             }
             return true;
@@ -411,34 +423,29 @@ impl WatchStream {
         let lags = slice.backlog > WATCH_STREAM_LAG;
         let mut batch = Batch::new(slice.entries.clone());
         let mut found: BTreeMap<u64, VecDeque<_>> = BTreeMap::new();
-        let mut total = 0;
+        let (mut total, most) = (0, self.hub.options.step_keys * MATCHES_PER_KEY);
         for (index, entry) in slice.entries.iter().enumerate() {
             if total > WATCH_BATCH_EVENTS {
                 self.hub.return_pending(&self.handle, entry.revision);
                 break;
             }
-            if let Some(keys) = &entry.unlisted {
-                batch.deliver(std::mem::take(&mut found), entry.revision - 1);
-                for (serial, watcher) in &self.watchers {
-                    if watcher.synced
-                        && watcher.next <= entry.revision
-                        && watcher.range.touches(keys)
-                    {
-                        batch.deliver_stored(*serial, entry.revision);
-                        total += 1;
-                    }
-                }
-            }
-            for (place, event) in entry.events.iter().enumerate() {
+            let needs = |watcher: &Watcher| watcher.synced && watcher.next <= entry.revision;
+            let mut events = entry.events.iter().enumerate();
+            while let Some((place, event)) = (total <= most).then(|| events.next()).flatten() {
                 let Some(kv) = &event.kv else { continue };
                 self.interests.visit(&kv.key, &mut |serial| {
                     let Some(watcher) = self.watchers.get(serial) else { return };
-                    if watcher.synced && watcher.next <= entry.revision && watcher.passes(event) {
-                        let events = found.entry(*serial).or_default();
-                        events.push_back(Place::new(index, place));
+                    if needs(watcher) && watcher.passes(event) {
+                        let places = found.entry(*serial).or_default();
+                        places.push_back(Place::new(index, place));
                         total += 1;
                     }
                 });
+            }
+            if entry.unlisted.is_some() || events.len() > 0 {
+                let watchers = self.watchers.iter().filter(|(_, watcher)| needs(watcher));
+                batch.deliver_unmatched(std::mem::take(&mut found), index, watchers);
+                total = usize::MAX;
             }
             self.cursor = entry.revision + 1;
             if !lags {
@@ -484,7 +491,7 @@ impl WatchStream {
         entries: Vec<Arc<super::RevisionEvents>>,
     ) -> i64 {
         let mut found: BTreeMap<u64, VecDeque<_>> = BTreeMap::new();
-        let mut total = 0;
+        let (mut total, most) = (0, self.hub.options.step_keys * MATCHES_PER_KEY);
         let mut reached = next;
         let mut batch = Batch::new(entries.clone());
         for (index, entry) in entries.iter().enumerate() {
@@ -492,16 +499,8 @@ impl WatchStream {
                 reached = entry.revision;
                 break;
             }
-            if let Some(keys) = &entry.unlisted {
-                batch.deliver(std::mem::take(&mut found), entry.revision - 1);
-                for serial in group {
-                    if self.watchers.get(serial).is_some_and(|it| it.range.touches(keys)) {
-                        batch.deliver_stored(*serial, entry.revision);
-                        total += 1;
-                    }
-                }
-            }
-            for (place, event) in entry.events.iter().enumerate() {
+            let mut events = entry.events.iter().enumerate();
+            while let Some((place, event)) = (total <= most).then(|| events.next()).flatten() {
                 let Some(kv) = &event.kv else { continue };
                 let mut add = |serial: &u64, watcher: &Watcher| {
                     if watcher.passes(event) {
@@ -523,9 +522,14 @@ impl WatchStream {
                     });
                 }
             }
+            if entry.unlisted.is_some() || events.len() > 0 {
+                let watchers = group.iter().filter_map(|it| self.watchers.get_key_value(it));
+                batch.deliver_unmatched(std::mem::take(&mut found), index, watchers);
+                total = usize::MAX;
+            }
         }
         let read: usize = entries.iter().map(|entry| entry.events.len()).sum();
-        self.is_past_dense = total * 2 > read && entries.len() as i64 * 2 > next - from;
+        self.is_past_dense = total > read / 2 && entries.len() as i64 * 2 > next - from;
         batch.deliver(found, reached - 1);
         self.batch = batch;
         reached

@@ -75,6 +75,10 @@ impl Watcher {
         }
     }
 
+    pub(super) fn wants(&self, event: &Event) -> bool {
+        event.kv.as_ref().is_some_and(|kv| self.range.contains(&kv.key)) && self.passes(event)
+    }
+
     /// Whether `event` passes the filters. Its key is not checked.
     pub(super) fn passes(&self, event: &Event) -> bool {
         match event.r#type() {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
+use coracle_core::limits::STEP_KEYS;
 use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
 use coracle_core::platform::yield_now;
@@ -23,8 +24,8 @@ use crate::callers::Watchers;
 use crate::front::call::{Abort, Requests, Responses};
 use crate::platform::TurnRuntime;
 
-/// Different responses that are sent before other streams of the connection get their turn
-/// (WATCH-21). The turn also ends when the stream has no more room.
+/// Requests that are read, and different responses that are sent, before other streams of the
+/// connection get their turn (WATCH-21). The turn also ends when the stream has no more room.
 const BURST: usize = 512;
 /// Searches for events in such a turn. One that reads the history can take milliseconds.
 const SEARCHES: usize = 2;
@@ -68,7 +69,9 @@ struct Stream {
 impl Stream {
     /// Passes requests to the node and responses to the client. Ready when the stream ends.
     fn poll(&mut self, responses: &mut Responses, cx: &mut task::Context<'_>) -> Poll<Abort> {
-        while !self.half_closed && !self.watch.is_backlogged() {
+        let mut requests = 0;
+        while !self.half_closed && !self.watch.is_backlogged() && requests < BURST {
+            requests += 1;
             match self.requests.poll_next(cx) {
                 Poll::Ready(Some(Ok(request))) => {
                     self.holder.iter_mut().for_each(|holder| holder.received(&request));
@@ -80,7 +83,7 @@ impl Stream {
             }
         }
         // Requests stay unread until responses have made room.
-        let unread = self.watch.is_backlogged();
+        let unread = self.watch.is_backlogged() || requests == BURST;
         let mut searches = 0;
         for _ in 0..BURST {
             match responses.poll_ready(cx) {
@@ -181,6 +184,17 @@ impl Stream {
             count += 1;
         }
         count
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        if self.watch.watchers() > STEP_KEYS
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let watchers = self.watch.take_watchers();
+            runtime.spawn_blocking(move || drop(watchers));
+        }
     }
 }
 

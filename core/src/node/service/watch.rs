@@ -104,6 +104,12 @@ impl<R: AsyncRuntime> NodeWatch<R> {
         self.stream.watchers()
     }
 
+    /// Leaves the stream empty. Dropping the result removes the watchers, which takes a while if
+    /// they are many.
+    pub fn take_watchers(&mut self) -> WatchStream {
+        std::mem::replace(&mut self.stream, self.node.state.hub.stream())
+    }
+
     /// Whether the caller should take responses before it passes more requests.
     pub fn is_backlogged(&self) -> bool {
         self.stream.is_backlogged()

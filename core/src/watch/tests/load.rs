@@ -167,3 +167,26 @@ fn responses_that_are_taken_as_alike_are_those_that_would_be_made() {
     assert_eq!(responses, plain.drain());
     assert_eq!((made, responses.len(), harness.hub.stats().events), (7, 13, 26));
 }
+
+#[test]
+fn watch_15_many_watchers_of_a_revision_with_many_events_get_them_once_and_in_order() {
+    let keys = Vec::from_iter((0..10).map(|number| format!("k{number}")));
+    let changes = Vec::from_iter(keys.iter().map(|key| (key.as_str(), Some("1"))));
+    for start in [0, 2] {
+        let harness = Harness::with(WatchOptions { step_keys: 10, ..WatchOptions::default() });
+        let write = || [harness.put("k9", "0"), harness.apply(&changes), harness.put("k9", "2")];
+        let mut client = harness.stream();
+        (start > 0).then(write);
+        for number in 0..200 {
+            client.create(from(start, on(["k*", "k9", "other"][number % 3])));
+        }
+        (start == 0).then(write);
+        let mut values = vec![String::new(); 200];
+        for response in client.drain() {
+            let kvs = response.events.into_iter().flat_map(|event| event.kv);
+            values[response.watch_id as usize].extend(kvs.map(|kv| char::from(kv.value[0])));
+        }
+        let expected = ["011111111112", "012", ""].into_iter().cycle().take(200);
+        assert_eq!(values, Vec::from_iter(expected));
+    }
+}
