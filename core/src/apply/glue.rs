@@ -71,6 +71,14 @@ impl History for Store {
         Store::events_of(self, revision, subs)
     }
 
+    fn removed_revision(&self) -> i64 {
+        Store::removed_revision(self)
+    }
+
+    fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+        Store::unremoved_value_at(self, key, revision)
+    }
+
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
         Store::value_at(self, key, revision)
     }

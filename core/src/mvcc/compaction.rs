@@ -108,6 +108,7 @@ impl Store {
         }
         // Locked until the backend has the deletions too, because hashes rely on both agreeing.
         let mut index = self.index_mut();
+        self.removed.fetch_max(current.revision, Ordering::AcqRel);
         let (dropped, next) =
             index.compact(current.after.as_deref(), current.revision, RANGE_SLICE_KEYS, batch);
         self.compacted_keys.fetch_add(dropped.len() as u64, Ordering::Relaxed);

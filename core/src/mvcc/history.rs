@@ -181,7 +181,7 @@ impl Store {
     }
 
     /// Takes one step of the search for the changes that `revision` has made in `range`. Returns
-    /// the number of keys that it has visited. Fails like [`Store::events`].
+    /// the number of keys that it has visited. Fails below [`Store::removed_revision`].
     pub fn search_changes(
         &self,
         range: &KeyRange<&[u8]>,
@@ -199,11 +199,11 @@ impl Store {
             search.after = (visited == most).then(|| key.into());
         }
         search.is_complete = search.after.is_none();
-        if revision < self.compact_revision() { Err(Error::Compacted) } else { Ok(visited) }
+        if revision < self.removed_revision() { Err(Error::Compacted) } else { Ok(visited) }
     }
 
     /// The first events of `revision` whose numbers are in `subs`; none only if there are none.
-    /// Fails like [`Store::events`].
+    /// Fails below [`Store::removed_revision`].
     pub fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
         let from = Revision::put(revision, subs.start).stored_key();
         let most = subs.len().min(self.step_keys).min(RANGE_SLICE_KEYS);
@@ -217,7 +217,7 @@ impl Store {
                 events.push(NumberedEvent { sub: change.sub(), event });
             }
         }
-        Ok(if revision < self.compact_revision() { Err(Error::Compacted) } else { Ok(events) })
+        Ok(if revision < self.removed_revision() { Err(Error::Compacted) } else { Ok(events) })
     }
 
     /// The last events of `ranges` after the revision `after`: at most `limit`, and about

@@ -38,6 +38,8 @@ pub struct Store {
     pub(super) current: AtomicI64,
     /// The compact revision. Changes below it are unreadable, but may not be removed yet.
     pub(super) compacted: AtomicI64,
+    /// The highest compact revision whose removal has begun.
+    pub(super) removed: AtomicI64,
     pub(super) writer: Mutex<()>,
     /// The current compaction.
     pub(super) compaction: Mutex<Option<Compaction>>,
@@ -80,6 +82,7 @@ impl Store {
             index: RwLock::new(loaded.index),
             current: AtomicI64::new(loaded.current),
             compacted: AtomicI64::new(loaded.compacted),
+            removed: AtomicI64::new(loaded.compacted),
             writer: Mutex::new(()),
             compaction: Mutex::new(loaded.compaction),
             compaction_due: Notify::default(),
@@ -105,6 +108,7 @@ impl Store {
         let mut index = self.index_mut();
         // Set first, because a reader that misses a value in the new content checks this next.
         self.compacted.store(loaded.compacted, Ordering::Release);
+        self.removed.store(loaded.compacted, Ordering::Release);
         self.replacements.fetch_add(1, Ordering::Release);
         let swapped = swap();
         self.current.store(loaded.current, Ordering::Release);
@@ -125,6 +129,11 @@ impl Store {
     /// The revision of the last compaction; -1 if there was none.
     pub fn compact_revision(&self) -> i64 {
         self.compacted.load(Ordering::Acquire)
+    }
+
+    /// The history from this revision on is still stored whole, even if it is compacted.
+    pub fn removed_revision(&self) -> i64 {
+        self.removed.load(Ordering::Acquire)
     }
 
     /// How many stored revisions compactions have removed since the store was opened.
@@ -189,6 +198,15 @@ impl Store {
         let view = View { store: self, revision };
         // As for etcd's watchers, a compacted value counts as none.
         Ok(view.get(key)?.ok().flatten())
+    }
+
+    /// As [`Store::value_at`], down to [`Store::removed_revision`].
+    pub fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+        let visible = self.index().get(key).and_then(|changes| changes.at(revision));
+        let Some((change, generation)) = visible else { return Ok(None) };
+        let values = self.values(&[Found { key: Bytes::new(), change, generation }], revision)?;
+        let value = values.ok().and_then(|mut values| values.pop());
+        Ok(value.filter(|_| revision >= self.removed_revision()))
     }
 
     /// Tells `visit` whether each key in `range` lives, until it returns false. This includes

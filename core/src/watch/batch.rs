@@ -14,7 +14,7 @@ use std::task::Poll;
 
 use super::RevisionEvents;
 use super::hub::Hub;
-use super::previous::PreviousValues;
+use super::previous::{PreviousValues, Source};
 use super::stored::{Read, StoredEvents};
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
@@ -98,10 +98,21 @@ impl Delivery {
         }
     }
 
-    fn place(&self, position: u32) -> Option<Place> {
-        match self.events {
-            Events::Unmatched(index) => Some(Place::new(index, position as usize)),
-            _ => self.places()?.get(position as usize).copied(),
+    /// `position` must be that of an event.
+    fn source(&self, position: u32) -> Source {
+        match &self.events {
+            Events::Held(places) => Source::Batch(places[position as usize]),
+            Events::Unmatched(index) => Source::Batch(Place::new(*index, position as usize)),
+            Events::Stored(stored) if stored.is_current => Source::Unremoved,
+            Events::Stored(_) => Source::History,
+        }
+    }
+
+    /// Events up to this revision get no previous values.
+    fn compacted(&self, hub: &Hub) -> i64 {
+        match &self.events {
+            Events::Stored(stored) if stored.is_current => hub.history.removed_revision(),
+            _ => hub.history.compact_revision(),
         }
     }
 }
@@ -128,7 +139,7 @@ struct Draft {
     /// The last place where the response may be cut.
     cut: Option<Cut>,
     measured: Option<Measured>,
-    /// The compact revision when the draft began.
+    /// [`Delivery::compacted`] when the draft began.
     compacted: i64,
 }
 
@@ -203,7 +214,9 @@ impl Batch {
         self.deliver(found, revision - 1);
         for (&serial, watcher) in watchers {
             let events = match &entry.unlisted {
-                Some(keys) if watcher.range.touches(keys) => Events::Stored(Box::default()),
+                Some(keys) if watcher.range.touches(keys) => {
+                    Events::Stored(StoredEvents::new(watcher))
+                }
                 Some(_) => continue,
                 None => Events::Unmatched(index),
             };
@@ -263,18 +276,20 @@ impl Batch {
         let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
         self.repeatable = None;
         let mut draft = self.draft.take().unwrap_or_else(|| {
-            let compacted = hub.history.compact_revision();
+            let compacted = delivery.compacted(hub);
             Draft { position: delivery.next, compacted, ..Draft::default() }
         });
-        let cut = match self.fill(&mut draft, &mut delivery, watcher, hub, in_pieces)? {
+        let filled = self.fill(&mut draft, &mut delivery, watcher, hub, in_pieces)?;
+        let is_valid = !draft.is_outdated(delivery.compacted(hub));
+        let cut = match filled {
             Filled::Cancelled(response) => {
                 self.deliveries.push_front(delivery);
                 return Ok(Poll::Ready(Some(response)));
             }
-            Filled::UpTo(cut) if !draft.is_outdated(hub) => Some(cut),
-            Filled::Wholly if !draft.is_outdated(hub) => None,
+            Filled::UpTo(cut) if is_valid => Some(cut),
+            Filled::Wholly if is_valid => None,
             _ => {
-                self.draft = Some(draft).filter(|draft| !draft.is_outdated(hub));
+                self.draft = is_valid.then_some(draft);
                 self.deliveries.push_front(delivery);
                 self.work = 0;
                 return Ok(Poll::Pending);
@@ -317,7 +332,8 @@ impl Batch {
             if let Some(cut) = draft.cut.filter(|_| is_large) {
                 return Ok(Filled::UpTo(cut));
             }
-            let length = self.complete(&mut event, delivery.place(draft.position), watcher, hub)?;
+            let length =
+                self.complete(&mut event, delivery.source(draft.position), watcher, hub)?;
             draft.bytes += length + FRAMING_BYTES;
             if let Some(cut) = draft.cut.filter(|_| draft.bytes >= limit) {
                 return Ok(Filled::UpTo(cut));
@@ -394,7 +410,7 @@ impl Batch {
                 Read::Later { .. } => continue,
                 _ => return Ok(Err(lost_rest())),
             };
-            self.complete(&mut event, delivery.place(position), watcher, hub)?;
+            self.complete(&mut event, delivery.source(position), watcher, hub)?;
             prost::encoding::message::encode(EVENTS_FIELD, &event, &mut piece);
             position += 1;
         }
@@ -436,12 +452,12 @@ impl Batch {
     fn complete(
         &mut self,
         event: &mut Event,
-        place: Option<Place>,
+        source: Source,
         watcher: &Watcher,
         hub: &Hub,
     ) -> Result<usize, Fatal> {
         if watcher.prev_kv {
-            event.prev_kv = self.previous.read(event, place, hub)?;
+            event.prev_kv = self.previous.read(event, source, hub)?;
         }
         let length = event.encoded_len();
         self.work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
@@ -466,9 +482,9 @@ impl Draft {
     }
 
     /// Whether a compaction has removed previous values that may have been measured.
-    fn is_outdated(&self, hub: &Hub) -> bool {
+    fn is_outdated(&self, compacted: i64) -> bool {
         self.measured.as_ref().is_some_and(|Measured { revision, .. }| {
-            self.compacted < *revision && *revision <= hub.history.compact_revision()
+            self.compacted < *revision && *revision <= compacted
         })
     }
 }

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering as Memory};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
@@ -45,6 +45,8 @@ struct State {
     /// The newest revisions, without gaps, up to `published`.
     ring: VecDeque<Arc<RevisionEvents>>,
     ring_bytes: usize,
+    /// The unlisted revisions that the ring or a stream may still hold, by revision.
+    unlisted: BTreeMap<i64, Weak<RevisionEvents>>,
     interests: Interests<StreamHandle>,
     streams: BTreeMap<u64, StreamHandle>,
     /// Streams to wake at the next publication, whatever its keys.
@@ -96,6 +98,7 @@ impl Hub {
             published: history.current_revision(),
             ring: VecDeque::new(),
             ring_bytes: 0,
+            unlisted: BTreeMap::new(),
             interests: Interests::default(),
             streams: BTreeMap::new(),
             awaiting: BTreeSet::new(),
@@ -152,10 +155,30 @@ impl Hub {
             let streams = state.streams.values();
             woken.extend(streams.filter(|stream| stream.mark(entry.revision)).cloned());
         }
+        if entry.unlisted.is_some() {
+            state.unlisted.retain(|_, held| held.strong_count() > 0);
+            state.unlisted.insert(entry.revision, Arc::downgrade(&entry));
+        }
         woken.extend(std::mem::take(&mut state.awaiting));
         state.push(entry, &self.options);
         drop(guard);
         wake_all(woken);
+    }
+
+    /// Whether a stream that keeps up has yet to read an unlisted revision up to `revision`.
+    pub fn has_readers(&self, revision: i64) -> bool {
+        let state = self.state.lock();
+        state.unlisted.range(..=revision).any(|(&unlisted, held)| {
+            let is_in_ring = unlisted >= state.low();
+            let mut pending = state.streams.values().filter_map(StreamHandle::pending);
+            held.strong_count() > usize::from(is_in_ring)
+                || (is_in_ring && pending.any(|from| (state.low()..=unlisted).contains(&from)))
+        })
+    }
+
+    /// Makes [`Hub::has_readers`] ignore the unlisted revisions up to `revision`.
+    pub fn give_up_readers(&self, revision: i64) {
+        self.state.lock().unlisted.retain(|unlisted, _| *unlisted > revision);
     }
 
     /// Continues at `revision` after a raft snapshot was installed in the store. Watchers continue

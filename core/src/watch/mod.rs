@@ -29,6 +29,7 @@
 //!
 //! A revision with very many events is *unlisted*: the ring and the batches have only the bounds of
 //! its keys, and each watcher reads its events from the history, a page at a time (`stored`).
+//! For a limited time, a compaction leaves it there for synced watchers ([`Hub::has_readers`]).
 //!
 //! Invariants:
 //! - a watcher gets "created", then events ordered by revision and sub-revision, then "canceled";
@@ -103,7 +104,7 @@ pub trait History: Send + Sync + 'static {
     }
 
     /// Takes one step of the search for the changes that `revision` has made in `range`. Returns
-    /// the number of keys that it has visited. Fails like [`History::events`].
+    /// the number of keys that it has visited. Fails below [`History::removed_revision`].
     fn search_changes(
         &self,
         range: &KeyRange<&[u8]>,
@@ -112,11 +113,21 @@ pub trait History: Send + Sync + 'static {
     ) -> Result<usize, Error>;
 
     /// The first events of `revision` whose numbers are in `subs`; none only if there are none.
-    /// Fails like [`History::events`].
+    /// Fails below [`History::removed_revision`].
     fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>>;
 
     /// `key` at `revision`; `None` if it did not exist or is compacted.
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal>;
+
+    /// The history from this revision on is still stored whole, even if it is compacted.
+    fn removed_revision(&self) -> i64 {
+        self.compact_revision()
+    }
+
+    /// As [`History::value_at`], down to [`History::removed_revision`].
+    fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+        self.value_at(key, revision)
+    }
 }
 
 /// The limits of a [`Hub`].

@@ -65,6 +65,15 @@ impl SharedPrevious {
     }
 }
 
+/// Where an event was read.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Source {
+    Batch(Place),
+    History,
+    /// The history, including what is compacted but still stored.
+    Unremoved,
+}
+
 /// The previous values for one batch of a stream.
 #[derive(Default)]
 pub(super) struct PreviousValues {
@@ -75,18 +84,24 @@ pub(super) struct PreviousValues {
 
 impl PreviousValues {
     /// The previous key-value of `event`'s key; `None` if the key was created by the event, or if
-    /// the value is compacted. An event of an unlisted revision has no `place`.
+    /// the value is compacted.
     pub(super) fn read(
         &mut self,
         event: &Event,
-        place: Option<Place>,
+        source: Source,
         hub: &Hub,
     ) -> Result<Option<KeyValue>, Fatal> {
         let Some(kv) = &event.kv else { return Ok(None) };
         if event.r#type() == EventType::Put && kv.create_revision == kv.mod_revision {
             return Ok(None);
         }
-        let Some(place) = place else { return hub.history.value_at(&kv.key, kv.mod_revision - 1) };
+        let place = match source {
+            Source::Batch(place) => place,
+            Source::History => return hub.history.value_at(&kv.key, kv.mod_revision - 1),
+            Source::Unremoved => {
+                return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1);
+            }
+        };
         if let Some(known) = self.values.get(&place) {
             return Ok(known.clone());
         }

@@ -429,6 +429,27 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
 }
 
 #[test]
+fn watch_08_a_compaction_leaves_a_large_revision_to_watchers_that_keep_up() {
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "k", STEP_KEYS + 100, |_| 1);
+    let node = cluster.nodes[&1].clone();
+    let writer = node.clone();
+    let mut watch = cluster.run_on(1, async move {
+        let watch = watch_with_previous(&writer, 0, false).await;
+        writer.delete_range(BY, delete("k")).await.unwrap();
+        let put = pb::PutRequest { key: "other".into(), ..Default::default() };
+        let revision = writer.put(BY, put).await.unwrap().header.unwrap().revision;
+        writer.compact(BY, pb::CompactionRequest { revision, physical: false }).await.unwrap();
+        watch
+    });
+    flush(&cluster);
+    let events = cluster.run_on(1, async move { joined(&mut watch).await }).unwrap().events;
+    assert_eq!(events.iter().filter(|event| event.prev_kv.is_some()).count(), STEP_KEYS + 100);
+    flush(&cluster);
+    assert!(!node.state.store.compaction_pending());
+}
+
+#[test]
 fn watch_08_a_compaction_within_a_long_response_ends_the_stream_and_shortens_nothing() {
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "k", 3 * WATCH_RESPONSE_EVENTS, |n| n % 300);
