@@ -8,6 +8,8 @@
 //! - A task of another thread is not woken directly. It is put into that thread's [`Inbox`], and
 //!   the inbox is announced when this thread has nothing left to do, or after [`MOST_WAKES`]. The
 //!   node then finds all proposals of a turn together, and writes and syncs them together.
+//! - A busy thread leaves [`SPACING`] between its announcements. Each makes the threads take over
+//!   a core from each other, and ends a batch of the log.
 //! - An announcement wakes one task of the other thread, which wakes all tasks in the inbox.
 //!
 //! A task that does long work in steps wakes itself after each. tokio would run 61 such steps
@@ -18,9 +20,10 @@
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
 use std::io;
+use std::num::NonZero;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
@@ -40,6 +43,12 @@ const MOST_WAKES: usize = 64;
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// A turn announces its wakes after so many polls of its tasks, because it may go on for long.
 const MOST_POLLS: usize = 32;
+
+/// With more cores, it is likelier that the other thread can work at the same time.
+static SPACING: LazyLock<Duration> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    Duration::from_millis(4).div_f32(cores as f32)
+});
 
 /// A poll of this length, after which the task is ready again, counts as a step of long work.
 const LONG_POLL: Duration = Duration::from_micros(100);
@@ -63,6 +72,8 @@ struct Turn {
     wakes: usize,
     /// Polls of tasks since the first of these wakes.
     polls: usize,
+    /// When it last announced an inbox.
+    announced_at: Instant,
 }
 
 thread_local! {
@@ -77,7 +88,13 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
 /// Runs `future` on `runtime`, and makes the current thread work in turns until it ends.
 pub(crate) fn block_on<F: Future>(runtime: &Runtime, future: F) -> F::Output {
     let inbox = Arc::new(Inbox::default());
-    let turn = Turn { inbox: inbox.clone(), filled: Vec::new(), wakes: 0, polls: 0 };
+    let turn = Turn {
+        inbox: inbox.clone(),
+        filled: Vec::new(),
+        wakes: 0,
+        polls: 0,
+        announced_at: Instant::now(),
+    };
     TURN.set(Some(turn));
     let output = runtime.block_on(async {
         let delivery = tokio::spawn(deliver(inbox).boxed());
@@ -133,9 +150,23 @@ async fn deliver(inbox: Arc<Inbox>) {
 }
 
 /// Announces the inboxes that this thread has filled.
-pub(crate) fn announce() {
-    let ended = TURN.with_borrow_mut(|turn| turn.as_mut().map(Turn::end));
-    announce_all(ended.unwrap_or_default());
+fn announce() {
+    let filled = TURN.with_borrow_mut(|turn| turn.as_mut().map(Turn::end)).unwrap_or_default();
+    if !filled.is_empty() {
+        announce_all(filled);
+        // Afterwards, because the woken thread may have run on this core meanwhile.
+        TURN.with_borrow_mut(|turn| {
+            turn.iter_mut().for_each(|it| it.announced_at = Instant::now())
+        });
+    }
+}
+
+/// The same for a thread that has more to do, unless its last announcement was too recent.
+pub(crate) fn announce_if_due() {
+    let is_due = |turn: &Turn| !turn.filled.is_empty() && turn.announced_at.elapsed() >= *SPACING;
+    if TURN.with_borrow(|turn| turn.as_ref().is_some_and(is_due)) {
+        announce();
+    }
 }
 
 fn announce_all(filled: Vec<Arc<Inbox>>) {
@@ -221,7 +252,7 @@ impl<T> Future for InTurns<T> {
         self.task.waker.register(cx.waker());
         let InTurns { future, waker, task, has_stepped } = &mut *self;
         if std::mem::take(has_stepped) {
-            announce();
+            announce_if_due();
             // Its first poll defers the waker.
             if pin!(tokio::task::yield_now()).poll(cx).is_pending() {
                 return Poll::Pending;
@@ -238,7 +269,7 @@ impl<T> Future for InTurns<T> {
             })
         });
         if is_long {
-            announce();
+            announce_if_due();
         }
         output
     }
@@ -266,7 +297,7 @@ impl Wake for Task {
                 self.waker.wake();
             }
             Some(Woken::Later) => {}
-            Some(Woken::Now) => announce(),
+            Some(Woken::Now) => announce_if_due(),
             None => {
                 self.enter_inbox();
                 self.inbox.announce.wake();

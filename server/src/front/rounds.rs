@@ -96,7 +96,7 @@ pub(super) async fn begin_rounds() {
             })
         });
         ended.await;
-        turns::announce();
+        turns::announce_if_due();
         // Returns after the runtime has polled its sockets.
         tokio::task::yield_now().await;
         ROUNDS.with_borrow_mut(|rounds| {
