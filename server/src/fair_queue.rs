@@ -32,6 +32,8 @@ pub(crate) trait Queue: Default {
     /// The cost of the item that [`Queue::pop`] would return.
     fn next_cost(&self) -> Option<u64>;
     fn pop(&mut self) -> Option<Queued<Self::Item>>;
+    /// The next item of the connection of `position`, out of turn. Its cost is charged.
+    fn pop_after(&mut self, position: Position) -> Option<Queued<Self::Item>>;
     /// Returns whether the item was there. Its cost is not charged.
     fn remove(&mut self, position: Position) -> bool;
 }
@@ -62,6 +64,10 @@ impl<T> Queue for InOrder<T> {
 
     fn pop(&mut self) -> Option<Queued<T>> {
         self.0.pop_first().map(|(_, queued)| queued)
+    }
+
+    fn pop_after(&mut self, _: Position) -> Option<Queued<T>> {
+        self.pop()
     }
 
     fn remove(&mut self, position: Position) -> bool {
@@ -97,6 +103,21 @@ impl<Q> Turns<Q> {
     }
 }
 
+impl<Q: Queue> Turns<Q> {
+    /// Charges `cost` to the flow `id`, which is not in `order`, and puts it back unless it is empty.
+    fn charge(&mut self, id: u64, cost: u64) {
+        let Some(flow) = self.flows.get_mut(&id) else { return };
+        flow.served += cost;
+        match flow.queue.next_cost() {
+            Some(cost) => {
+                flow.due.time = flow.served + cost;
+                self.order.insert(flow.due);
+            }
+            None => _ = self.flows.remove(&id),
+        }
+    }
+}
+
 impl<Q: Queue> Queue for Turns<Q> {
     type Item = Q::Item;
 
@@ -121,16 +142,17 @@ impl<Q: Queue> Queue for Turns<Q> {
     fn pop(&mut self) -> Option<Queued<Q::Item>> {
         let due = self.order.pop_first()?;
         self.now = self.now.max(due.time);
-        let flow = self.flows.get_mut(&due.id)?;
-        let queued = flow.queue.pop()?;
-        flow.served += queued.cost;
-        match flow.queue.next_cost() {
-            Some(cost) => {
-                flow.due.time = flow.served + cost;
-                self.order.insert(flow.due);
-            }
-            None => _ = self.flows.remove(&due.id),
-        }
+        let queued = self.flows.get_mut(&due.id)?.queue.pop()?;
+        self.charge(due.id, queued.cost);
+        Some(queued)
+    }
+
+    fn pop_after(&mut self, position: Position) -> Option<Queued<Q::Item>> {
+        let id = Q::id(position);
+        let flow = self.flows.get_mut(&id)?;
+        let queued = flow.queue.pop_after(position)?;
+        self.order.remove(&flow.due);
+        self.charge(id, queued.cost);
         Some(queued)
     }
 
@@ -179,6 +201,17 @@ mod tests {
         fill(&mut queue, 0, 1, 1, 1);
         assert_eq!(queue.pop().unwrap().position.connection, 1);
         assert_eq!(queue.pop().unwrap().position.number, 1);
+    }
+
+    #[test]
+    fn items_that_leave_out_of_turn_are_charged_to_their_connection() {
+        let mut queue = FairQueue::default();
+        (0..2).for_each(|connection| fill(&mut queue, 0, connection, 5, 10));
+        let first = queue.pop().unwrap().position;
+        assert!((1..4).all(|number| queue.pop_after(first).unwrap().position.number == number));
+        let rest = std::iter::from_fn(|| queue.pop()).map(|queued| queued.position.connection);
+        assert_eq!(Vec::from_iter(rest), [1, 1, 1, 1, 0, 1]);
+        assert!(queue.pop_after(first).is_none() && queue.is_empty());
     }
 
     #[test]

@@ -19,6 +19,9 @@ use crate::fair_queue::{FairQueue, Position, Queue, Queued};
 
 /// A caller's writes do not wait while their costs together are at most this.
 const UNQUEUED_BYTES: u64 = 16 << 10;
+/// The waiting writes of a connection get their turns together until they cost this much. Their
+/// answers then leave in one packet, and the client's next requests arrive in one.
+const RUN_BYTES: u64 = 24 << 10;
 /// How long a write whose end is unknown keeps its part of the window. Without that, a client
 /// whose deadlines pass just after its turns could fill the log.
 const UNKNOWN_END: Duration = Duration::from_millis(50);
@@ -83,6 +86,12 @@ impl State {
             Capacity::Measured(window) => self.running < window.limit(),
             Capacity::Fixed(capacity) => self.running < *capacity,
         }
+    }
+
+    fn admit(&mut self, waiting: Queued<oneshot::Sender<()>>) {
+        self.begin(waiting.position, waiting.cost);
+        // The receiver lives until its ticket has been dropped, which takes the lane's lock.
+        _ = waiting.item.send(());
     }
 
     fn begin(&mut self, position: Position, cost: u64) {
@@ -198,11 +207,17 @@ impl Drop for Ticket {
             window.ended(self.position.number, self.was_applied);
         }
         while state.has_room()
-            && let Some(next) = state.waiting.pop()
+            && let Some(first) = state.waiting.pop()
         {
-            state.begin(next.position, next.cost);
-            // The receiver lives until its ticket has been dropped, which takes this lock.
-            _ = next.item.send(());
+            let (position, mut run) = (first.position, first.cost);
+            state.admit(first);
+            while self.work == Work::Write
+                && run < RUN_BYTES
+                && let Some(next) = state.waiting.pop_after(position)
+            {
+                run += next.cost;
+                state.admit(next);
+            }
         }
     }
 }

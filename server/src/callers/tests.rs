@@ -227,6 +227,21 @@ async fn a_flood_of_writes_waits_and_other_writes_overtake_it() {
 }
 
 #[tokio::test]
+async fn the_small_writes_of_a_connection_get_their_turns_together() {
+    let callers = with_rules("");
+    let links = [1; 2].map(|host| connect(&callers, host));
+    let take =
+        |link: &Link, cost| Ticket::take(link.known_session(None).unwrap(), Work::Write, cost);
+    let _most = take(&links[0], Window::new().bytes - 1);
+    let last = take(&links[0], 3_000);
+    let mut waiting =
+        [0, 1].repeat(5).into_iter().map(|at| take(&links[at], 3_000)).collect::<Vec<_>>();
+    drop(last);
+    let admitted = waiting.iter_mut().map(|ticket| ticket.wait().now_or_never().is_some());
+    assert_eq!(Vec::from_iter(admitted), [true, false].repeat(5));
+}
+
+#[tokio::test]
 async fn the_window_is_large_only_while_one_client_has_all_members_to_itself() {
     let callers = with_rules("");
     let links = [1, 1, 2].map(|host| connect(&callers, host));
