@@ -91,6 +91,8 @@ pub(crate) struct LocalCall {
     work: Option<BoxFuture<'static, ()>>,
     mailbox: Mailbox,
     ended: bool,
+    /// Whether the last piece was not the end of its reply.
+    is_within_reply: bool,
     /// The permit that limits calls at the same time.
     turn: Option<OwnedSemaphorePermit>,
 }
@@ -120,7 +122,7 @@ impl LocalCall {
                 None
             }
         };
-        LocalCall { work, mailbox, ended: false, turn: None }
+        LocalCall { work, mailbox, ended: false, is_within_reply: false, turn: None }
     }
 }
 
@@ -131,6 +133,11 @@ impl Stream for LocalCall {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Piece, Status>>> {
+        // The work's own pause between two pieces does not reach the caller's task.
+        if std::mem::take(&mut self.is_within_reply) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         loop {
             {
                 let mut letters = self.mailbox.lock();
@@ -138,6 +145,8 @@ impl Stream for LocalCall {
                     if let Some(writer) = letters.writer.take() {
                         writer.wake();
                     }
+                    drop(letters);
+                    self.is_within_reply = !message.is_last;
                     return Poll::Ready(Some(Ok(message)));
                 }
                 if let Some(end) = letters.end.take() {
@@ -165,5 +174,30 @@ impl Stream for LocalCall {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{FutureExt, StreamExt};
+
+    use super::*;
+
+    #[test]
+    fn other_tasks_run_between_the_pieces_of_a_reply() {
+        let mailbox = Mailbox::default();
+        let mut call = LocalCall {
+            work: None,
+            mailbox: mailbox.clone(),
+            ended: false,
+            is_within_reply: false,
+            turn: None,
+        };
+        mailbox.begin_message(2);
+        mailbox.put("a".into());
+        assert!(call.next().now_or_never().is_some());
+        mailbox.put("b".into());
+        assert!(call.next().now_or_never().is_none());
+        assert!(call.next().now_or_never().unwrap().unwrap().unwrap().is_last);
     }
 }
