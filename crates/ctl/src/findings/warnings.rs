@@ -1,6 +1,6 @@
 //! What is wrong with a real cluster, and what its operator can do about it.
 
-use coracle_api::console::{Data, Member, Process, Report};
+use coracle_api::console::{Backup, Data, Member, Process, Report};
 use coracle_api::hidden::visible;
 use serde::Serialize;
 
@@ -10,7 +10,7 @@ use super::words::{count, duration, list, millis, name, names, phases, plural};
 use super::{callers, causes, clocks, differences, failures, reach, space};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
-const SLOW_SYNC_MS: f64 = 25.0;
+pub const SLOW_SYNC_MS: f64 = 25.0;
 const SYNCS_MIN: u64 = 5;
 pub const STALLED_MS: u64 = 1_000;
 /// The percentage of the quota from which a warning appears.
@@ -222,9 +222,14 @@ pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
 
 /// A member that lags or is cut off overstates the backup's lag, so the one that knows the newest
 /// backed-up revision counts.
+pub fn newest_backup(seen: &Observation) -> Option<&Backup> {
+    let all = seen.reports().filter_map(|(_, report)| report.backup.as_ref());
+    all.max_by_key(|it| (it.revision, !it.lacks_flag, it.is_writer))
+}
+
 fn backup(seen: &Observation) -> Option<Warning> {
     let all = || seen.reports().filter_map(|(member, it)| Some((member, it.backup.as_ref()?)));
-    let (_, newest) = all().max_by_key(|(_, it)| (it.revision, !it.lacks_flag, it.is_writer))?;
+    let newest = newest_backup(seen)?;
     let unsaved = format!("Revisions after {} are not backed up.", newest.revision);
     // A member that does not answer, or runs an older release, may be the one with the flag.
     let lacking = all().filter(|(_, it)| it.lacks_flag).count();
@@ -313,8 +318,11 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
          programs off this disk, or give the log a faster one with --wal-dir.",
         count(trend.syncs)
     );
-    (trend.sync_ms >= SLOW_SYNC_MS && trend.syncs >= SYNCS_MIN)
-        .then(|| warning("slow-disk", title, advice).see(Details::Charts))
+    has_slow_syncs(trend).then(|| warning("slow-disk", title, advice).see(Details::Charts))
+}
+
+pub fn has_slow_syncs(trend: Trend) -> bool {
+    trend.sync_ms >= SLOW_SYNC_MS && trend.syncs >= SYNCS_MIN
 }
 
 /// The percentage of its quota that a member uses.
