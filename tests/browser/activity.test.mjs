@@ -41,11 +41,17 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   await ctl(["txn"], `\n${puts.join("")}\n\n`);
   await ctl(["del", "--prefix", prefix]);
   const page = await open(t, url, { viewport: { width: 360, height: 740 }, colorScheme: "dark" });
+  await shows(page, "recent", `12 keys deleted below ${prefix}`);
+  await page.getByTestId("more-findings").press("Enter");
   await shows(page, "note-deletion", `The client at 127.0.0.1 deleted 12 keys below ${prefix}`);
   await page.getByTestId("note-deletion").getByRole("link").press("Enter");
   await shows(page, "plan", "create 12 keys");
   await page.evaluate(() => location.assign("#charts&seconds=3600"));
   await shows(page, "events", `12 keys below ${prefix} were deleted in revision 3 by 127.0.0.1`);
+  await shows(page, "marker", "12 keys deleted");
+  await page.getByRole("link", { name: "Store" }).press("Enter");
+  await shows(page, "chart", /^Database size.*ada \d.* [kM]B0\d.* [kM]Bada$/);
+  assert.match(page.url(), /#charts&seconds=3600&tab=store$/);
   await isUsable(page);
 
   const slider = page.getByRole("slider");
@@ -55,7 +61,7 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   await page.keyboard.press("ArrowRight");
   assert.ok(earlier < before);
   assert.equal(Number(await slider.inputValue()), earlier + 1, "drawing keeps the focus");
-  await shows(page, "chart", /^Database size.*ada –$/);
+  await shows(page, "legend", /^Database size.*ada –$/);
 
   await page.getByTestId("to-clients").press("Enter");
   await follow(page, "counted", "1 day");
@@ -85,9 +91,10 @@ test("a lock leads to its holder, which the operator disconnects", async (t) => 
   assert.match(await answer(true, "disconnect"), /127\.0\.0\.1 at all members/);
   await shows(page, "status", "ended 1 watcher");
   await ended;
-  await go("charts");
-  await shows(page, "chart", /^Memory.*ada \d+ MB$/);
-  await shows(page, "chart", /^Leases.*ada 2$/);
+  await go("charts&tab=processor");
+  await shows(page, "legend", /^Memory.*ada \d+ MB$/);
+  await go("charts&tab=connections");
+  await shows(page, "legend", /^Leases.*ada 2$/);
 });
 
 test("the console and the command name six troubles, and none before", LONG, async (t) => {
@@ -106,6 +113,7 @@ test("the console and the command name six troubles, and none before", LONG, asy
   await troubles.causeElections();
   await troubles.causeTheRest();
   const page = await open(t, url);
+  await page.getByTestId("more-findings").click();
   const lasting = {
     "slow-disk": /The disk of birch takes/,
     "slow-link": /Slow link: a round trip takes \d+ ms between alder and cedar/,
@@ -128,7 +136,8 @@ test("the console and the command name six troubles, and none before", LONG, asy
   await page.getByTestId("to-charts").click();
   await shows(page, "events", /(became the leader.*){3}/);
   await shows(page, "events", /(restarted after a crash.*){3}/);
-  await shows(page, "chart", /alder–cedar \d{3} ms/);
+  await page.getByRole("link", { name: "Network" }).click();
+  await shows(page, "legend", /alder–cedar \d{3} ms/);
   await isUsable(page);
   cedar.child.kill("SIGKILL");
   await shows(page, "missing", "cedar does not answer");

@@ -9,6 +9,8 @@ import { cluster, demo, exists } from "./members.mjs";
 /// The browser reports each request that a member refuses or does not answer.
 const FAILED_REQUEST = /Failed to load resource/;
 const LEADER = ".node[data-role=leader][data-condition=up]";
+const TRIP = ".link-quality";
+const LAPTOP = { viewport: { width: 1280, height: 800 } };
 
 async function newPage(t, options = {}, expected = FAILED_REQUEST) {
   return newTab(await browser(t, options, expected));
@@ -28,6 +30,29 @@ const leader = (page) => page.locator(LEADER).first().getAttribute("data-node");
 
 const isAccessible = async (page) => assert.deepEqual(await violations(page), []);
 
+/**
+ * Names what leaves the window, and the labels of the ring that a link or the table touches.
+ * @type {(page: import("playwright-core").Page) => Promise<string[]>}
+ */
+const layoutFaults = (page) =>
+  page.evaluate(async () => {
+    await document.fonts.ready;
+    const box = (selector) => document.querySelector(selector).getBoundingClientRect();
+    const faults = [];
+    if (box(".first-screen").bottom > innerHeight) faults.push("too high");
+    if (box(".rows-members").right > box(".members").right) faults.push("too wide");
+    const points = [...document.querySelectorAll(".link-line")].flatMap((line) =>
+      Array.from({ length: 51 }, (_, part) => line.getPointAtLength((line.getTotalLength() * part) / 50))
+        .map(({ x, y }) => new DOMPoint(x, y).matrixTransform(line.getScreenCTM())),
+    );
+    for (const label of document.querySelectorAll(".ring text")) {
+      const { left, right, top, bottom } = label.getBoundingClientRect();
+      const isCrossed = points.some(({ x, y }) => x > left && x < right && y > top && y < bottom);
+      if (isCrossed || right + 16 > box(".rows-members").left) faults.push(label.textContent);
+    }
+    return faults;
+  });
+
 /// Tries a write through a node. Returns its outcome and its sentence.
 async function tryWrite(page, node) {
   await select(page, node);
@@ -40,8 +65,11 @@ async function tryWrite(page, node) {
 
 test("in the console, a click kills the leader's process, and another one leads", async (t) => {
   const { url } = await demo(t);
-  const page = await openConsole(t, url);
+  const page = await openConsole(t, url, LAPTOP);
   const first = await leader(page);
+  await shows(page, "figure-backup", /Oldest write not backed up.*allowed.*page opened/);
+  await until("all links have a label", async () => (await page.locator(TRIP).count()) === 3);
+  assert.deepEqual(await layoutFaults(page), []);
   await select(page, first);
   const id = Number(await page.locator("[data-fact=process]").textContent());
   assert.ok(exists(id));
@@ -51,6 +79,7 @@ test("in the console, a click kills the leader's process, and another one leads"
   await page.locator(`${LEADER}:not([data-node="${first}"])`).first().waitFor();
   await shows(page, "situation", /^Writes work.*reaches 2 of 3 nodes, a majority\./);
   await shows(page, "warning-down", "was killed");
+  assert.deepEqual(await layoutFaults(page), []);
   await isAccessible(page);
   await click(page, "heal");
   await shows(page, "situation", /^Writes work\. .*reaches all 3 nodes\./);
@@ -111,23 +140,34 @@ test("a static host has no link to a console, and gets no request for one", asyn
 
 test("a member's console says only what it knows, and recovers from its own crash", async (t) => {
   const [own, second, third] = await cluster(t, ["ada", "bob", "cy"]);
-  const page = await openConsole(t, own.url);
-  await shows(page, "situation", "It reaches all 3 voting members: writes work.");
+  const page = await openConsole(t, own.url, LAPTOP);
+  await shows(page, "situation", /^Writes work\. \w+ leads in term \d+, and reaches all 3 voting/);
+  await shows(page, "identity", /^Cluster [\da-f]+Release \d/);
+  await shows(page, "figure-backup", /No backup.*--backup-to/);
   await select(page, 2);
   await shows(page, "member-panel", "bob");
   assert.equal(await page.locator("[data-testid^=action-], [data-testid=heal]").count(), 0);
   await click(page, "popover-close");
 
   await Promise.all([second.child.end(), third.child.end()]);
-  await shows(page, "situation", /^ada reaches no majority.* cannot tell .* do not answer ada\.$/);
+  await shows(page, "situation", /^Writes through ada can fail.* cannot tell .* answer ada\.$/);
   await shows(page, "member-2", "no answer");
+  await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob and cy/);
+  await shows(page, "totals", "At least 0 watchers");
+  // Both critical findings are visible without a click, and the members stay on the screen.
+  await shows(page, "warning-leader", /^ada reaches no majority.*endpoint status/);
+  await page.getByTestId("warning-silent").getByText("bob and cy").first().waitFor();
+  assert.deepEqual(await layoutFaults(page), []);
   await isAccessible(page);
+  await click(page, "to-charts");
+  await shows(page, "legend", /^Requests.*ada \S+\/sbob no answercy no answer$/);
+  await click(page, "to-overview");
   await own.child.end();
   await shows(page, "outage", /does not answer.*What you see is from/);
   await shows(page, "situation", "The present state is unknown.");
   own.start();
   second.start();
-  await shows(page, "situation", /^\w+ is the leader .*: writes work\. cy does not answer ada\.$/);
+  await shows(page, "situation", /^Writes work\. .* a majority\. cy does not answer ada\.$/);
   await page.getByTestId("outage").waitFor({ state: "detached" });
 });
 
@@ -248,6 +288,8 @@ test("in the console, a user without rights learns no key's name", async (t) => 
   await logIn("eve", "e");
   await shows(page, "usage", "no keys that you may read");
   await page.getByTestId("slow").waitFor();
+  await shows(page, "slow-requests", "Only the role root sees the keys and callers");
+  await shows(page, "recent", "Only the role root sees deletions");
   for (const route of ["keys", "changes", "leases"]) {
     await click(page, `to-${route}`);
     const answers = () => bodies.filter(([name]) => name === route).length;
@@ -257,6 +299,12 @@ test("in the console, a user without rights learns no key's name", async (t) => 
     const before = answers();
     await until("an answer after the put", () => answers() > before + 1);
   }
+  await shows(page, "withheld", "You may not see the list of leases");
+  assert.doesNotMatch(await page.locator("main").textContent(), /permission denied/);
+  await page.evaluate(() => location.assign("#keys&key=other"));
+  await shows(page, "withheld", "You may not see this key");
+  assert.doesNotMatch(await page.locator("main").textContent(), /permission denied/);
+  await click(page, "to-leases");
   assert.deepEqual(leaks(), []);
 
   // The same search finds the name in what an administrator gets.

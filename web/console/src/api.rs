@@ -27,6 +27,8 @@ pub(crate) enum Error {
     /// The response is not one of this release's console. Contains its status.
     Unexpected(u16),
     Failed(Failure),
+    /// The user lacks a right. Contains the sentence that says which.
+    Denied(&'static str),
     /// The page has refused the work, or the browser has failed. Contains a sentence.
     InPage(String),
 }
@@ -42,7 +44,11 @@ impl Error {
     /// Whether the request may succeed later, or may have been carried out: gRPC's codes for a
     /// cancellation, an unknown cause, a timeout, and an unavailable server.
     pub(crate) fn is_uncertain(&self) -> bool {
-        !matches!(self, Error::Failed(failure) if ![1, 2, 4, 14].contains(&failure.code))
+        match self {
+            Error::Failed(failure) => [1, 2, 4, 14].contains(&failure.code),
+            Error::Denied(_) => false,
+            Error::NoAnswer | Error::Unexpected(_) | Error::InPage(_) => true,
+        }
     }
 
     pub(crate) fn is_compacted(&self) -> bool {
@@ -55,6 +61,7 @@ impl Error {
             Error::NoAnswer => words::NO_SERVER.into(),
             Error::Unexpected(status) => words::unexpected(*status),
             Error::Failed(failure) => failure.message.clone(),
+            Error::Denied(sentence) => (*sentence).to_owned(),
             Error::InPage(sentence) => sentence.clone(),
         }
     }
@@ -148,7 +155,10 @@ impl Api {
         if failure.needs_login && token.is_some() && token == *self.0.user_token.borrow() {
             self.set_user_token(None);
         }
-        Err(Error::Failed(failure))
+        match StoreError::from_wire(failure.code, failure.message.clone()) {
+            StoreError::PermissionDenied => Err(Error::Denied(words::rights::denied(route))),
+            _ => Err(Error::Failed(failure)),
+        }
     }
 
     /// Reserves a route for a poll, unless another poll uses it.

@@ -15,13 +15,14 @@ use yew::prelude::*;
 use crate::accounts::AccountsView;
 use crate::activity::{Charts, ClientsView};
 use crate::api::{Api, Error};
-use crate::header::Header;
+use crate::header::{Header, Identity};
 use crate::keys::{Browser, ChangeList, Leases, LockList, unsaved};
 use crate::login::Login;
-use crate::overview::Overview;
+use crate::overview::{self, Lags, Overview};
 use crate::past::PastView;
 use crate::place::{Place, View};
 use crate::poll::{use_api, use_poll, use_poller};
+use crate::words::health::{Health, health};
 use crate::{browser, parts, picture, words};
 
 /// The pause between two requests for the cluster, and for the session.
@@ -92,16 +93,19 @@ fn Page() -> Html {
         address::replace(&next.fragment());
         place.set(next);
     });
+    let identity = use_state_eq(|| None);
+    let onidentity = use_callback(identity.setter(), |next, identity| identity.set(next));
     let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_MS));
     polled.value.iter().filter_map(|it| it.user.as_deref()).for_each(unsaved::note_user);
     let is_locked = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
     html! {
         <div class="console">
-            <Header session={polled.value.clone()} view={(!is_locked).then_some(place.view)} />
+            <Header session={polled.value.clone()} view={(!is_locked).then_some(place.view)}
+                identity={Option::clone(&identity).filter(|_| !is_locked)} />
             <Banners />
             <main>
                 if let Some(session) = polled.value.filter(|_| !is_locked) {
-                    <Views {session} place={Place::clone(&place)} {onplace} />
+                    <Views {session} place={Place::clone(&place)} {onplace} {onidentity} />
                 } else {
                     if let Some(error) = &polled.error { { outage(error, None) } }
                     if is_locked {
@@ -121,22 +125,30 @@ struct ViewsProps {
     place: Place,
     /// Changes the address without a new entry in the browser's history.
     onplace: Callback<Place>,
+    onidentity: Callback<Option<Identity>>,
 }
 
 #[component]
 fn Views(props: &ViewsProps) -> Html {
-    let ViewsProps { session, place, onplace } = props;
+    let ViewsProps { session, place, onplace, onidentity } = props;
     let onprefix = use_callback((place.clone(), onplace.clone()), |prefix, (place, onplace)| {
         onplace.emit(Place { prefix, ..place.clone() });
     });
-    let Followed { seen, error, age } = use_cluster();
+    let Followed { seen, health, lags, error, age } = use_cluster();
+    let onidentity = onidentity.clone();
+    use_effect_with(seen.as_deref().map(Identity::of), move |it| onidentity.emit(it.clone()));
     let is_old = error.is_some();
     let is_stale =
         place.view != View::Overview && seen.as_ref().is_some_and(|it| it.may_be_stale());
     let content = match (place.view, seen) {
-        (View::Overview, Some(seen)) => html! { <Overview {seen} {is_old} {session} /> },
+        (View::Overview, Some(seen)) => {
+            html! { <Overview {seen} {health} {lags} {is_old} {session} /> }
+        }
         (View::Overview, None) => parts::loading(None),
-        (View::Charts, _) => html! { <Charts place={place.clone()} /> },
+        (View::Charts, seen) => {
+            let quota = seen.as_deref().and_then(overview::quota);
+            html! { <Charts place={place.clone()} {quota} /> }
+        }
         (View::Clients, _) => {
             html! { <ClientsView place={place.clone()} can_write={session.can_write} {onplace} /> }
         }
@@ -170,6 +182,8 @@ fn Views(props: &ViewsProps) -> Html {
 #[derive(Clone, Default)]
 struct Followed {
     seen: Option<Rc<Observation>>,
+    health: Health,
+    lags: Rc<Lags>,
     /// Why it is old, and its age in seconds.
     error: Option<Error>,
     age: Option<u64>,
@@ -182,22 +196,31 @@ fn use_cluster() -> Followed {
     let followed = use_state(Followed::default);
     let setter = followed.setter();
     use_poller((), async move |poller| {
-        let (mut observer, mut seen, mut seen_at) = (Observer::default(), None, 0.0);
+        let mut observer = Observer::default();
+        let mut latest = Followed::default();
+        let mut seen_at = 0.0;
         while let Some(result) = poller.ask(&GetCluster::default()).await {
-            let error = result.as_ref().err().cloned();
-            if let Ok(cluster) = result {
-                seen_at = dom::now();
-                seen = Some(Rc::new(observer.observe(cluster, seen_at)));
-            }
-            if let Some(seen) = &seen {
-                let (lab, mut live) = picture::picture(seen);
-                if error.is_some() {
-                    live.caption = words::old_caption(&live.caption);
+            match result {
+                Ok(cluster) => {
+                    seen_at = dom::now();
+                    let seen = observer.observe(cluster, seen_at);
+                    let (lab, live) = picture::picture(&seen);
+                    latest.health = health(&seen, &lab);
+                    visitor.show_live(lab, live);
+                    Rc::make_mut(&mut latest.lags).note(&seen);
+                    latest.seen = Some(Rc::new(seen));
+                    setter.set(latest.clone());
                 }
-                visitor.show_live(lab, live);
+                Err(error) => {
+                    let age = ((dom::now() - seen_at) / 1e3).ceil() as u64;
+                    setter.set(Followed {
+                        health: latest.health.outdated(),
+                        error: Some(error),
+                        age: latest.seen.is_some().then_some(age),
+                        ..latest.clone()
+                    });
+                }
             }
-            let age = seen.is_some().then(|| ((dom::now() - seen_at) / 1e3).ceil() as u64);
-            setter.set(Followed { seen: seen.clone(), error, age });
             dom::rest(CLUSTER_MS).await;
         }
     });

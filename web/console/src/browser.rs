@@ -128,6 +128,14 @@ pub(crate) fn focus_section(id: &str) {
     }
 }
 
+/// Scrolls to a [`crate::parts::section`], and gives the focus to its heading.
+pub(crate) fn show_section(id: &str) {
+    if let Some(section) = layout::find(&format!("section[data-testid='{id}']")) {
+        section.scroll_into_view();
+    }
+    focus_section(id);
+}
+
 /// Where the pointer is in an element: from 0 at its left edge to 1 at its right one.
 pub(crate) fn part_of_width(element: &NodeRef, event: &MouseEvent) -> f64 {
     let Some(element) = element.cast::<Element>() else { return 0.0 };

@@ -1,8 +1,10 @@
-//! The head of the console: its views, the demo's other pages, the user.
+//! The head of the console: its views, the cluster's name, the demo's other pages, the user.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use coracle_api::console::Session;
+use coracle_ctl::findings::observation::Observation;
 use coracle_web::components::header::{logo, theme_button};
 use coracle_web::dom;
 use coracle_web::hooks::{use_slice, use_visitor};
@@ -14,11 +16,41 @@ use super::place::{Place, View};
 use super::poll::use_api;
 use crate::words;
 
+/// What names the cluster.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Identity {
+    cluster_id: u64,
+    /// Those of the members that report.
+    releases: BTreeSet<String>,
+}
+
+impl Identity {
+    pub(super) fn of(seen: &Observation) -> Identity {
+        let releases = seen.reports().map(|(_, it)| words::visible(&it.release)).collect();
+        Identity { cluster_id: seen.cluster.cluster_id, releases }
+    }
+
+    fn draw(&self) -> Html {
+        let releases: Vec<_> = self.releases.iter().map(String::as_str).collect();
+        html! {
+            <>
+                <span>{ words::CLUSTER }<code>{ format!("{:x}", self.cluster_id) }</code></span>
+                if !releases.is_empty() {
+                    <span>
+                        { words::release_label(releases.len()) }<b>{ releases.join(", ") }</b>
+                    </span>
+                }
+            </>
+        }
+    }
+}
+
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) session: Option<Rc<Session>>,
     /// `None` until the user has logged in.
     pub(super) view: Option<View>,
+    pub(super) identity: Option<Identity>,
 }
 
 #[component]
@@ -49,8 +81,8 @@ pub(super) fn Header(props: &Props) -> Html {
             if props.view.is_some() {
                 <nav class="ways" aria-label={words::VIEWS}>{ for View::ALL.map(link) }</nav>
             }
-            <p class="tagline">
-                { if session.is_demo { words::DEMO_TAGLINE } else { words::TAGLINE } }
+            <p class="identity" data-testid="identity">
+                { props.identity.as_ref().map(Identity::draw) }
             </p>
             if session.is_demo {
                 <nav class="other-pages" aria-label={words::WAYS}>
@@ -64,7 +96,9 @@ pub(super) fn Header(props: &Props) -> Html {
                 <span class="user" data-testid="user">{ words::visible(user) }</span>
             }
             if can_log_out {
-                <button data-testid="log-out" onclick={log_out}>{ words::LOG_OUT }</button>
+                <button class="quiet" data-testid="log-out" onclick={log_out}>
+                    { words::LOG_OUT }
+                </button>
             }
             { theme_button(&visitor, theme) }
         </header>

@@ -1,5 +1,6 @@
 //! Small parts that several views of the console use.
 
+use coracle_web::components::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::api::Error;
@@ -31,13 +32,26 @@ pub(super) fn link(target: &Place, label: impl Into<Html>) -> Html {
     html! { <a href={target.fragment()}>{ label }</a> }
 }
 
+/// A link to further details, with an arrow.
+pub(super) fn onward(target: &Place, label: &str) -> Html {
+    html! { <a class="onward" href={target.fragment()}>{ label }{ icon(Icon::Right) }</a> }
+}
+
 /// One of several links, of which one leads to what is shown.
 pub(super) fn choice(target: &Place, label: &str, is_current: bool) -> Html {
     html! { <a href={target.fragment()} aria-current={is_current.then_some("true")}>{ label }</a> }
 }
 
 pub(super) fn error(error: &Error) -> Html {
-    problem(Some(&error.sentence()))
+    match error {
+        Error::Denied(sentence) => withheld(sentence),
+        _ => problem(Some(&error.sentence())),
+    }
+}
+
+/// Says what the user's rights leave out.
+pub(super) fn withheld(sentence: &str) -> Html {
+    html! { <p class="withheld" role="status" data-testid="withheld">{ sentence }</p> }
 }
 
 pub(super) fn problem(sentence: Option<&str>) -> Html {
@@ -50,7 +64,7 @@ pub(super) fn problem(sentence: Option<&str>) -> Html {
 
 /// The error of a poll. The page's banner already says that the server does not answer.
 pub(super) fn failure(error: Option<&Error>) -> Html {
-    problem(error.filter(|it| **it != Error::NoAnswer).map(Error::sentence).as_deref())
+    error.filter(|it| **it != Error::NoAnswer).map(self::error).unwrap_or_default()
 }
 
 /// Stands in for a response that has not arrived.

@@ -10,7 +10,8 @@ use coracle_lab::protocol::{
 };
 use coracle_web::state::live::{Label, Live};
 
-use crate::words::{self, caption::caption};
+use crate::words;
+use crate::words::warnings::{has_slow_syncs, is_nearly_full};
 
 const NO_DELAY: Network = Network { delay_us: 0, jitter_us: 0, loss_ppm: 0, duplicate_ppm: 0 };
 
@@ -26,13 +27,7 @@ pub(crate) fn picture(seen: &Observation) -> (Lab, Live) {
         ..Lab::default()
     };
     let labels = seen.members().map(|(member, trend)| label(member, trend)).collect();
-    let live = Live {
-        is_demo: seen.is_demo(),
-        caption: caption(seen, &lab),
-        labels,
-        round_trips: round_trips(seen),
-    };
-    (lab, live)
+    (lab, Live { is_demo: seen.is_demo(), labels, round_trips: round_trips(seen) })
 }
 
 pub(crate) fn label(member: &Member, trend: Trend) -> Label {
@@ -41,6 +36,9 @@ pub(crate) fn label(member: &Member, trend: Trend) -> Label {
         name: words::name(member),
         status,
         is_trouble,
+        has_warning: is_trouble
+            || has_slow_syncs(trend)
+            || member.report.as_ref().is_some_and(|it| is_nearly_full(it) || it.refuses_clients),
         is_unknown: condition(member) == Condition::Starting,
     }
 }

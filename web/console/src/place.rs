@@ -46,6 +46,43 @@ impl View {
     }
 }
 
+/// The tabs of the view "Charts".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tab {
+    #[default]
+    Overview,
+    Requests,
+    Disks,
+    Network,
+    Processor,
+    Store,
+    Connections,
+}
+
+impl Tab {
+    pub(crate) const ALL: [Tab; 7] = [
+        Tab::Overview,
+        Tab::Requests,
+        Tab::Disks,
+        Tab::Network,
+        Tab::Processor,
+        Tab::Store,
+        Tab::Connections,
+    ];
+
+    fn id(self) -> &'static str {
+        match self {
+            Tab::Overview => "",
+            Tab::Requests => "requests",
+            Tab::Disks => "disks",
+            Tab::Network => "network",
+            Tab::Processor => "processor",
+            Tab::Store => "store",
+            Tab::Connections => "connections",
+        }
+    }
+}
+
 /// The tabs of the view "History".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Show {
@@ -88,7 +125,8 @@ pub(crate) struct Place {
     /// In "Charts" and "Clients": the length of the period, and its end unless that is now.
     pub(crate) seconds: Option<u64>,
     pub(crate) until_ms: Option<u64>,
-    /// In "Charts": the only kind of events that is shown.
+    /// In "Charts": the tab, and the only kind of events that is shown.
+    pub(crate) tab: Tab,
     pub(crate) kind: Option<OccurrenceKind>,
     /// In "Clients": the filters, and the order of the tables.
     pub(crate) who: Who,
@@ -143,6 +181,7 @@ impl Place {
             key: bytes("key"),
             seconds: text("seconds").parse().ok(),
             until_ms: text("until").parse().ok(),
+            tab: Tab::ALL.into_iter().find(|tab| tab.id() == text("tab")).unwrap_or_default(),
             kind: Some(text("kind")).filter(|name| !name.is_empty()).map(OccurrenceKind::from),
             who: Who {
                 user: text("user"),
@@ -176,6 +215,7 @@ impl Place {
         add("key", &self.key);
         add("seconds", &digits(self.seconds));
         add("until", &digits(self.until_ms));
+        add("tab", self.tab.id().as_bytes());
         add("kind", self.kind.as_ref().map_or("", OccurrenceKind::name).as_bytes());
         add("user", self.who.user.as_bytes());
         add("certificate", self.who.certificate.as_bytes());
@@ -216,6 +256,7 @@ mod tests {
     fn all_parts_of_an_address_are_kept() {
         for fragment in [
             "#charts&seconds=180&until=1800000000000&kind=election",
+            "#charts&tab=disks",
             "#clients&user=%C3%A4&certificate=b&address=c&lease=7f&group=user&sort=read_bytes",
             "#history&key=a&time=1800000000&revision=7&show=undo",
         ] {

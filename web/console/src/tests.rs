@@ -1,12 +1,16 @@
-//! Tests of what the console concludes from reports: trends, captions and warnings.
+//! Tests of what the console concludes from reports: health, figures and findings.
 
 use coracle_api::console::{
-    Certificate, Cluster, Disk, Entry, Link, Member, Process, Report, SlowRequest,
+    Backup, Certificate, Cluster, Disk, Entry, Link, Member, Process, Recent, Report, Sample,
+    SlowRequest, Timing,
 };
 use coracle_core::trace::{Change, Role};
 use coracle_ctl::findings::observation::{Observation, Observer};
 
 use super::picture::picture;
+use crate::overview::figures::{self, Figure};
+use crate::overview::findings::{Group, sorted};
+use crate::words::health::health;
 use crate::words::warnings::{Warning, warnings};
 
 const NOW_MS: u64 = 1_800_000_000_000;
@@ -51,7 +55,8 @@ fn observe(cluster: &Cluster) -> Observation {
 }
 
 fn caption(cluster: &Cluster) -> String {
-    picture(&observe(cluster)).1.caption
+    let seen = observe(cluster);
+    health(&seen, &picture(&seen).0).text()
 }
 
 fn kinds(seen: &Observation) -> Vec<&'static str> {
@@ -67,7 +72,7 @@ fn only_warning(cluster: &Cluster) -> Warning {
 fn a_healthy_cluster_has_no_warnings() {
     for size in [1, 3, 5, 7] {
         assert_eq!(warnings(&observe(&cluster(size))), []);
-        assert!(caption(&cluster(size)).ends_with(": writes work."));
+        assert!(caption(&cluster(size)).starts_with("Writes work. m1 leads in term 2, and "));
     }
 }
 
@@ -77,7 +82,7 @@ fn a_silent_member_is_not_called_dead() {
     silence(&mut cluster, 3);
     assert_eq!(
         caption(&cluster),
-        "m1 is the leader of term 2. It reaches 2 of 3 voting members, a majority: writes work. \
+        "Writes work. m1 leads in term 2, and reaches 2 of 3 voting members, a majority. \
          m3 does not answer m1."
     );
     assert_eq!(only_warning(&cluster).commands.len(), 1, "m2 may still reach it");
@@ -96,8 +101,8 @@ fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
     silence(&mut cluster, 3);
     assert_eq!(
         caption(&cluster),
-        "m1 reaches no majority, only 1 of 3 voting members: writes through it can fail. It cannot \
-         tell whether the others still work. m2 and m3 do not answer m1."
+        "Writes through m1 can fail. It reaches no majority, only 1 of 3 voting members, and \
+         cannot tell whether the others still work. m2 and m3 do not answer m1."
     );
     let found = warnings(&observe(&cluster));
     assert_eq!(found[0].title, "m1 reaches no majority");
@@ -108,16 +113,18 @@ fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
 fn a_leader_that_does_not_answer_is_not_trusted() {
     let mut cluster = Cluster { viewpoint: 2, ..cluster(3) };
     silence(&mut cluster, 1);
-    assert!(caption(&cluster).starts_with("m1 was the last known leader"));
+    assert!(caption(&cluster).starts_with("Writes may fail. m1 was the last known leader"));
     [2, 3].into_iter().for_each(|id| report(&mut cluster, id).leader = None);
-    assert!(caption(&cluster).starts_with("No member reports a leader"));
+    assert!(
+        caption(&cluster).starts_with("Writes wait for an election. No member reports a leader")
+    );
 }
 
 #[test]
 fn a_member_of_an_older_release_counts_as_working() {
     let mut cluster = Cluster { viewpoint: 2, ..cluster(3) };
     cluster.members[0].report = None;
-    let wanted = "m1 is the leader of term 2. It reaches all 3 voting members: writes work.";
+    let wanted = "Writes work. m1 leads in term 2, and reaches all 3 voting members.";
     assert_eq!(caption(&cluster), wanted);
     assert_eq!(only_warning(&cluster).kind, "release");
 }
@@ -172,7 +179,7 @@ fn a_full_quota_comes_with_the_commands_that_free_it() {
     cluster.members[0].client_urls = vec!["http://m1/$(id)".into()];
     let commands = ["compact --physical 90", "defrag --cluster", "alarm disarm"];
     assert_eq!(only_warning(&cluster).commands, commands.map(|it| format!("etcdctl {it}")));
-    assert!(caption(&cluster).ends_with("puts are refused."));
+    assert!(caption(&cluster).starts_with("Puts are refused."));
 }
 
 #[test]
@@ -222,4 +229,68 @@ fn a_mark_in_the_log_is_not_called_a_lease_checkpoint() {
     };
     report(&mut cluster, 1).tail = vec![entry(0), entry(1)];
     assert_eq!(picture(&observe(&cluster)).0.nodes[0].tail, ["progress mark", "lease checkpoint"]);
+}
+
+#[test]
+fn findings_of_one_kind_form_a_group_and_no_critical_one_is_folded() {
+    let mut cluster = cluster(5);
+    (3..=5).for_each(|id| report(&mut cluster, id).disk.free = Some(1_000_000));
+    let kinds = |group: &Group| {
+        [group.first].iter().chain(&group.others).map(|it| it.kind).collect::<Vec<_>>().join(" ")
+    };
+    let groups = |cluster: &Cluster| {
+        let all = warnings(&observe(cluster));
+        let found = sorted(&all);
+        (found.shown.as_ref().map(kinds), found.folded.iter().map(kinds).collect::<Vec<_>>())
+    };
+    let full_disks = "free-space free-space free-space".to_owned();
+    assert_eq!(groups(&cluster), (Some(full_disks.clone()), vec![]));
+    (2..=3).for_each(|id| report(&mut cluster, id).disk.stalled_ms = 3_000);
+    report(&mut cluster, 1).certificates = vec![Certificate::default()];
+    assert_eq!(groups(&cluster), (Some("stalled stalled certificate".into()), vec![full_disks]));
+}
+
+/// Gives a member ten seconds with 100 reads. A release before 0.4.0 has no `micros` for them.
+fn record(cluster: &mut Cluster, id: usize, micros: Option<u64>) {
+    let reads = Timing { count: 100, micros: 0 };
+    let mut sample = Sample { millis: 10_000, reads, ..Sample::default() };
+    if let Some(micros) = micros {
+        sample.durations.note(micros);
+        sample.longest_us = micros;
+    }
+    report(cluster, id).recent = Some(Recent { sample, ..Recent::default() });
+}
+
+fn figure(compute: fn(&Observation) -> Figure, cluster: &Cluster) -> String {
+    let Figure { value, note, .. } = compute(&observe(cluster));
+    format!("{} | {note}", value.as_deref().unwrap_or("no value"))
+}
+
+#[test]
+fn a_figure_says_what_is_absent_or_partial() {
+    let mut cluster = cluster(3);
+    assert_eq!(figure(figures::requests, &cluster), "no value | Not recorded");
+    (1..=3).for_each(|id| record(&mut cluster, id, None));
+    assert_eq!(figure(figures::requests, &cluster), "30 | none failed");
+    assert_eq!(figure(figures::request_time, &cluster), "no value | Not recorded");
+    record(&mut cluster, 1, Some(5_000));
+    record(&mut cluster, 2, Some(82_000));
+    assert_eq!(figure(figures::request_time, &cluster), "82 ms | only 2 of 3 members");
+    record(&mut cluster, 3, Some(5_000));
+    assert_eq!(figure(figures::request_time, &cluster), "82 ms | at m2, the slowest");
+    assert_eq!(figure(figures::backup, &cluster), "no value | No backup");
+    silence(&mut cluster, 3);
+    assert_eq!(figure(figures::requests, &cluster), "20 | only 2 of 3 members");
+    assert_eq!(figure(figures::backup, &cluster), "no value | No backup reported");
+}
+
+#[test]
+fn the_size_is_that_of_the_fullest_member_and_the_backup_that_of_the_best_informed_one() {
+    let mut cluster = cluster(2);
+    report(&mut cluster, 2).disk.size = 4_000;
+    assert_eq!(figure(figures::size, &cluster), "4.0 kB | 40 % of the quota");
+    let backup = |revision, lag_ms| Some(Backup { revision, lag_ms, ..Backup::default() });
+    report(&mut cluster, 1).backup = backup(88, 3_000);
+    report(&mut cluster, 2).backup = backup(20, 600_000);
+    assert_eq!(figure(figures::backup, &cluster), "3.0 s | saved to revision 88");
 }

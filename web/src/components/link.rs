@@ -1,12 +1,14 @@
 //! A link between two nodes. It can be cut in one or both directions, or have its own settings.
 
+use std::f64::consts::FRAC_PI_2;
+
 use coracle_lab::protocol::{LinkView, NodeNumber};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};
 use crate::shapes;
 use crate::state::Selection;
-use crate::state::geometry::Point;
+use crate::state::geometry::{Geometry, LETTER, Point};
 use crate::words::{panels, raft};
 
 #[derive(Properties, PartialEq)]
@@ -51,6 +53,11 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         html! { <line {class} {x1} {y1} {x2} {y2} /> }
     };
     let network = own.unwrap_or(network);
+    let place =
+        use_slice((start, end, measured.clone()), |state, (start, end, measured)| match measured {
+            Some(text) => beside(&state.geometry, *start, *end, text),
+            None => Some(start.towards(*end, 0.5)),
+        });
     let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
     let quality = quality.filter(|_| condition == "whole");
     let label = panels::link_label(a, b, there, back, quality.as_deref());
@@ -65,8 +72,8 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
                 { line("link-line", start, end) }
             }
             if !is_between { { mark(there, back, start, end) } }
-            if let Some(quality) = quality {
-                <text class="link-quality" x={middle.x.to_string()} y={middle.y.to_string()}>
+            if let Some((quality, at)) = quality.zip(place) {
+                <text class="link-quality" x={at.x.to_string()} y={at.y.to_string()}>
                     { quality }
                 </text>
             } else if condition == "one-way" {
@@ -80,6 +87,20 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
             }
         </g>
     }
+}
+
+/// The place of a round trip's label, outside of the ring. With more than three nodes, it would
+/// cover other links or labels, so there is none.
+fn beside(ring: &Geometry, start: Point, end: Point, text: &str) -> Option<Point> {
+    let middle = start.towards(end, 0.5);
+    let heading = start.heading(end) + FRAC_PI_2;
+    let half_width = text.chars().count() as f64 * LETTER / 2.0;
+    let distance = 6.0 + half_width * heading.cos().abs() + 7.0 * heading.sin().abs();
+    let remoteness = |at: &Point| ring.seats.iter().map(|seat| seat.at.distance(*at)).sum::<f64>();
+    let sides = [distance, -distance].map(|distance| middle.ahead(heading, distance));
+    let outer =
+        sides.into_iter().max_by(|one, other| remoteness(one).total_cmp(&remoteness(other)));
+    outer.filter(|_| ring.seats.len() <= 3)
 }
 
 /// The name for style sheets and tests.

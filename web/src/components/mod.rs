@@ -37,7 +37,7 @@ pub(crate) mod progress;
 pub(crate) mod replaying;
 pub mod ring;
 pub(crate) mod slider;
-pub mod stage;
+pub(crate) mod stage;
 pub(crate) mod steps;
 pub(crate) mod stores;
 pub(crate) mod tabs;

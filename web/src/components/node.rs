@@ -25,6 +25,7 @@ const TERM_COLORS: u64 = 4;
 const WORDY_RADIUS: f64 = 30.0;
 /// The sign of a real member whose state is unknown.
 const QUESTION: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
+const ALERT: &str = "M0 -.9V.25M0 .8V.85";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -70,10 +71,18 @@ impl Face {
         let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
         let is_wordy = self.geometry.radius >= WORDY_RADIUS || self.geometry.plan.is_row;
         let term = if is_wordy { panels::term } else { raft::short_term };
+        if let Some(Label { status, is_trouble, .. }) = &self.live {
+            let has_term = view.role == Role::Leader && !is_trouble;
+            return Texts {
+                name: (!is_trouble).then(|| status.clone()),
+                term: has_term.then(|| raft::short_term(view.term)),
+                note: is_trouble.then(|| Note { kind: NoteKind::Trouble, text: status.clone() }),
+            };
+        }
         let has_status = self.shows(Symbol::Roles) || view.condition != Condition::Up;
         let status = has_status.then(|| words::role_or_condition(view).to_owned());
         Texts {
-            name: self.live.as_ref().map(Label::short_name).or(status),
+            name: status,
             term: (self.shows(Symbol::Terms) && is_running).then(|| term(view.term)),
             note: self.note(),
         }
@@ -85,16 +94,14 @@ impl Face {
         let note = |kind, text| Some(Note { kind, text });
         let troubles = panels::troubles(view);
         let is_counting = view.role == Role::Candidate && view.condition == Condition::Up;
-        match &self.live {
-            Some(label) if label.is_trouble => note(NoteKind::Trouble, label.status.clone()),
-            Some(label) => note(NoteKind::Fact, label.status.clone()),
-            None if is_counting && !view.votes.is_empty() && self.shows(Symbol::Votes) => {
+        match () {
+            () if is_counting && !view.votes.is_empty() && self.shows(Symbol::Votes) => {
                 note(NoteKind::Votes, raft::votes(view.votes.len(), self.voters))
             }
-            None if !troubles.is_empty() => note(NoteKind::Trouble, troubles),
-            None if self.shows(Symbol::Revisions) => note(NoteKind::Fact, panels::revision(view)),
-            None if self.is_about_timer => note(NoteKind::Fact, raft::TIMER_RUNS.to_owned()),
-            None => None,
+            () if !troubles.is_empty() => note(NoteKind::Trouble, troubles),
+            () if self.shows(Symbol::Revisions) => note(NoteKind::Fact, panels::revision(view)),
+            () if self.is_about_timer => note(NoteKind::Fact, raft::TIMER_RUNS.to_owned()),
+            () => None,
         }
     }
 }
@@ -142,10 +149,16 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let timer = face.geometry.timer_radius().to_string();
     let is_leader = role == Role::Leader;
     let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_leader;
-    let is_unknown = face.live.as_ref().is_some_and(|label| label.is_unknown);
+    let mut spoken = texts.spoken(node, face.geometry.labels);
+    spoken.extend(face.live.iter().map(|label| format!(", {}", label.name)));
+    let badge = match &face.live {
+        Some(label) if label.is_unknown => sign(QUESTION, radius),
+        Some(label) if label.has_warning && view.condition == Condition::Up => sign(ALERT, radius),
+        _ => badge(&view.condition, radius),
+    };
     html! {
         <g {class} transform={format!("translate({} {})", at.x, at.y)} role="button" tabindex="0"
-            aria-label={texts.spoken(node, face.geometry.labels)}
+            aria-label={spoken}
             aria-pressed={face.is_selected.to_string()}
             {onkeydown} data-testid={format!("node-{node}")} data-node={node.to_string()}
             data-role={view.role.name()} data-condition={condition}
@@ -161,7 +174,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             <circle class="node-body" r={radius.to_string()} />
             { number(node, radius, is_leader) }
             { texts.draw(&face.geometry, props.seat) }
-            { if is_unknown { sign(QUESTION, radius) } else { badge(&view.condition, radius) } }
+            { badge }
         </g>
     }
 }
@@ -185,7 +198,7 @@ pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
         Condition::Up | Condition::Removed => return html! {},
         Condition::Down => shapes::CROSS,
         Condition::Paused => "M-.5 -.8V.8M.5 -.8V.8",
-        Condition::Stopped(_) => "M0 -.9V.25M0 .8V.85",
+        Condition::Stopped(_) => ALERT,
         Condition::Starting => "M.7 -.5A.85 .85 0 1 0 .85 .2",
     };
     sign(path, radius)

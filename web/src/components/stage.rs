@@ -84,9 +84,6 @@ pub(crate) fn Stage() -> Html {
 }
 
 fn caption(state: &State) -> String {
-    if let Some(live) = &state.live {
-        return live.caption.clone();
-    }
     if state.fatal.is_some() {
         return text::STOPPED.to_owned();
     }
@@ -108,16 +105,15 @@ fn caption(state: &State) -> String {
     }
 }
 
-/// Whether writes work, for the sign before the caption. Real members do not always know.
-fn tone(state: &State) -> Option<&'static str> {
-    let tone = match outlook(&state.lab) {
+/// Whether writes work, for the sign before the caption.
+fn tone(state: &State) -> &'static str {
+    match outlook(&state.lab) {
         _ if state.fatal.is_some() => "bad",
         _ if state.shows_set_up() || situation::is_starting(&state.lab) => "waiting",
         Outlook::Commits { .. } => "good",
         Outlook::Waits => "waiting",
         Outlook::Uncertain { .. } | Outlook::Refused { .. } | Outlook::Blocked { .. } => "bad",
-    };
-    state.live.is_none().then_some(tone)
+    }
 }
 
 /// Explains the symbols that are new in the step.
@@ -133,10 +129,9 @@ pub(crate) fn SymbolKey() -> Html {
 }
 
 #[component]
-pub fn Caption() -> Html {
-    let (caption, is_plain, invited) = use_slice((), |state, ()| {
-        (caption(state), state.is_focused() || state.live.is_some(), state.invited())
-    });
+fn Caption() -> Html {
+    let (caption, is_plain, invited) =
+        use_slice((), |state, ()| (caption(state), state.is_focused(), state.invited()));
     let tone = use_slice((), |state, ()| tone(state));
     let (verdict, reason) = situation::split(&caption);
     let words = |text: &str| if is_plain { text.into() } else { explained(text) };

@@ -112,6 +112,9 @@ impl Geometry {
         let mut ring = Geometry::default();
         // Many large nodes would crowd the picture.
         let largest = match self.plan.nodes.len() {
+            // The ring of real members is small, and their labels are above and below the nodes.
+            ..=3 if self.plan.is_live => 3,
+            _ if self.plan.is_live => 6,
             ..=4 => 0,
             5 | 6 => 2,
             _ => 3,
@@ -136,7 +139,7 @@ impl Geometry {
         };
         self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
         // A message with a label needs room between two nodes.
-        let radii = match (count <= 3, self.radius > SMALL) {
+        let radii = match (count <= 3 && !self.plan.is_live, self.radius > SMALL) {
             (true, true) => 6.0,
             (true, false) | (false, true) => 4.6,
             (false, false) => 3.3,
@@ -160,6 +163,7 @@ impl Geometry {
     fn side(&self, direction: Point, sides: Sides) -> Side {
         let count = self.plan.nodes.len();
         let is_upright = match sides {
+            _ if self.plan.is_live => true,
             Sides::Around => self.labels != Labels::Full || count <= 3 || direction.y.abs() > 0.7,
             // In a large ring, the links of these nodes are nearly level.
             Sides::Beside => count > 5 && direction.y.abs() > 0.95,

@@ -89,7 +89,7 @@ pub(crate) struct Plan {
     pub(crate) call: Call,
     /// Whether the two directions of a link are apart, because all messages are drawn.
     pub(crate) has_lanes: bool,
-    /// Whether the nodes are real members, which have names and no terminal beside them.
+    /// Whether the nodes are real members, which have a table and no terminal beside them.
     pub(crate) is_live: bool,
 }
 
@@ -185,17 +185,19 @@ impl Geometry {
     /// The box of a node's label, around the node's centre.
     pub(crate) fn label(&self, side: Side) -> Rect {
         let is_beside = matches!(side, Side::Left | Side::Right);
-        // The name of a real member is longer than a role.
-        let name = if self.plan.is_live { 24.0 } else { 0.0 };
         let (width, height) = match self.labels {
-            Labels::Full if is_beside => (70.0 + name, 2.0 * ROLE_LINE + NOTE_LINE),
-            Labels::Full => (98.0 + name, ROLE_LINE + NOTE_LINE),
+            // A real member has one line, because the table beside the ring has the rest.
+            Labels::Full if self.plan.is_live => (80.0, ROLE_LINE),
+            Labels::Full if is_beside => (70.0, 2.0 * ROLE_LINE + NOTE_LINE),
+            Labels::Full => (98.0, ROLE_LINE + NOTE_LINE),
+            Labels::Brief if self.plan.is_live => (64.0, ROLE_LINE),
             Labels::Brief => (30.0, ROLE_LINE),
             Labels::None => (0.0, 0.0),
         };
         // The box beside a node is wider than most of its texts.
         let air = if is_beside { 6.0 } else { 10.0 };
-        let gap = self.timer_radius() + if self.radius > SMALL { air } else { 1.0 };
+        let has_air = self.radius > SMALL && !self.plan.is_live;
+        let gap = self.timer_radius() + if has_air { air } else { 1.0 };
         // The role and the term are level with the node, and the note is below them.
         let y = if self.labels == Labels::Full { NOTE_LINE / 2.0 } else { 0.0 };
         let centre = match side {

@@ -5,41 +5,28 @@ use coracle_lab::protocol::{Action, NodeNumber};
 
 use super::State;
 
-/// The maximum number of characters of a name below a node.
-const NAME_MAX: usize = 13;
-
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
     /// Whether actions cause faults.
     pub is_demo: bool,
-    pub caption: String,
     /// In the order of the nodes.
     pub labels: Vec<Label>,
     /// For two nodes, the smaller number first: their round trip, and whether it is slow.
     pub round_trips: Vec<((NodeNumber, NodeNumber), (String, bool))>,
 }
 
-/// The texts below the node of a member.
+/// The texts at the node of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Label {
+    /// For screen readers. The picture has only the number.
     pub name: String,
     /// Its role, or what is wrong with it.
     pub status: String,
     pub is_trouble: bool,
+    /// Whether the node gets a sign although it runs.
+    pub has_warning: bool,
     /// Whether it has no report, although its process may be running.
     pub is_unknown: bool,
-}
-
-impl Label {
-    /// A long name loses its middle, since names differ mostly at their ends.
-    pub(crate) fn short_name(&self) -> String {
-        let letters: Vec<char> = self.name.chars().collect();
-        if letters.len() <= NAME_MAX {
-            return self.name.clone();
-        }
-        let (start, end) = (&letters[..NAME_MAX / 2], &letters[letters.len() - NAME_MAX / 2..]);
-        start.iter().chain(&['…']).chain(end).collect()
-    }
 }
 
 /// The demo's fault for an action, if it has one.

@@ -15,7 +15,7 @@ pub fn situation(lab: &Lab) -> String {
 }
 
 /// Splits a caption after the sentence that says whether writes work, if it begins with one.
-pub(crate) fn split(caption: &str) -> (&str, &str) {
+pub fn split(caption: &str) -> (&str, &str) {
     let has_verdict = ["Writes ", "Puts "].iter().any(|start| caption.starts_with(start));
     caption.split_at(caption.find('.').filter(|_| has_verdict).map_or(0, |end| end + 1))
 }

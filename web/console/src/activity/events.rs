@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use coracle_api::console::{Deletion, Gathered, Occurrence, OccurrenceKind, Timeline};
+use coracle_web::components::icon::{Icon, icon};
 use yew::prelude::*;
 
 use crate::parts;
 use crate::place::{Place, Show, View};
-use crate::words::activity as text;
+use crate::words::activity::clock;
 use crate::words::keys::keys;
-use crate::words::visible;
+use crate::words::{charts as text, visible};
 
 /// Members that report the same text within this time have seen the same event.
 const SAME_MS: u64 = 60_000;
@@ -23,7 +24,7 @@ struct Sighting<'a> {
 }
 
 /// Each event once, the newest first.
-pub(super) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
+pub(crate) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
     let mut reports = Vec::new();
     for member in &all.members {
         let events = member.answer.iter().flat_map(|timeline| &timeline.events);
@@ -52,32 +53,32 @@ pub(super) fn of_chosen_kind<'a>(events: &'a [Occurrence], place: &Place) -> Vec
     events.iter().filter(|it| place.kind.as_ref().is_none_or(|kind| *kind == it.kind)).collect()
 }
 
-pub(super) fn sign(kind: &OccurrenceKind) -> &'static str {
-    match kind {
-        OccurrenceKind::Election => "◆",
-        OccurrenceKind::Start => "▲",
-        OccurrenceKind::Stop => "▼",
-        OccurrenceKind::Deletion => "✕",
-        OccurrenceKind::Alarm => "!",
-        OccurrenceKind::Backup => "■",
-        OccurrenceKind::Connection | OccurrenceKind::Compaction | OccurrenceKind::Other(_) => "●",
-    }
-}
-
-pub(super) fn sign_class(kind: &OccurrenceKind) -> String {
-    format!("sign is-{}", kind.name())
+pub(super) fn sign(kind: &OccurrenceKind) -> Html {
+    let path = match kind {
+        OccurrenceKind::Election => return icon(Icon::Crown),
+        OccurrenceKind::Start => return icon(Icon::Play),
+        OccurrenceKind::Stop => return icon(Icon::Power),
+        OccurrenceKind::Connection => return icon(Icon::Cut),
+        OccurrenceKind::Backup => return icon(Icon::Save),
+        OccurrenceKind::Other(_) => return icon(Icon::Tools),
+        OccurrenceKind::Deletion => "M4 6.5h16M9 3h6M6 6.5L7 21h10l1-14.5",
+        OccurrenceKind::Alarm => "M12 3L2 20.5h20zM12 10v4M12 17.3v.1",
+        OccurrenceKind::Compaction => "M4 12h16M12 2v6M9 5l3 3 3-3M12 22v-6M9 19l3-3 3 3",
+    };
+    html! { <svg class="icon" viewBox="0 0 24 24" aria-hidden="true"><path d={path} /></svg> }
 }
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) events: Rc<Vec<Occurrence>>,
     pub(super) place: Place,
+    pub(super) is_restricted: bool,
     /// Gets the time of an event.
     pub(super) onchoose: Callback<u64>,
 }
 
 #[component]
-pub(super) fn EventList(Props { events, place, onchoose }: &Props) -> Html {
+pub(super) fn EventList(Props { events, place, is_restricted, onchoose }: &Props) -> Html {
     let kinds: BTreeMap<_, _> = events.iter().map(|it| (it.kind.name(), &it.kind)).collect();
     let filter = |kind: Option<&OccurrenceKind>| {
         let label = kind.map_or(text::ALL_KINDS, OccurrenceKind::name).replace('_', " ");
@@ -90,13 +91,9 @@ pub(super) fn EventList(Props { events, place, onchoose }: &Props) -> Html {
             event.deletion.as_ref().map_or_else(|| visible(&event.text).into(), deletion);
         html! {
             <li>
-                <button onclick={onchoose.reform(move |_| at_ms)}>{ text::clock(at_ms) }</button>
-                <span class={sign_class(&event.kind)} aria-hidden="true">
-                    { sign(&event.kind) }
-                </span>
-                <span>
-                    { sentence }
-                </span>
+                <button onclick={onchoose.reform(move |_| at_ms)}>{ clock(at_ms) }</button>
+                { sign(&event.kind) }
+                <span>{ sentence }</span>
             </li>
         }
     };
@@ -108,18 +105,23 @@ pub(super) fn EventList(Props { events, place, onchoose }: &Props) -> Html {
             </nav>
             <ol class="occurrences">{ for shown.iter().take(LISTED_MAX).map(item) }</ol>
             if shown.is_empty() { { parts::faint(text::NO_EVENTS) } }
+            if *is_restricted { { parts::withheld(text::NO_DELETIONS) } }
             if shown.len() > LISTED_MAX { { parts::faint(&text::latest_events(LISTED_MAX)) } }
         </>
     };
     parts::section("events", text::EVENTS, content)
 }
 
+/// The keys as they were before a deletion.
+pub(crate) fn before(deletion: &Deletion) -> Place {
+    match deletion.revision {
+        0 => Place::new(View::History, &deletion.prefix),
+        revision => Place::at_revision(&deletion.prefix, revision - 1, Show::Keys),
+    }
+}
+
 fn deletion(deletion: &Deletion) -> Html {
     let prefix = &deletion.prefix;
-    let before = match deletion.revision {
-        0 => Place::new(View::History, prefix),
-        revision => Place::at_revision(prefix, revision - 1, Show::Keys),
-    };
     html! {
         <>
             { keys(deletion.keys) }
@@ -127,7 +129,7 @@ fn deletion(deletion: &Deletion) -> Html {
                 { text::BELOW }{ parts::link(&Place::new(View::Keys, prefix), parts::key(prefix)) }
             }
             { text::were_deleted(deletion) }
-            { parts::link(&before, text::SHOW_DELETED) }
+            { parts::link(&before(deletion), text::SHOW_DELETED) }
         </>
     }
 }

@@ -4,20 +4,24 @@
 //! |---|---|
 //! | [`charts`] | the view "Charts" |
 //! | [`series`], [`plot`] | the numbers of its lines, and their drawing |
-//! | [`events`] | its list of events |
+//! | [`axis`], [`scale`] | its axes of time and of values |
+//! | [`events`], [`markers`] | its events, as a list and above the charts |
 //! | [`clients`] | the view "Clients" |
 //! | [`ranking`], [`holders`] | its tables of requests, and of watches and leases |
 //! | [`connected`] | its table of what callers hold now, with the button that disconnects them |
 //! | this file | what both views share |
 
+pub(crate) mod axis;
 mod charts;
 mod clients;
 mod connected;
-mod events;
+pub(crate) mod events;
 mod holders;
-mod plot;
+mod markers;
+pub(crate) mod plot;
 mod ranking;
-mod series;
+pub(crate) mod scale;
+pub(crate) mod series;
 
 use coracle_api::console::{Gathered, Part};
 use coracle_ctl::findings::words::part_name as name;
@@ -33,7 +37,7 @@ use crate::words::activity as text;
 
 /// The shortest and the longest period, in seconds.
 const MINUTE: u64 = 60;
-const DAY: u64 = 86_400;
+pub(crate) const DAY: u64 = 86_400;
 
 /// The length of the period in the address.
 fn seconds(place: &Place, usual: u64) -> u64 {
@@ -59,7 +63,7 @@ fn frame<T>(polled: &Polled<T>, content: Option<Html>) -> Html {
     }
 }
 
-fn answers<T>(all: &Gathered<T>) -> impl Iterator<Item = &T> {
+pub(crate) fn answers<T>(all: &Gathered<T>) -> impl Iterator<Item = &T> {
     all.members.iter().filter_map(|member| member.answer.as_ref())
 }
 

@@ -1,113 +1,191 @@
-//! Draws one chart, and the time axis that all charts share.
+//! Draws one chart.
+//!
+//! Its lines are paths in a square of 100 by 100 that is stretched. Its texts and dots are HTML at
+//! percentages of that square, so a chart fits any room without being measured.
 
 use std::fmt::Write;
 
-use coracle_api::console::Occurrence;
 use yew::prelude::*;
 
-use super::events::{sign, sign_class};
+use super::axis::Axis;
+use super::scale::Scale;
 use super::series::{Plot, Series};
-use crate::browser;
-use crate::words::activity as text;
+use crate::words::charts as text;
 
-/// The number of colours (`--series-0` and so on). Lines also differ in their dashes.
-const COLOURS: usize = 7;
-const DASHES: [&str; 3] = ["none", "7 3", "2 3"];
-/// The possible minutes between two labels of the axis, and the most such gaps on it.
-const GAPS: [u64; 8] = [1, 2, 5, 15, 30, 60, 120, 360];
-const GAPS_MAX: u64 = 5;
+/// The number of the classes `series-0` and so on, each with a colour and its dashes.
+const STYLES: usize = 7;
+/// The percentage of a chart's height that the name of a line needs.
+const NAME_PERCENT: f64 = 11.0;
 
-/// In milliseconds. Neither its length nor its step is 0.
-#[derive(Clone, Copy)]
-pub(super) struct Axis {
-    pub(super) from: u64,
-    pub(super) until: u64,
-    pub(super) step: u64,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Size {
+    /// Below a figure of the first screen.
+    Small,
+    Large,
 }
 
-impl Axis {
-    /// The beginning of the step that contains `time`.
-    pub(super) fn step_of(self, time: u64) -> u64 {
-        time / self.step * self.step
-    }
-
-    /// The beginning of the step at a part of the width, from 0 to 1.
-    pub(super) fn step_at(self, part: f64) -> u64 {
-        self.step_of(self.from + (part * (self.until - self.from) as f64) as u64)
-    }
-
-    pub(super) fn contains(self, time: u64) -> bool {
-        (self.step_of(self.from)..=self.until).contains(&time)
-    }
-
-    fn percent(self, time: u64) -> f64 {
-        let offset = time.clamp(self.from, self.until) - self.from;
-        offset as f64 * 100.0 / (self.until - self.from) as f64
-    }
-
-    /// The path of a vertical line.
-    fn rule(self, time: u64) -> String {
-        format!("M{:.2} 0v100", self.percent(time))
-    }
-}
-
-/// A plot with its paths, in a square of 100 by 100.
-pub(super) struct Chart {
+pub(crate) struct Chart {
     plot: Plot,
-    most: f64,
-    paths: Vec<AttrValue>,
-    rules: AttrValue,
+    axis: Axis,
+    scale: Scale,
+    /// All that does not depend on the chosen time.
+    picture: Html,
 }
 
 impl Chart {
-    pub(super) fn new(plot: Plot, axis: Axis, events: &[&Occurrence]) -> Chart {
-        let values = plot.lines.iter().flat_map(|line| line.values.values());
-        let most = values.copied().fold(0.0, f64::max);
-        let paths = plot.lines.iter().map(|line| path(line, axis, most).into()).collect();
-        let rules: String = events.iter().map(|event| axis.rule(event.at_ms)).collect();
-        Chart { plot, most, paths, rules: rules.into() }
+    pub(crate) fn new(mut plot: Plot, axis: Axis, size: Size) -> Chart {
+        for line in &mut plot.lines {
+            line.values.retain(|time, _| axis.contains(*time) && *time <= axis.last_step());
+        }
+        let most = plot.lines.iter().map(Series::most).fold(0.0, f64::max);
+        let limit = plot.limit.as_ref().map(|limit| limit.value);
+        let scale = Scale::new(plot.unit, most, limit, if size == Size::Small { 2 } else { 4 });
+        let mut chart = Chart { plot, axis, scale, picture: Html::default() };
+        chart.picture = match chart.plot.lines.iter().all(|line| line.values.is_empty()) {
+            true => html! { <p class="plot-empty">{ text::no_values(&chart.plot.lines) }</p> },
+            false => html! { <div aria-hidden="true">{ chart.paths() }{ chart.texts(size) }</div> },
+        };
+        chart
     }
 
-    /// The legend has the values of the step that begins at `chosen`.
-    pub(super) fn draw(&self, axis: Axis, chosen: u64) -> Html {
-        let Plot { title, format, lines } = &self.plot;
-        let legend = lines.iter().enumerate().map(|(place, line)| {
-            let value = line.values.get(&chosen).map_or_else(|| "–".into(), |it| format(*it));
-            let sample = canvas(stroke(place, "M0 50h100".into()));
-            html! { <li>{ sample }{ format!("{} ", line.name) }<b>{ value }</b></li> }
-        });
-        let paths = html! {
-            <>
-                <path class="plot-events" d={&self.rules} />
-                <path class="plot-cursor" d={axis.rule(chosen + axis.step / 2)} />
-                { for self.paths.iter().enumerate().map(|(place, it)| stroke(place, it.clone())) }
-            </>
+    /// The lines have dots at the step that begins at `chosen`.
+    pub(crate) fn draw(&self, chosen: Option<u64>) -> Html {
+        let dot = |(place, line): (usize, &Series)| {
+            let time = chosen?;
+            let y = self.scale.percent(*line.values.get(&time)?);
+            let style = format!("left:{:.2}%;top:{y:.1}%", self.axis.middle(time));
+            Some(html! { <i class={classes!("plot-dot", series_class(place))} {style} /> })
         };
         html! {
-            <div class="plot" data-testid="chart">
-                <h2>{ *title }<small>{ text::scale(&format(self.most)) }</small></h2>
-                <ul>{ for legend }</ul>
-                { canvas(paths) }
+            <div class="plot">
+                { self.picture.clone() }
+                <>{ for self.plot.lines.iter().enumerate().filter_map(dot) }</>
+                if !self.plot.without.is_empty() {
+                    <p class="plot-partial">{ text::without(&self.plot.without) }</p>
+                }
             </div>
+        }
+    }
+
+    /// Has the values of the step that begins at `chosen`.
+    pub(super) fn legend(&self, chosen: u64) -> Html {
+        let item = |(place, line): (usize, &Series)| {
+            let value = line.values.get(&chosen).copied();
+            let limit = self.plot.limit.as_ref();
+            let is_over = value.zip(limit).is_some_and(|(value, limit)| value >= limit.value);
+            html! {
+                <li>
+                    { canvas(html! { <path class={line_class(place)} d="M0 50h100" /> }) }
+                    <span>{ &line.name }{ " " }</span>
+                    if let Some(value) = value {
+                        <b class={classes!(is_over.then_some("is-bad"))}>
+                            { self.plot.unit.format(value) }
+                        </b>
+                    } else {
+                        <small>{ text::absence(line.absence) }</small>
+                    }
+                </li>
+            }
+        };
+        html! { <ul>{ for self.plot.lines.iter().enumerate().map(item) }</ul> }
+    }
+
+    fn paths(&self) -> Html {
+        let level = |value: f64| format!("M0 {:.1}h100", self.scale.percent(value));
+        let limit = self.plot.limit.as_ref().map(|it| it.value).filter(|it| *it <= self.scale.top);
+        let ticks = self.scale.ticks.iter().copied().filter(|tick| Some(*tick) != limit);
+        let line = |(place, line): (usize, &Series)| {
+            html! { <path class={line_class(place)} d={self.path(line, false)} /> }
+        };
+        canvas(html! {
+            <>
+                <path class="plot-grid" d={ticks.map(level).collect::<String>()} />
+                <path class="plot-zero" d={level(0.0)} />
+                if let Some(limit) = limit { <path class="plot-limit" d={level(limit)} /> }
+                if let [only] = &self.plot.lines[..] {
+                    <path class="plot-area" d={self.path(only, true)} />
+                }
+                <>{ for self.plot.lines.iter().enumerate().map(line) }</>
+            </>
+        })
+    }
+
+    /// A step without a value is a gap, and a single value is a dot.
+    fn path(&self, line: &Series, is_area: bool) -> String {
+        let mut path = String::new();
+        for (&time, &value) in &line.values {
+            let x = self.axis.middle(time);
+            let y = self.scale.percent(value);
+            let has_value =
+                |time: Option<u64>| time.is_some_and(|it| line.values.contains_key(&it));
+            _ = match has_value(time.checked_sub(self.axis.step)) {
+                true => write!(path, "L{x:.2} {y:.1}"),
+                false if is_area => write!(path, "M{x:.2} 100V{y:.1}"),
+                false => write!(path, "M{x:.2} {y:.1}h0.1"),
+            };
+            if is_area && !has_value(time.checked_add(self.axis.step)) {
+                path += "V100Z";
+            }
+        }
+        path
+    }
+
+    fn texts(&self, size: Size) -> Html {
+        let at = |class: &'static str, percent: f64, text: &str| {
+            html! { <span {class} style={format!("top:{percent:.1}%")}>{ text }</span> }
+        };
+        let tick =
+            |&tick: &f64| at("plot-tick", self.scale.percent(tick), &self.plot.unit.label(tick));
+        let limit = self.plot.limit.as_ref().filter(|limit| limit.value <= self.scale.top);
+        let end = |line: &Series| {
+            let percent = self.scale.percent(*line.values.last_key_value()?.1);
+            Some(End { name: line.name.clone(), percent })
+        };
+        // The names of lines that are always zero would push the others away from their lines.
+        let lines = self.plot.lines.iter().filter(|line| line.most() > 0.0);
+        let mut ends: Vec<_> = lines.filter_map(end).collect();
+        ends.sort_by(|one, other| one.percent.total_cmp(&other.percent));
+        match size {
+            // There is room only for the name of a line that ends well above the others.
+            Size::Small => match &ends[..] {
+                [first, next, ..] if next.percent - first.percent > NAME_PERCENT => {
+                    ends.truncate(1)
+                }
+                _ => ends.clear(),
+            },
+            Size::Large => separate(&mut ends),
+        }
+        html! {
+            <>
+                <>{ for self.scale.ticks.iter().map(tick) }</>
+                if let Some(limit) = limit {
+                    { at("plot-limit-name", self.scale.percent(limit.value), &limit.label) }
+                }
+                <>{ for ends.iter().map(|end| at("plot-name", end.percent, &end.name)) }</>
+            </>
         }
     }
 }
 
-/// A step without a value is a gap, and a single value is a dot.
-fn path(line: &Series, axis: Axis, most: f64) -> String {
-    let mut path = String::new();
-    let mut next_step = None;
-    for (&time, value) in &line.values {
-        let x = axis.percent(time + axis.step / 2);
-        // A margin of 3 keeps the stroke inside the picture.
-        let y = 97.0 - if most > 0.0 { value / most * 94.0 } else { 0.0 };
-        _ = match next_step == Some(time) {
-            true => write!(path, "L{x:.2} {y:.1}"),
-            false => write!(path, "M{x:.2} {y:.1}h0.1"),
-        };
-        next_step = Some(time + axis.step);
+/// The name at the end of a line, and its distance from the upper edge.
+struct End {
+    name: String,
+    percent: f64,
+}
+
+/// Moves the sorted names apart, within the chart's height.
+fn separate(ends: &mut [End]) {
+    let gap = NAME_PERCENT.min(100.0 / ends.len() as f64);
+    let mut highest = 0.0;
+    for end in ends.iter_mut() {
+        end.percent = end.percent.max(highest);
+        highest = end.percent + gap;
     }
-    path
+    let mut lowest = 100.0;
+    for end in ends.iter_mut().rev() {
+        end.percent = end.percent.min(lowest);
+        lowest = end.percent - gap;
+    }
 }
 
 fn canvas(paths: Html) -> Html {
@@ -116,22 +194,34 @@ fn canvas(paths: Html) -> Html {
     }
 }
 
-fn stroke(place: usize, path: AttrValue) -> Html {
-    let stroke = format!("var(--series-{})", place % COLOURS);
-    html! { <path d={path} {stroke} stroke-dasharray={DASHES[place % DASHES.len()]} /> }
+fn series_class(place: usize) -> String {
+    format!("series-{}", place % STYLES)
 }
 
-pub(super) fn time_axis(axis: Axis, events: &[&Occurrence]) -> Html {
-    let left = |time| format!("left:{:.2}%", axis.percent(time));
-    let length = axis.until - axis.from;
-    let mut gaps = GAPS.into_iter().map(|minutes| minutes * 60_000);
-    let gap = gaps.find(|gap| gap * GAPS_MAX >= length).unwrap_or(length);
-    let labels = (axis.from.next_multiple_of(gap)..=axis.until).step_by(gap as usize).map(|time| {
-        html! { <time style={left(time)}>{ browser::local_minute(time) }</time> }
-    });
-    let signs = events.iter().map(|Occurrence { kind, text, at_ms, .. }| {
-        let class = sign_class(kind);
-        html! { <span {class} title={text.clone()} style={left(*at_ms)}>{ sign(kind) }</span> }
-    });
-    html! { <div class="plot-axis" aria-hidden="true">{ for labels }{ for signs }</div> }
+fn line_class(place: usize) -> Classes {
+    classes!("plot-line", series_class(place))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::scale::Unit;
+    use super::*;
+
+    #[test]
+    fn a_step_without_a_value_is_a_gap_and_not_zero() {
+        let values = [(0, 4.0), (10_000, 2.0), (30_000, 4.0)].into();
+        let lines = vec![Series { values, ..Series::default() }];
+        let plot = Plot { unit: Unit::Count, lines, limit: None, without: Vec::new() };
+        let chart = Chart::new(plot, Axis { from: 0, until: 50_000, step: 10_000 }, Size::Small);
+        let path = |is_area| chart.path(&chart.plot.lines[0], is_area);
+        assert_eq!(path(false), "M10.00 0.0h0.1L30.00 50.0M70.00 0.0h0.1");
+        assert_eq!(path(true), "M10.00 100V0.0L30.00 50.0V100ZM70.00 100V0.0V100Z");
+    }
+
+    #[test]
+    fn the_names_of_lines_that_end_together_are_apart() {
+        let mut ends = [5.0, 99.0, 100.0].map(|percent| End { name: String::new(), percent });
+        separate(&mut ends);
+        assert_eq!(ends.map(|end| end.percent), [5.0, 100.0 - NAME_PERCENT, 100.0]);
+    }
 }

@@ -1,71 +1,119 @@
-//! The table of the members, and the numbers of the whole cluster.
+//! The members as a ring and as a table, and the numbers of the whole cluster.
 
 use coracle_api::console::{Member, Report};
 use coracle_core::trace::Role;
 use coracle_ctl::findings::observation::{Observation, Trend};
+use coracle_lab::protocol::Action;
+use coracle_web::components::icon::{Icon, icon};
+use coracle_web::components::ring::RingArea;
+use coracle_web::hooks::Visitor;
+use coracle_web::words::labels::faults::HEAL;
 use yew::prelude::*;
 
+use crate::activity::series::{lacks_p99, request_rate};
 use crate::parts;
-use crate::words::warnings::{is_nearly_full, percent_of_quota};
+use crate::words::activity::number;
+use crate::words::warnings::{STALLED_MS, has_slow_syncs, is_nearly_full};
 use crate::words::{self, overview as text};
 
-pub(super) fn members(seen: &Observation) -> Html {
-    let rows = seen.members().zip(1..).map(|((it, trend), number)| row(seen, number, it, trend));
+pub(super) fn members(seen: &Observation, visitor: &Visitor) -> Html {
+    let rows = seen.members().zip(1..).map(|((member, trend), number)| row(number, member, trend));
+    let visitor = visitor.clone();
+    let heal = move |_| visitor.act(Action::Heal(true));
     html! {
         <section class="box members" aria-label={text::MEMBERS}>
-            { parts::table("members", &text::MEMBER_COLUMNS, rows) }
+            <header>
+                <h2>{ text::MEMBERS }</h2>
+                if seen.is_demo() {
+                    <small>{ text::DEMO_HINT }</small>
+                    <button data-testid="heal" onclick={heal} title={text::HEAL_HINT}>
+                        { icon(Icon::Heal) }{ HEAL }
+                    </button>
+                } else if let Some(own) = seen.member(seen.cluster.viewpoint) {
+                    <small>{ text::serves_page(&words::name(own)) }</small>
+                }
+            </header>
+            <div class="members-body">
+                <RingArea />
+                { parts::table("members", &text::MEMBER_COLUMNS, rows) }
+            </div>
             { totals(seen) }
         </section>
     }
 }
 
-fn row(seen: &Observation, number: usize, member: &Member, trend: Trend) -> Html {
+fn row(number: usize, member: &Member, trend: Trend) -> Html {
     let (status, is_trouble) = words::status(member, trend);
-    let leads = member.report.as_ref().is_some_and(|report| report.role == Role::Leader);
-    let class = classes!("role", is_trouble.then_some("is-down"), leads.then_some("is-leading"));
+    let report = member.report.as_ref();
+    let leads = report.is_some_and(|report| report.role == Role::Leader);
+    let class =
+        classes!("seat", leads.then_some("is-leader"), report.is_none().then_some("is-away"));
+    let name = words::name(member);
     html! {
         <tr data-testid={format!("member-{number}")}>
             <th scope="row">
                 <span class="member-name">
-                    <span class="faint">{ number }</span>
-                    <span>{ words::name(member) }</span>
-                    <span {class}>{ status }</span>
+                    <span {class}>{ number }</span>
+                    <span title={name.clone()}>
+                        { name }{ " " }
+                        if !is_trouble && report.is_some() {
+                            <small class={classes!((!member.is_learner).then_some("hidden"))}>
+                                { &status }
+                            </small>
+                        }
+                    </span>
                 </span>
-                if member.id == seen.cluster.viewpoint { <small>{ text::SERVES_PAGE }</small> }
             </th>
-            if let Some(report) = &member.report {
-                { cells(report, trend) }
+            if let Some(report) = report {
+                { cells(report, trend, is_trouble.then_some(status)) }
             } else {
-                <td colspan="4" class="faint">{ text::UNKNOWN }</td>
+                <td colspan="7" class="no-report">
+                    { marked(status, is_trouble) }
+                    if !words::is_removed(member) { { " " }{ text::NO_FIGURES } }
+                </td>
             }
         </tr>
     }
 }
 
-fn cells(report: &Report, trend: Trend) -> Html {
-    let [_, applied, sync, size, free] = text::MEMBER_COLUMNS;
-    let (duration, period) = text::sync(&report.disk, trend);
-    let free_bytes = report.disk.free.map_or_else(|| text::UNKNOWN.into(), words::size);
-    html! {
-        <>
-            <td data-label={applied}>
-                { words::count(report.applied) }
-                if let Some(lag) = trend.lag {
-                    <small class="is-bad">{ text::behind(lag) }</small>
-                } else if report.leader.is_some() {
-                    <small>{ text::UP_TO_DATE }</small>
-                }
-            </td>
-            <td data-label={sync}>{ duration }<small>{ period }</small></td>
-            <td data-label={size}>
-                { text::of_quota(&report.disk) }
-                if let Some(percent) = percent_of_quota(report) {
-                    { parts::meter(percent, is_nearly_full(report)) }
-                }
-            </td>
-            <td data-label={free}>{ free_bytes }</td>
-        </>
+fn marked(value: String, is_bad: bool) -> Html {
+    if is_bad {
+        html! { <b class="is-bad">{ value }</b> }
+    } else {
+        value.into()
     }
+}
+
+fn cells(report: &Report, trend: Trend, trouble: Option<String>) -> Html {
+    let absent = |reason: &str| html! { <small>{ reason }</small> };
+    let disk = &report.disk;
+    let log = match trend.lag.map(text::behind).or(trouble) {
+        Some(trouble) => marked(trouble, true),
+        None if report.refuses_clients => marked(text::DIFFERS.to_owned(), true),
+        None if report.leader.is_some() => text::UP_TO_DATE.into(),
+        None => absent(text::UNKNOWN),
+    };
+    let sample = report.recent.as_ref().map(|recent| &recent.sample);
+    let rate = sample.and_then(request_rate).map(|rate| number(rate).into());
+    let p99 = sample.filter(|it| !lacks_p99(it)).map(|sample| match sample.p99_ms() {
+        Some(millis) => words::millis(millis).into(),
+        None => absent(text::IDLE),
+    });
+    let (sync, period) = text::sync(disk, trend);
+    let is_slow = has_slow_syncs(trend) || disk.stalled_ms >= STALLED_MS;
+    let values = [
+        Some(log),
+        rate,
+        p99,
+        Some(html! { <span title={period}>{ marked(sync, is_slow) }</span> }),
+        Some(marked(words::size(disk.size), is_nearly_full(report))),
+        disk.free.map(|free| words::size(free).into()),
+        Some(words::visible(&report.release).into()),
+    ];
+    let cell = |(label, value): (&&'static str, Option<Html>)| {
+        html! { <td data-label={*label}>{ value.unwrap_or_else(|| absent(text::UNKNOWN)) }</td> }
+    };
+    text::MEMBER_COLUMNS[1..].iter().zip(values).map(cell).collect()
 }
 
 fn totals(seen: &Observation) -> Html {
@@ -76,16 +124,22 @@ fn totals(seen: &Observation) -> Html {
     alarms.dedup();
     let expires = reports().flat_map(|it| &it.certificates).map(|it| it.expires).min();
     let left = expires.map(|expires| expires.saturating_sub((seen.cluster.now_ms / 1_000) as i64));
-    let totals = [
-        (text::KEYS, words::count(newest.keys)),
-        (text::REVISION, words::count(newest.revision.unsigned_abs())),
-        (text::LEASES, words::count(newest.leases)),
-        (text::WATCHERS, words::count(reports().map(|report| report.watchers).sum())),
-        (text::ALARMS, if alarms.is_empty() { text::NONE.into() } else { alarms.join(", ") }),
-        (text::CERTIFICATES, left.map_or_else(|| text::NONE.into(), text::expiry)),
-    ];
-    let total = |(name, value): (&str, String)| {
-        html! { <div><dt>{ name }</dt><dd>{ value }</dd></div> }
+    let is_partial = seen.members().any(|(it, _)| it.report.is_none() && !words::is_removed(it));
+    let counted = |number: u64, noun: &str| {
+        let ending = if number == 1 { "" } else { "s" };
+        html! { <><b>{ words::count(number) }</b>{ format!(" {noun}{ending}") }</> }
     };
-    html! { <dl class="totals" data-testid="totals">{ for totals.map(total) }</dl> }
+    html! {
+        <footer data-testid="totals">
+            <span>{ counted(newest.keys, text::KEY) }</span>
+            <span>{ text::REVISION }<b>{ words::count(newest.revision.unsigned_abs()) }</b></span>
+            <span>{ counted(newest.leases, text::LEASE) }</span>
+            <span>
+                if is_partial { { text::AT_LEAST } }
+                { counted(reports().map(|report| report.watchers).sum(), text::WATCHER) }
+            </span>
+            <span>{ marked(text::alarms(&alarms), !alarms.is_empty()) }</span>
+            <span>{ marked(text::expiry(left), left.is_some_and(|left| left <= 0)) }</span>
+        </footer>
+    }
 }

@@ -1,131 +1,138 @@
-//! The console's first screen: warnings, members, the picture, prefixes and slow requests.
+//! The console's first screen, and the lists below it.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`findings`] | the sentence about the health, and the findings |
+//! | [`figures`], [`trends`] | the four figures, and their cards with charts |
+//! | [`members`], [`panels`] | the ring and the table, and the popover of a member or a link |
+//! | [`recent`] | the latest events |
+//! | [`journal`], [`usage`] | slow requests and repairs, and the largest prefixes |
 
+pub(crate) mod figures;
+pub(crate) mod findings;
+mod journal;
 mod members;
 mod panels;
+mod recent;
+mod trends;
 mod usage;
 
-use std::cmp::Reverse;
 use std::rc::Rc;
 
-use coracle_api::console::{Member, SelfHealing, Session, SlowRequest};
+use coracle_api::console::{Gathered, GetTimeline, Session, Timeline};
 use coracle_ctl::findings::observation::Observation;
-use coracle_ctl::findings::words::{caller, phases};
-use coracle_lab::protocol::Action;
-use coracle_web::components::icon::{Icon, icon};
 use coracle_web::components::log_table::LogTable;
 use coracle_web::components::popover::{Placer, Popover};
-use coracle_web::components::ring::RingArea;
-use coracle_web::components::stage::Caption;
 use coracle_web::dom;
-use coracle_web::hooks::{Visitor, use_slice, use_visitor};
+use coracle_web::hooks::{use_slice, use_visitor};
 use coracle_web::state::Popover as Extent;
-use coracle_web::words::labels;
-use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use self::findings::Findings;
+pub(crate) use self::trends::Lags;
+use self::trends::Past;
 use self::usage::Prefixes;
-use super::past::DeletedKeys;
-use super::place::{Place, Show, View};
-use super::{escapes, parts};
-use crate::words::warnings::{Details, Severity, Warning, warnings};
+use crate::activity::DAY;
+use crate::api::Error;
+use crate::parts;
+use crate::past::DeletedKeys;
+use crate::poll::use_poll;
+use crate::words::health::Health;
+use crate::words::warnings::warnings;
 use crate::words::{self, overview as text};
 
-/// The number of slow requests that are listed.
-const SLOW_MAX: usize = 8;
-const HEALING_MAX: usize = 12;
+/// The pauses between two requests for the last hour, and for the last day.
+const HOUR_PAUSE_MS: u32 = 5_000;
+const DAY_PAUSE_MS: u32 = 600_000;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) seen: Rc<Observation>,
+    pub(super) health: Health,
+    pub(super) lags: Rc<Lags>,
     /// Whether the server has stopped answering.
     pub(super) is_old: bool,
     pub(super) session: Rc<Session>,
 }
 
 #[component]
-pub(super) fn Overview(props: &Props) -> Html {
-    let Props { seen, is_old, session } = props;
+pub(super) fn Overview(Props { seen, health, lags, is_old, session }: &Props) -> Html {
+    let visitor = use_visitor();
+    let recorded = use_recorded(quota(seen));
+    use_popover();
     let content = {
-        let (seen, can_write) = (seen.clone(), session.can_write);
+        let seen = seen.clone();
+        let can_write = session.can_write;
         Callback::from(move |selection| panels::panel(&seen, &selection, can_write))
     };
-    let (visitor, warnings) = (use_visitor(), warnings(seen));
     html! {
         <div class="overview">
-            <div class="column">
-                <section class="warnings" aria-label={text::WARNINGS} data-testid="warnings">
-                    if warnings.iter().all(|it| it.severity == Severity::Note) && !is_old {
-                        <p class="all-well" data-testid="no-warnings">{ text::NO_WARNINGS }</p>
-                    }
-                    <>{ for warnings.iter().map(|it| warning(&visitor, it)) }</>
-                </section>
-                { members::members(seen) }
-                <DeletedKeys />
-                { slow_requests(seen) }
-                { self_healing(seen) }
+            <div class="first-screen" data-testid="first-screen">
+                <Findings health={health.clone()} all={warnings(seen)} {is_old}
+                    is_restricted={seen.cluster.is_restricted} />
+                { trends::cards(seen, &recorded.past, lags) }
+                <div class="present">
+                    { members::members(seen, &visitor) }
+                    <div id="panel-inspect" tabindex="-1"><Popover {content} /></div>
+                    { recent::card(recorded.events.clone()) }
+                </div>
             </div>
-            <div class="column">
-                <Picture is_demo={seen.is_demo()} nodes={seen.cluster.members.len()} />
-                <div id="panel-inspect" tabindex="-1"><Popover {content} /></div>
-                <Prefixes />
+            <div class="columns">
+                <div class="column">
+                    { journal::slow_requests(seen) }
+                    <DeletedKeys />
+                    { journal::self_healing(seen) }
+                </div>
+                <div class="column">
+                    <Prefixes />
+                    { parts::section("logs", text::LOGS, html! { <LogTable /> }) }
+                </div>
             </div>
         </div>
     }
 }
 
-fn warning(visitor: &Visitor, warning: &Warning) -> Html {
-    let (class, sort) = match warning.severity {
-        Severity::Critical => ("warning is-critical", "warning"),
-        Severity::Warning => ("warning", "warning"),
-        Severity::Note => ("finding-note", "note"),
-    };
-    // Notes are about the last hour.
-    let seconds = (warning.severity == Severity::Note).then_some(3_600);
-    let recent = |view| Place { seconds, ..Place::new(view, b"") };
-    let details = warning.details.as_ref().map(|details| match details {
-        Details::Charts => (recent(View::Charts), text::SEE_CHARTS),
-        Details::Clients => (recent(View::Clients), text::SEE_CLIENTS),
-        Details::Undo(prefix, revision) => {
-            (Place::at_revision(prefix, *revision, Show::Undo), text::SEE_UNDO)
+/// The smallest of the members' quotas.
+pub(crate) fn quota(seen: &Observation) -> Option<u64> {
+    seen.reports().filter_map(|(_, report)| report.disk.quota).min()
+}
+
+/// What the first screen draws from the members' records.
+struct Recorded {
+    past: Past,
+    events: Html,
+}
+
+/// A response that is compared by its address, because it is large.
+struct Fetched(Option<Rc<Gathered<Timeline>>>);
+
+impl PartialEq for Fetched {
+    fn eq(&self, other: &Fetched) -> bool {
+        self.0.as_ref().map(Rc::as_ptr) == other.0.as_ref().map(Rc::as_ptr)
+    }
+}
+
+#[hook]
+fn use_recorded(quota: Option<u64>) -> Rc<Recorded> {
+    let last = |seconds| GetTimeline { seconds, until_ms: None };
+    let hour = use_poll(last(trends::SECONDS), 0, |_, _| Some(HOUR_PAUSE_MS));
+    let day =
+        use_poll(last(DAY), 0, |_, found| Some(found.map_or(HOUR_PAUSE_MS, |_| DAY_PAUSE_MS)));
+    let inputs = (Fetched(hour.value), Fetched(day.value), hour.error, quota);
+    use_memo(inputs, |(Fetched(hour), Fetched(day), error, quota)| match hour {
+        Some(hour) => {
+            Recorded { past: Past::new(hour, *quota), events: recent::list(hour, day.as_deref()) }
         }
-    });
-    html! {
-        <div {class} data-testid={format!("{sort}-{}", warning.kind)}>
-            <h2>{ &warning.title }</h2>
-            <p>
-                { &warning.advice }
-                if let Some((place, label)) = details {
-                    { " " }{ parts::link(&place, label) }
-                }
-            </p>
-            <>{ for warning.commands.iter().map(|line| command(visitor, line)) }</>
-        </div>
-    }
+        None => {
+            let instead = error.as_ref().map_or_else(|| words::LOADING.to_owned(), Error::sentence);
+            Recorded { past: Past::absent(&instead), events: parts::faint(&instead) }
+        }
+    })
 }
 
-/// A command with a button that copies it. One with a revision can change too often to be selected.
-fn command(visitor: &Visitor, line: &str) -> Html {
-    let (visitor, copied) = (visitor.clone(), line.to_owned());
-    let copy = move || {
-        let (visitor, copied) = (visitor.clone(), copied.clone());
-        spawn_local(async move {
-            let is_copied = dom::address::copy(&copied).await;
-            visitor.notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
-        });
-    };
-    html! {
-        <div class="remedy"><pre>{ line }</pre>{ parts::button("copy", text::COPY, copy) }</div>
-    }
-}
-
-#[derive(Properties, PartialEq)]
-struct PictureProps {
-    is_demo: bool,
-    nodes: usize,
-}
-
-#[component]
-fn Picture(props: &PictureProps) -> Html {
+/// Passes keys to the ring, and keeps its popover in place.
+#[hook]
+fn use_popover() {
     let visitor = use_visitor();
     let has_popover = use_slice((), |state, ()| state.popover != Extent::Closed);
     use_effect_with(visitor.clone(), |visitor| {
@@ -136,98 +143,11 @@ fn Picture(props: &PictureProps) -> Html {
             visitor.select(None);
         }
     });
-    use_effect_with((has_popover, visitor.clone()), |(has_popover, visitor)| {
+    use_effect_with((has_popover, visitor), |(has_popover, visitor)| {
         let (visitor, mut placer) = (visitor.clone(), Placer::default());
         // Nothing else in the console moves, so it needs no animation frames without a popover.
         let frames =
             has_popover.then(|| dom::Frames::new(move || placer.place(&visitor.store.read())));
         move || drop(frames)
     });
-    let heal = Callback::from(move |_| visitor.act(Action::Heal(true)));
-    html! {
-        <section class={classes!("stage", (props.nodes > 3).then_some("is-large"))}
-            aria-label={labels::stage::TITLE}>
-            <Caption />
-            <RingArea />
-            <LogTable />
-            if props.is_demo {
-                <footer>
-                    <span class="faint">{ text::DEMO_HINT }</span>
-                    <button data-testid="heal" onclick={heal} title={text::HEAL_HINT}>
-                        { icon(Icon::Heal) }{ labels::faults::HEAL }
-                    </button>
-                </footer>
-            }
-        </section>
-    }
-}
-
-fn slow_requests(seen: &Observation) -> Html {
-    let mut all = Vec::new();
-    for (member, report) in seen.reports() {
-        all.extend(report.slow_requests.iter().map(|request| (member, request)));
-    }
-    all.sort_by_key(|(_, request)| Reverse(request.at_ms));
-    let row = |(member, request): &(&Member, &SlowRequest)| {
-        let client = request.who.clone().map(|mut who| {
-            who.address = request.client.clone().unwrap_or(who.address);
-            caller(&who)
-        });
-        let client = client.or_else(|| request.client.clone());
-        let outcome = match request.has_failed {
-            true => text::FAILED.to_owned(),
-            false => words::size(request.response_bytes),
-        };
-        html! {
-            <tr>
-                <td>{ text::ago(seen.cluster.now_ms.saturating_sub(request.at_ms)) }</td>
-                <td>
-                    { &request.method }{ " " }
-                    if let Some(key) = &request.key {
-                        <span class="bytes">{ escapes::line(key) }</span>
-                    }
-                    if let Some(client) = client { <small>{ client }</small> }
-                    <small data-testid="phases">{ phases(&request.phases) }</small>
-                </td>
-                <td>{ words::millis(request.took_ms as f64) }<small>{ outcome }</small></td>
-                <td>{ words::name(member) }</td>
-            </tr>
-        }
-    };
-    html! {
-        <section class="box slow" aria-label={text::SLOW_REQUESTS}>
-            <h2>{ text::SLOW_REQUESTS }</h2>
-            if all.is_empty() {
-                <p class="faint">{ text::NO_SLOW_REQUESTS }</p>
-            } else {
-                { parts::table("slow", &text::SLOW_COLUMNS, all.iter().take(SLOW_MAX).map(row)) }
-            }
-        </section>
-    }
-}
-
-/// What the members have done by themselves. Repairs come first, so that they stay in the list.
-fn self_healing(seen: &Observation) -> Html {
-    let mut all = Vec::new();
-    for (member, report) in seen.reports() {
-        all.extend(report.self_healing.iter().map(|done| (member, done)));
-    }
-    all.sort_by_key(|(_, done)| Reverse((done.follows_damage, done.at_ms)));
-    let row = |(member, done): &(&Member, &SelfHealing)| {
-        html! {
-            <tr>
-                <td>{ text::ago(seen.cluster.now_ms.saturating_sub(done.at_ms)) }</td>
-                <td>{ words::name(member) }{ " " }{ &done.text }</td>
-            </tr>
-        }
-    };
-    let rows = all.iter().take(HEALING_MAX).map(row);
-    html! {
-        if !all.is_empty() {
-            <section class="box healing" aria-label={text::SELF_HEALING}>
-                <h2>{ text::SELF_HEALING }</h2>
-                { parts::table("healing", &text::HEALING_COLUMNS, rows) }
-            </section>
-        }
-    }
 }

@@ -58,6 +58,8 @@ fn facts(member: &Member) -> Html {
         (text::PEER_URLS, Some(member.peer_urls.join(" "))),
         (text::RELEASE, report.map(|it| it.release.clone())),
         (text::LOG, report.map(|it| text::log(it.last_index, it.committed))),
+        (text::APPLIED, report.map(|it| words::count(it.applied))),
+        (text::QUOTA, report.and_then(|it| it.disk.quota).map(words::size)),
         (text::IN_USE, report.map(|it| words::size(it.disk.size_in_use))),
         (text::LEADER_CHANGES, report.map(|it| words::count(it.leader_changes))),
     ];

@@ -30,12 +30,12 @@ pub(super) fn Prefixes() -> Html {
     };
     let usage = polled.value.as_deref();
     html! {
-        <section class="box prefixes" aria-label={text::PREFIXES} data-testid="usage">
+        <section class="box prefixes" aria-label={text::LARGEST_PREFIXES} data-testid="usage">
+            <h2 tabindex="-1">{ text::LARGEST_PREFIXES }</h2>
             if let Some(usage) = usage {
                 { lists(usage) }
                 { parts::failure(polled.error.as_ref()) }
             } else {
-                <h2>{ text::PREFIXES }</h2>
                 { parts::loading(polled.error.as_ref()) }
             }
             if *is_exact {
@@ -54,7 +54,7 @@ pub(super) fn Prefixes() -> Html {
 
 fn lists(usage: &Usage) -> Html {
     if usage.by_bytes.is_empty() {
-        return html! { <><h2>{ text::PREFIXES }</h2><p class="faint">{ text::NO_KEYS }</p></> };
+        return parts::faint(text::NO_KEYS);
     }
     let about = if usage.is_estimate { "≈ " } else { "" };
     let bytes = usage
@@ -65,8 +65,8 @@ fn lists(usage: &Usage) -> Html {
     let writes = written.map(|it| row(it, words::count(it.writes), it.writes, usage.total.writes));
     html! {
         <div class="rankings">
-            <div><h2>{ text::MOST_BYTES }</h2><ol>{ for bytes.take(PREFIXES_MAX) }</ol></div>
-            <div><h2>{ text::MOST_WRITES }</h2><ol>{ for writes.take(PREFIXES_MAX) }</ol></div>
+            <div><h3>{ text::MOST_BYTES }</h3><ol>{ for bytes.take(PREFIXES_MAX) }</ol></div>
+            <div><h3>{ text::MOST_WRITES }</h3><ol>{ for writes.take(PREFIXES_MAX) }</ol></div>
         </div>
     }
 }

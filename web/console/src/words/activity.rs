@@ -1,50 +1,13 @@
-//! The texts of the views "Charts" and "Clients".
+//! The texts of the view "Clients", and those that it shares with "Charts".
 
-use coracle_api::console::{Deletion, Grouping, Who};
+use coracle_api::console::{Grouping, Who};
 
 use super::{caller, count, counted, size};
 use crate::activity::Column;
 use crate::browser::{local_time, unix_seconds};
 
 pub(crate) const PERIOD: &str = "Period";
-pub(crate) const CHARTS: &str = "Charts";
-pub(crate) const VALUES_AT: &str = "Values at ";
-pub(crate) const SLIDER: &str = "Time of the values";
-pub(crate) const CLIENTS_THEN: &str = "Clients at this time";
-pub(crate) const CHANGES_THEN: &str = "Changes at this time";
-pub(crate) const ZOOM_IN: &str = "Zoom in";
-pub(crate) const EARLIER: &str = "Earlier";
-pub(crate) const LATER: &str = "Later";
 pub(crate) const NOW: &str = "Now";
-pub(crate) const READ: &str = "read";
-pub(crate) const PUT: &str = "put";
-pub(crate) const TXN: &str = "txn";
-pub(crate) const DELETE: &str = "delete";
-pub(crate) const OTHER: &str = "other";
-pub(crate) const FAILED: &str = "failed";
-pub(crate) const WRITTEN: &str = "written";
-pub(crate) const REQUESTS: &str = "Requests a second";
-pub(crate) const TRAFFIC: &str = "Bytes a second";
-pub(crate) const WRITE_TIME: &str = "Mean time of a write";
-pub(crate) const READ_TIME: &str = "Mean time of a read";
-pub(crate) const SLOWEST: &str = "Slowest read or write";
-pub(crate) const SYNC: &str = "Disk sync";
-pub(crate) const ROUND_TRIP: &str = "Round trip";
-pub(crate) const LAG: &str = "Lag in entries";
-pub(crate) const PROCESSOR: &str = "Processor, % of a core";
-pub(crate) const SIZE: &str = "Database size";
-pub(crate) const KEYS: &str = "Keys";
-pub(crate) const WATCHERS: &str = "Watchers";
-pub(crate) const P99: &str = "99th percentile of reads and writes";
-pub(crate) const MEMORY: &str = "Memory";
-pub(crate) const CONNECTIONS: &str = "Connections";
-pub(crate) const LEASE_COUNT: &str = "Leases";
-pub(crate) const ALL_KINDS: &str = "all";
-pub(crate) const KINDS: &str = "Kinds of events";
-pub(crate) const NO_EVENTS: &str = "None in this period.";
-pub(crate) const EVENTS: &str = "Events";
-pub(crate) const BELOW: &str = " below ";
-pub(crate) const SHOW_DELETED: &str = "Show them or bring them back";
 pub(crate) const CLIENTS: &str = "Clients";
 pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const LEASE_ID: &str = "Lease ID";
@@ -61,6 +24,7 @@ pub(crate) const OWN_PREFIX: &str = "(this prefix itself)";
 pub(crate) const ALL_PREFIXES: &str = "All";
 pub(crate) const SHOW_KEYS: &str = "Show the keys";
 pub(crate) const PREFIXES: &str = "Prefixes";
+pub(crate) const KEYS: &str = "Keys";
 pub(crate) const ALL_KEYS: &str = "(all keys)";
 pub(crate) const SENT: &str = "Sent on its stream";
 pub(crate) const HOLDER: &str = "Holder";
@@ -106,22 +70,6 @@ pub(crate) fn silent(member: &str) -> String {
 
 pub(crate) fn records_nothing(member: &str) -> String {
     format!("{member} records nothing: it runs an older release, or with --activity-history=false.")
-}
-
-pub(crate) fn scale(most: &str) -> String {
-    format!("0 to {most}")
-}
-
-pub(crate) fn latest_events(number: usize) -> String {
-    format!("These are the latest {number}. Choose a kind or a period.")
-}
-
-/// Follows the number of the keys and their prefix.
-pub(crate) fn were_deleted(Deletion { who, revision, .. }: &Deletion) -> String {
-    match revision {
-        0 => format!(" were deleted by {}. ", caller(who)),
-        _ => format!(" were deleted in revision {revision} by {}. ", caller(who)),
-    }
 }
 
 pub(crate) fn only(who: &Who) -> String {

@@ -2,8 +2,10 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`caption`] | the sentence above the cluster |
+//! | [`health`] | the sentence that says whether writes work |
 //! | [`overview`] | the labels of the first screen |
+//! | [`charts`] | the texts of charts and events |
+//! | [`rights`] | what a user without the role `root` is told |
 //! | [`keys`] | the labels of keys, changes and leases |
 //! | [`callers`] | the labels of connected callers, and of locks |
 //! | [`accounts`], [`activity`], [`bulk`], [`past`], [`values`] | the texts of these modules |
@@ -13,10 +15,12 @@ pub(crate) mod accounts;
 pub(crate) mod activity;
 pub(crate) mod bulk;
 pub(crate) mod callers;
-pub(crate) mod caption;
+pub(crate) mod charts;
+pub(crate) mod health;
 pub(crate) mod keys;
 pub(crate) mod overview;
 pub(crate) mod past;
+pub(crate) mod rights;
 pub(crate) mod values;
 
 use coracle_api::console::{Member, Process};
@@ -31,8 +35,7 @@ use crate::place::View;
 
 pub(crate) const WAYS: &str = "Other pages of the demo";
 pub(crate) const VIEWS: &str = "Views of the console";
-pub(crate) const TAGLINE: &str = "Console";
-pub(crate) const DEMO_TAGLINE: &str = "Three real processes on this machine";
+pub(crate) const CLUSTER: &str = "Cluster ";
 pub(crate) const LOADING: &str = "Loading…";
 pub(crate) const MARK: &str = "progress mark";
 pub(crate) const NONE: &str = "None.";
@@ -82,8 +85,12 @@ pub(crate) fn old(seconds: u64) -> String {
     format!("What you see is from {} ago.", duration(seconds))
 }
 
-pub(crate) fn old_caption(caption: &str) -> String {
-    format!("The present state is unknown. The last report was: {caption}")
+pub(crate) fn release_label(releases: usize) -> &'static str {
+    if releases == 1 { "Release " } else { "Releases " }
+}
+
+pub(crate) fn is_removed(member: &Member) -> bool {
+    member.process == Some(Process::Removed)
 }
 
 /// A member's role or problem in a few words, and whether it is a problem.

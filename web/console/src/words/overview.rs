@@ -3,36 +3,57 @@
 use coracle_api::console::{Disk, Process, Usage};
 use coracle_ctl::findings::observation::Trend;
 
-use super::{count, duration, millis, size};
+use super::{count, counted, duration, millis};
 
 pub(crate) const WARNINGS: &str = "Warnings";
 pub(crate) const NO_WARNINGS: &str = "No warnings";
+pub(crate) const CRITICAL: &str = "critical";
 pub(crate) const SEE_CHARTS: &str = "Show the charts";
 pub(crate) const SEE_CLIENTS: &str = "Show the clients";
 pub(crate) const SEE_UNDO: &str = "Bring them back…";
 pub(crate) const COPY: &str = "Copy";
 pub(crate) const COPIED: &str = "Copied.";
 pub(crate) const NOT_COPIED: &str = "The browser does not permit copying. Select the text instead.";
+pub(crate) const REQUESTS: &str = "Requests a second";
+pub(crate) const REQUEST_TIME: &str = "Request time, p99";
+pub(crate) const SIZE: &str = "Database size";
+pub(crate) const BACKUP: &str = "Oldest write not backed up";
+pub(crate) const NOT_YET: &str = "Not measured yet";
+pub(crate) const NOT_RECORDED: &str = "Not recorded";
+pub(crate) const NO_REPORTS: &str = "No member reports";
+pub(crate) const NO_REQUESTS: &str = "No requests in 10 s";
+pub(crate) const LAST_SECONDS: &str = "in the last 10 s";
+pub(crate) const NO_BACKUP: &str = "No backup";
+pub(crate) const NO_KNOWN_BACKUP: &str = "No backup reported";
+pub(crate) const BACKUP_HINT: &str = "Members keep a continuous backup if they run with ";
+pub(crate) const ALLOWED: &str = "allowed";
+pub(crate) const PAGE_OPENED: &str = ", page opened";
+pub(crate) const NO_HISTORY: &str = "No member that answers keeps an activity history.";
+pub(crate) const EVENTS: &str = "Recent events";
+pub(crate) const ALL_EVENTS: &str = "All";
+pub(crate) const NO_EVENTS: &str = "None in the last day.";
+pub(crate) const NO_NEW_EVENTS: &str = "None in the last hour.";
 pub(crate) const MEMBERS: &str = "Members";
-pub(crate) const MEMBER_COLUMNS: [&str; 5] =
-    ["Member", "Applied index", "Disk sync", "Size and quota", "Free on disk"];
-pub(crate) const SERVES_PAGE: &str = "serves this page";
+pub(crate) const MEMBER_COLUMNS: [&str; 8] =
+    ["Member", "Log", "Requests/s", "p99", "Disk sync", "Size", "Free disk", "Release"];
 pub(crate) const UP_TO_DATE: &str = "up to date";
-pub(crate) const NONE: &str = "none";
+pub(crate) const DIFFERS: &str = "differs";
+pub(crate) const IDLE: &str = "idle";
 pub(crate) const UNKNOWN: &str = "unknown";
-pub(crate) const KEYS: &str = "Keys";
-pub(crate) const REVISION: &str = "Revision";
-pub(crate) const LEASES: &str = "Leases";
-pub(crate) const WATCHERS: &str = "Watchers";
-pub(crate) const ALARMS: &str = "Alarms";
-pub(crate) const CERTIFICATES: &str = "Certificates";
+pub(crate) const NO_FIGURES: &str = "Its figures are unknown.";
+pub(crate) const KEY: &str = "key";
+pub(crate) const REVISION: &str = "Revision ";
+pub(crate) const LEASE: &str = "lease";
+pub(crate) const AT_LEAST: &str = "At least ";
+pub(crate) const WATCHER: &str = "watcher";
+pub(crate) const LOGS: &str = "The ends of the logs";
 pub(crate) const SELF_HEALING: &str = "Self-healing";
 pub(crate) const HEALING_COLUMNS: [&str; 2] = ["When", "What"];
 pub(crate) const SLOW_REQUESTS: &str = "Slow requests";
 pub(crate) const NO_SLOW_REQUESTS: &str = "None reported.";
 pub(crate) const SLOW_COLUMNS: [&str; 4] = ["When", "Request", "Took", "Member"];
 pub(crate) const FAILED: &str = "failed";
-pub(crate) const PREFIXES: &str = "Prefixes";
+pub(crate) const LARGEST_PREFIXES: &str = "Largest prefixes";
 pub(crate) const MOST_BYTES: &str = "Most bytes";
 pub(crate) const MOST_WRITES: &str = "Most writes";
 pub(crate) const NO_PREFIX: &str = "(no prefix)";
@@ -41,7 +62,8 @@ pub(crate) const COUNT_EXACTLY: &str = "Count exactly";
 pub(crate) const COUNTED: &str = "This exact count is not updated.";
 pub(crate) const FOLLOW_AGAIN: &str = "Update again";
 pub(crate) const HEAL_HINT: &str = "Repairs all links, and continues and starts all members";
-pub(crate) const DEMO_HINT: &str = "Click a member or a link to break it.";
+pub(crate) const DEMO_HINT: &str =
+    "Three real processes on this machine. Click a member or a link to break it.";
 pub(crate) const TRY_WRITE: &str = "Try a write here";
 pub(crate) const WRITING: &str = "The write is waiting…";
 pub(crate) const EXISTS: &str = "its random key exists already";
@@ -52,8 +74,59 @@ pub(crate) const CLIENT_URLS: &str = "clients";
 pub(crate) const PEER_URLS: &str = "peers";
 pub(crate) const RELEASE: &str = "release";
 pub(crate) const LOG: &str = "log";
+pub(crate) const APPLIED: &str = "applied";
+pub(crate) const QUOTA: &str = "quota";
 pub(crate) const IN_USE: &str = "in use";
 pub(crate) const LEADER_CHANGES: &str = "leader changes";
+
+/// The label of the button that unfolds these numbers of groups of findings.
+pub(crate) fn folded(warnings: usize, notes: usize) -> String {
+    let notes_text = counted(notes as u64, "note");
+    match (warnings as u64, notes) {
+        (0, _) => notes_text,
+        (warnings, 0) => counted(warnings, "more warning"),
+        (warnings, _) => format!("{}, {notes_text}", counted(warnings, "more warning")),
+    }
+}
+
+pub(crate) fn partial(counted: usize, all: usize) -> String {
+    format!("only {counted} of {all} members")
+}
+
+pub(crate) fn failed(requests: u64) -> String {
+    match requests {
+        0 => "none failed".into(),
+        _ => format!("{} failed in 10 s", count(requests)),
+    }
+}
+
+pub(crate) fn slowest(member: &str) -> String {
+    format!("at {member}, the slowest")
+}
+
+/// The age of the oldest write that is not backed up.
+pub(crate) fn age(lag_ms: u64) -> String {
+    match lag_ms {
+        0 => "None".into(),
+        1..10_000 => format!("{:.1} s", lag_ms.max(100) as f64 / 1e3),
+        _ => duration(lag_ms / 1_000),
+    }
+}
+
+pub(crate) fn backed_up(revision: i64) -> String {
+    match revision {
+        0 => "no snapshot yet".into(),
+        _ => format!("saved to revision {}", count(revision.unsigned_abs())),
+    }
+}
+
+pub(crate) fn serves_page(member: &str) -> String {
+    format!("{member} serves this page")
+}
+
+pub(crate) fn alarms(names: &[&str]) -> String {
+    if names.is_empty() { "No alarms".into() } else { format!("Alarm {}", names.join(", ")) }
+}
 
 pub(crate) fn behind(entries: u64) -> String {
     format!("{} behind", count(entries))
@@ -71,16 +144,21 @@ pub(crate) fn sync(disk: &Disk, trend: Trend) -> (String, &'static str) {
     }
 }
 
-pub(crate) fn of_quota(disk: &Disk) -> String {
-    match disk.quota {
-        Some(quota) => format!("{} of {}", size(disk.size), size(quota)),
-        None => format!("{}, no quota", size(disk.size)),
+pub(crate) fn of_quota(percent: Option<u64>) -> String {
+    match percent {
+        Some(0) => "under 1 % of the quota".into(),
+        Some(percent) => format!("{percent} % of the quota"),
+        None => "no quota".into(),
     }
 }
 
-/// The time until the first certificate expires.
-pub(crate) fn expiry(seconds: i64) -> String {
-    if seconds > 0 { format!("{} left", duration(seconds as u64)) } else { "expired".into() }
+/// From the time until the first certificate expires.
+pub(crate) fn expiry(seconds: Option<i64>) -> String {
+    match seconds {
+        None => "No certificates".into(),
+        Some(..=0) => "A certificate has expired".into(),
+        Some(seconds) => format!("Certificates last {}", duration(seconds as u64)),
+    }
 }
 
 pub(crate) fn ago(millis: u64) -> String {

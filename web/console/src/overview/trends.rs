@@ -1,0 +1,143 @@
+//! The cards of the four figures, each with the chart of its recent past.
+
+use std::collections::BTreeMap;
+
+use coracle_api::console::{Gathered, Timeline};
+use coracle_ctl::findings::observation::Observation;
+use yew::prelude::*;
+
+use super::figures::{self, Figure};
+use crate::activity::answers;
+use crate::activity::axis::Axis;
+use crate::activity::plot::{Chart, Size};
+use crate::activity::scale::Unit;
+use crate::activity::series::{self, Limit, Measure, Plot, Series};
+use crate::browser::local_minute;
+use crate::parts;
+use crate::place::{Place, Tab, View};
+use crate::words::overview as text;
+use crate::words::warnings::newest_backup;
+
+/// The period of the charts. It is shorter for a cluster that has recorded less.
+pub(super) const SECONDS: u64 = 3_600;
+const SHORTEST_MS: u64 = 60_000;
+/// The step and the longest period of the backup's chart.
+const LAG_STEP_MS: u64 = 3_000;
+const LAGS_MS: u64 = 900_000;
+
+/// The backup's lag since the page was opened. Members do not record it.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Lags {
+    opened_ms: u64,
+    /// The largest one in each step, by its beginning.
+    values: BTreeMap<u64, f64>,
+}
+
+impl Lags {
+    pub(crate) fn note(&mut self, seen: &Observation) {
+        let Some(backup) = newest_backup(seen) else { return };
+        let step = seen.cluster.now_ms / LAG_STEP_MS * LAG_STEP_MS;
+        self.values.retain(|time, _| step.abs_diff(*time) < LAGS_MS);
+        if self.opened_ms == 0 {
+            self.opened_ms = step;
+        }
+        let largest = self.values.entry(step).or_default();
+        *largest = largest.max(backup.lag_ms as f64);
+    }
+
+    fn chart(&self, seen: &Observation) -> Html {
+        let first = self.values.first_key_value().map(|(time, _)| *time);
+        let Some((backup, from)) = newest_backup(seen).zip(first) else {
+            return empty(html! { <>{ text::BACKUP_HINT }<code>{ "--backup-to" }</code></> });
+        };
+        let until = seen.cluster.now_ms.max(from + 2 * LAG_STEP_MS);
+        let plot = Plot {
+            unit: Unit::Millis,
+            lines: vec![Series { values: self.values.clone(), ..Series::default() }],
+            limit: Some(Limit { value: backup.max_lag_ms as f64, label: text::ALLOWED.into() }),
+            without: Vec::new(),
+        };
+        let start =
+            local_minute(from) + if from == self.opened_ms { text::PAGE_OPENED } else { "" };
+        chart(plot, Axis { from, until, step: LAG_STEP_MS }, &[start, local_minute(until)])
+    }
+}
+
+/// The charts from the members' records. They change less often than the figures.
+pub(super) struct Past {
+    requests: Html,
+    time: Html,
+    size: Html,
+}
+
+impl Past {
+    /// `instead` is shown in place of each chart.
+    pub(super) fn absent(instead: &str) -> Past {
+        let chart = empty(instead.into());
+        Past { requests: chart.clone(), time: chart.clone(), size: chart }
+    }
+
+    pub(super) fn new(all: &Gathered<Timeline>, quota: Option<u64>) -> Past {
+        let Some(step) = answers(all).map(|it| it.step_ms).max().filter(|step| *step > 0) else {
+            return Past::absent(text::NO_HISTORY);
+        };
+        let until = all.now_ms.max(SECONDS * 1_000);
+        let first = all.members.iter().flat_map(series::samples).map(|it| it.at_ms).min();
+        let from = first.unwrap_or(until).clamp(until - SECONDS * 1_000, until - SHORTEST_MS);
+        let times = [from, from.midpoint(until), until].map(local_minute);
+        let draw = |measure| {
+            chart(series::plot(measure, &all.members, quota), Axis { from, until, step }, &times)
+        };
+        Past {
+            requests: draw(Measure::AllRequests),
+            time: draw(Measure::P99),
+            size: draw(Measure::LargestSize),
+        }
+    }
+}
+
+fn chart(plot: Plot, axis: Axis, times: &[String]) -> Html {
+    html! {
+        <>
+            { Chart::new(plot, axis, Size::Small).draw(None) }
+            <p class="figure-times" aria-hidden="true">
+                { for times.iter().map(|time| html! { <span>{ time }</span> }) }
+            </p>
+        </>
+    }
+}
+
+fn empty(sentence: Html) -> Html {
+    html! { <div class="figure-empty"><p>{ sentence }</p></div> }
+}
+
+pub(super) fn cards(seen: &Observation, past: &Past, lags: &Lags) -> Html {
+    let link = |tab, title| parts::link(&Place { tab, ..Place::new(View::Charts, b"") }, title);
+    let requests = link(Tab::Requests, text::REQUESTS);
+    let time = link(Tab::Overview, text::REQUEST_TIME);
+    html! {
+        <div class="figure-cards">
+            { card("requests", requests, figures::requests(seen), &past.requests) }
+            { card("time", time, figures::request_time(seen), &past.time) }
+            { card("size", link(Tab::Store, text::SIZE), figures::size(seen), &past.size) }
+            { card("backup", text::BACKUP.into(), figures::backup(seen), &lags.chart(seen)) }
+        </div>
+    }
+}
+
+fn card(id: &str, title: Html, Figure { value, note, is_bad }: Figure, chart: &Html) -> Html {
+    html! {
+        <div class="box figure" data-testid={format!("figure-{id}")}>
+            <h2>{ title }</h2>
+            <p class="figure-value">
+                if let Some(value) = value {
+                    <b class={classes!(is_bad.then_some("is-bad"))}>{ value }</b>{ " " }
+                    <small title={note.clone()}>{ note }</small>
+                } else {
+                    <span>{ note }</span>
+                }
+            </p>
+            { chart.clone() }
+        </div>
+    }
+}

@@ -1,0 +1,139 @@
+//! The texts of charts and events.
+
+use coracle_api::console::{Deletion, Occurrence};
+use coracle_ctl::findings::words::list;
+
+use super::{caller, counted, visible};
+use crate::activity::series::{Absence, Measure, Series};
+use crate::escapes;
+use crate::place::Tab;
+
+pub(crate) const CHARTS: &str = "Charts";
+pub(crate) const TABS: &str = "Groups of charts";
+pub(crate) const SLIDER: &str = "Time of the values";
+pub(crate) const HINT: &str = "Point at a chart to read the values of another moment.";
+pub(crate) const CLIENTS_THEN: &str = "Clients at this time";
+pub(crate) const CHANGES_THEN: &str = "Changes at this time";
+pub(crate) const ZOOM_IN: &str = "Zoom in";
+pub(crate) const EARLIER: &str = "Earlier";
+pub(crate) const LATER: &str = "Later";
+pub(crate) const READ: &str = "read";
+pub(crate) const PUT: &str = "put";
+pub(crate) const TXN: &str = "txn";
+pub(crate) const DELETE: &str = "delete";
+pub(crate) const OTHER: &str = "other";
+pub(crate) const FAILED: &str = "failed";
+pub(crate) const WRITTEN: &str = "written";
+pub(crate) const QUOTA: &str = "quota";
+pub(crate) const NOT_RECORDED: &str = "not recorded";
+pub(crate) const ALL_KINDS: &str = "all";
+pub(crate) const KINDS: &str = "Kinds of events";
+pub(crate) const NO_EVENTS: &str = "None in this period.";
+pub(crate) const EVENTS: &str = "Events";
+pub(crate) const BELOW: &str = " below ";
+pub(crate) const SHOW_DELETED: &str = "Show them or bring them back";
+pub(crate) const NO_DELETIONS: &str = "Only the role root sees deletions here.";
+
+pub(crate) fn tab(tab: Tab) -> &'static str {
+    match tab {
+        Tab::Overview => "Overview",
+        Tab::Requests => "Requests",
+        Tab::Disks => "Disks",
+        Tab::Network => "Network",
+        Tab::Processor => "Processor and memory",
+        Tab::Store => "Store",
+        Tab::Connections => "Connections",
+    }
+}
+
+/// The name of a chart or an event, and the words that continue it.
+pub(crate) struct Heading {
+    pub(crate) title: String,
+    pub(crate) detail: String,
+}
+
+pub(crate) fn measure(measure: Measure) -> Heading {
+    let (title, detail) = match measure {
+        Measure::Requests | Measure::AllRequests => ("Requests", "each second"),
+        Measure::RequestsByKind => ("Requests by kind", "all members"),
+        Measure::Traffic => ("Clients' traffic", "all members"),
+        Measure::Written => ("Bytes written", "by clients"),
+        Measure::P99 => ("Request time", "p99"),
+        Measure::WriteTime => ("Time of a write", "mean"),
+        Measure::ReadTime => ("Time of a read", "mean"),
+        Measure::Slowest => ("Slowest request", "read or write"),
+        Measure::Sync => ("Disk sync", "mean"),
+        Measure::RoundTrip => ("Round trip", "slowest links"),
+        Measure::Lag => ("Lag", "in entries"),
+        Measure::Processor => ("Processor", "of one core"),
+        Measure::Memory => ("Memory", "resident"),
+        Measure::Size | Measure::LargestSize => ("Database size", "with history"),
+        Measure::Keys => ("Keys", "stored"),
+        Measure::Watchers => ("Watchers", "open"),
+        Measure::Connections => ("Connections", "of clients"),
+        Measure::Leases => ("Leases", "granted"),
+    };
+    Heading { title: title.to_owned(), detail: detail.to_owned() }
+}
+
+pub(crate) fn at(detail: &str, clock: &str) -> String {
+    format!("{detail}, at {clock}")
+}
+
+pub(crate) fn warns_at(millis: f64) -> String {
+    format!("warns at {millis} ms")
+}
+
+/// Stands in for the value of a line.
+pub(crate) fn absence(absence: Option<Absence>) -> &'static str {
+    match absence {
+        Some(Absence::NoAnswer) => "no answer",
+        Some(Absence::NotRecorded) => NOT_RECORDED,
+        None => "–",
+    }
+}
+
+/// Stands in for a chart whose lines are all empty.
+pub(crate) fn no_values(lines: &[Series]) -> &'static str {
+    match lines.iter().any(|line| line.absence == Some(Absence::NotRecorded)) {
+        true => "The members do not record this.",
+        false => "Nothing was measured in this period.",
+    }
+}
+
+pub(crate) fn without(members: &[String]) -> String {
+    format!("partial: without {}", list(members))
+}
+
+pub(crate) fn latest_events(number: usize) -> String {
+    format!("These are the latest {number}. Choose a kind or a period.")
+}
+
+/// Follows the number of the keys and their prefix.
+pub(crate) fn were_deleted(Deletion { who, revision, .. }: &Deletion) -> String {
+    match revision {
+        0 => format!(" were deleted by {}. ", caller(who)),
+        _ => format!(" were deleted in revision {revision} by {}. ", caller(who)),
+    }
+}
+
+/// Breaks an event's sentence before its first clause. A sentence without one stays whole.
+pub(crate) fn headline(event: &Occurrence) -> Heading {
+    if let Some(Deletion { keys, prefix, who, .. }) = &event.deletion {
+        let detail = match prefix.is_empty() {
+            true => format!("by {}", caller(who)),
+            false => format!("below {}", escapes::line(prefix)),
+        };
+        return Heading { title: format!("{} deleted", counted(*keys, "key")), detail };
+    }
+    let text = visible(&event.text);
+    let breaks = [", ", ": ", " of term ", " of revision ", " to ", " because ", " at ", " in "];
+    let end = breaks.iter().filter_map(|it| text.find(it)).min().unwrap_or(text.len());
+    let detail = text[end..].trim_start_matches([',', ':', ' ']).to_owned();
+    Heading { title: text[..end].to_owned(), detail }
+}
+
+pub(crate) fn sentence(event: &Occurrence) -> String {
+    let Heading { title, detail } = headline(event);
+    format!("{title} {detail}")
+}
