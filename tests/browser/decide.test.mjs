@@ -1,4 +1,4 @@
-// "You are the node" in the page. `crates/lessons/tests/course/decide.rs` tries many more seeds.
+// "You are the node" in the page. `crates/lessons/tests/course/decide.rs` tries many more.
 import { test } from "node:test";
 import { button, isClear, openClass } from "./class.mjs";
 import { firefox } from "./firefox.mjs";
@@ -35,14 +35,14 @@ test("what the page shows is enough to answer as the real node does", async (t) 
   const count = process.env.CORACLE_LONG ? 20 : 2;
   for (const question of ["vote", "append", "commit"]) {
     await page.evaluate((address) => (location.hash = address), `node=${question}&seed=1`);
-    for (let seed = 1; seed <= count; seed += 1) {
+    for (let after = 0; after < count; after += 1) {
       await asked(page);
-      assert.ok(page.url().endsWith(`#node=${question}&seed=${seed}`));
+      assert.ok(page.url().endsWith(`#node=${question}&seed=1${after ? `&after=${after}` : ""}`));
       assert.doesNotMatch(await page.locator("main").innerHTML(), /Figure|afterwards|#run=/);
-      if (seed === 1) await isClear(page, `${question}-asked`);
+      if (after === 0) await isClear(page, `${question}-asked`);
       await button(page, await page.evaluate(byThePaper)).press("Enter");
       assert.match(await page.locator(".node-answer:focus").innerText(), /Right\. The real node.*Figure 2, /s);
-      if (seed === count) await isClear(page, `${question}-answered`);
+      if (after === count - 1) await isClear(page, `${question}-answered`);
       else for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
     }
   }

@@ -6,7 +6,7 @@ use coracle_web::dom::address;
 use coracle_web::words::{decide, grading, homework as words};
 use yew::prelude::*;
 
-use crate::decide::{Decide, Place};
+use crate::decide::{Decide, round_of};
 use crate::grade::Grade;
 use crate::set::Set;
 use crate::sheet::Sheet;
@@ -26,7 +26,7 @@ pub(crate) fn App() -> Html {
     let fragment = Some(address::fragment()).filter(|it| !it.is_empty()).unwrap_or(SET.into());
     let view = fragment.split(['&', '=']).next().unwrap_or_default();
     let content = match (view, Homework::read(&fragment)) {
-        (NODE, _) => html! { <Decide place={Place::read(&fragment)} /> },
+        (NODE, _) => html! { <Decide round={round_of(&fragment)} /> },
         (SET, homework) => html! { <Set key={&*fragment} homework={homework.ok()} /> },
         (GRADE, homework) => html! { <Grade homework={homework.ok()} /> },
         (_, Ok(homework)) => html! { <Sheet key={&*fragment} {homework} /> },

@@ -1,6 +1,6 @@
 //! "You are the node": the question, the learner's decision, and the real node's answer.
 
-use coracle_lessons::decide::{Case, Decision, Question};
+use coracle_lessons::decide::{Case, Decision, Question, Round};
 use coracle_web::dom::{self, address};
 use coracle_web::words::decide as words;
 use yew::prelude::*;
@@ -12,13 +12,6 @@ use crate::{arrival, jobs};
 const FOCUS: &str = "decide-focus";
 const PAPER: &str = "https://raft.github.io/raft.pdf";
 
-/// The address of a situation: `#node=vote&seed=7`.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Place {
-    question: Question,
-    seed: u64,
-}
-
 fn link(question: Question) -> String {
     let name = match question {
         Question::Vote => "vote",
@@ -28,18 +21,20 @@ fn link(question: Question) -> String {
     format!("{NODE}={name}")
 }
 
-impl Place {
-    /// An address without a seed gets a random one.
-    pub(crate) fn read(fragment: &str) -> Place {
-        let question = Question::ALL.into_iter().find(|it| fragment.starts_with(&link(*it)));
-        let seed = fragment.split('&').find_map(|part| part.strip_prefix("seed=")?.parse().ok());
-        let seed = seed.unwrap_or_else(dom::random_seed);
-        Place { question: question.unwrap_or(Question::Vote), seed }
+/// Reads `#node=vote&seed=7&after=2`. An address without a seed gets a random one.
+pub(crate) fn round_of(fragment: &str) -> Round {
+    let question = Question::ALL.into_iter().find(|it| fragment.starts_with(&link(*it)));
+    let field = |name| fragment.split('&').find_map(|part| part.strip_prefix(name)?.parse().ok());
+    Round {
+        question: question.unwrap_or(Question::Vote),
+        seed: field("seed=").unwrap_or_else(dom::random_seed),
+        number: field("after=").unwrap_or(0),
     }
+}
 
-    fn write(self) -> String {
-        format!("{}&seed={}", link(self.question), self.seed)
-    }
+fn address_of(Round { question, seed, number }: Round) -> String {
+    let after = if number == 0 { String::new() } else { format!("&after={number}") };
+    format!("{}&seed={seed}{after}", link(question))
 }
 
 #[derive(Clone, Copy, Default)]
@@ -50,18 +45,18 @@ struct Score {
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    pub(crate) place: Place,
+    pub(crate) round: Round,
 }
 
 #[component]
-pub(crate) fn Decide(&Props { place }: &Props) -> Html {
+pub(crate) fn Decide(&Props { round }: &Props) -> Html {
     let score = use_state(Score::default);
     let Score { right, answered } = *score;
     let on_answer = move |is_right: bool| {
         score.set(Score { right: right + usize::from(is_right), answered: answered + 1 });
     };
     let tab = |question: Question| {
-        let current = (question == place.question).then_some("page");
+        let current = (question == round.question).then_some("page");
         html! { <a href={link(question)} aria-current={current}>{ words::subject(question) }</a> }
     };
     html! {
@@ -71,30 +66,32 @@ pub(crate) fn Decide(&Props { place }: &Props) -> Html {
                 <nav class="ways" aria-label={words::QUESTIONS}>{ for Question::ALL.map(tab) }</nav>
                 if answered > 0 { <p data-testid="score">{ words::score(right, answered) }</p> }
             </div>
-            <Round key={place.write()} {place} {on_answer} />
+            <Ask key={address_of(round)} {round} {on_answer} />
         </>
     }
 }
 
 #[derive(Properties, PartialEq)]
-struct RoundProps {
-    place: Place,
+struct AskProps {
+    round: Round,
     /// Receives whether the learner was right.
     on_answer: Callback<bool>,
 }
 
 #[component]
-fn Round(props: &RoundProps) -> Html {
-    let Place { question, seed } = props.place;
+fn Ask(props: &AskProps) -> Html {
+    let round = props.round;
+    let question = round.question;
     let found = use_state(|| None);
     let chosen = use_state(|| None);
     let setter = found.setter();
-    use_effect_with(props.place, move |place| {
-        address::replace(&place.write());
-        jobs::spawn(async move { setter.set(Some(jobs::find(question, seed).await)) })
+    use_effect_with(round, move |_| {
+        address::replace(&address_of(round));
+        jobs::spawn(async move { setter.set(Some(jobs::find(round).await)) })
     });
     use_effect_with((found.is_some(), *chosen), |_| dom::focus(FOCUS));
-    let onclick = move |_| address::go(&Place { question, seed: seed.wrapping_add(1) }.write());
+    let following = Round { number: round.number.wrapping_add(1), ..round };
+    let onclick = move |_| address::go(&address_of(following));
     let next = html! { <button class="primary" {onclick}>{ words::NEXT }</button> };
     let case = match &*found {
         None => return html! { <p role="status">{ words::SEARCHING }</p> },

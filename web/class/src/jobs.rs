@@ -1,6 +1,6 @@
 //! Runs nodes in a worker, so that the page stays usable and can end them at any time.
 
-use coracle_lessons::decide::{self, Case, Question};
+use coracle_lessons::decide::{self, Case, Round};
 use coracle_lessons::homework::file::Evidence;
 use coracle_lessons::homework::replay::{self, Outcome};
 use coracle_lessons::homework::table::Check;
@@ -27,7 +27,7 @@ extern "C" {
 #[derive(Serialize, Deserialize)]
 enum Job {
     Replay { task: Box<Task>, variant: Option<u64>, answer: Evidence },
-    Find { question: Question, seed: u64 },
+    Find(Round),
 }
 
 struct Running(Started);
@@ -52,8 +52,8 @@ pub(crate) async fn replay(task: &Task, check: &Check) -> Result<Outcome, String
     run(Job::Replay { task: task.clone().into(), variant, answer }).await
 }
 
-pub(crate) async fn find(question: Question, seed: u64) -> Result<Case, String> {
-    run(Job::Find { question, seed }).await?
+pub(crate) async fn find(round: Round) -> Result<Case, String> {
+    run(Job::Find(round)).await?
 }
 
 /// The worker's side.
@@ -62,9 +62,7 @@ pub(crate) fn work(job: &str) -> serde_json::Result<String> {
         Job::Replay { task, variant, answer } => {
             serde_json::to_string(&replay::replay(&task, variant, &answer).now_or_never())
         }
-        Job::Find { question, seed } => {
-            serde_json::to_string(&decide::find(question, seed).now_or_never())
-        }
+        Job::Find(round) => serde_json::to_string(&decide::find(round).now_or_never()),
     }
 }
 

@@ -35,6 +35,16 @@ impl Question {
     pub const ALL: [Question; 3] = [Question::Vote, Question::Append, Question::Commit];
 }
 
+/// One situation of a series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Round {
+    pub question: Question,
+    /// It determines the whole series.
+    pub seed: u64,
+    /// How many situations of the series come before this one.
+    pub number: u64,
+}
+
 /// Identifies an entry. Of two logs, that with the greater last entry is more up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Entry {

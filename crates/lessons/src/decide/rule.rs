@@ -1,7 +1,9 @@
 //! The rules of the Raft paper's Figure 2. They select and explain situations; the real node
 //! decides them.
 
-use super::{Decision, Entry, Message, NODES, Question, Situation};
+use coracle_core::platform::SplitMix64;
+
+use super::{Decision, Entry, Message, NODES, Question, Round, Situation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
@@ -23,7 +25,7 @@ pub enum Rule {
 }
 
 impl Question {
-    /// The rules from which a seed chooses. Some are repeated, so that half of them say yes.
+    /// The rules that a series asks about. Some are repeated, so that half of them say yes.
     pub fn rules(self) -> &'static [Rule] {
         use Rule::*;
         match self {
@@ -42,6 +44,17 @@ impl Question {
             }
             Question::Commit => &[Majority, Majority, NoMajority, EarlierTerm],
         }
+    }
+}
+
+impl Round {
+    /// A series goes through all rules of its question, and then again in another order.
+    pub fn rule(self) -> Rule {
+        let mut rules = self.question.rules().to_vec();
+        let count = rules.len() as u64;
+        let mut random = SplitMix64(SplitMix64(!self.seed).next_u64() ^ (self.number / count));
+        rules.sort_by_cached_key(|_| random.next_u64());
+        rules[(self.number % count) as usize]
     }
 }
 

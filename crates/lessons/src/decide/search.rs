@@ -14,7 +14,7 @@ use coracle_lab::protocol::{
 };
 
 use super::faults::{FORMED, Faults};
-use super::{Case, Decision, Entry, Message, NODES, Question, Rule, Situation};
+use super::{Case, Decision, Entry, Message, NODES, Question, Round, Rule, Situation};
 use crate::play::Laboratory;
 use crate::play::local::Local;
 
@@ -31,26 +31,21 @@ const QUIET: Nanos = 3 * MILLISECOND;
 const RUN_TIME: Nanos = 20_000 * MILLISECOND;
 /// The first situations of all runs are alike, so a random part of this time is skipped.
 const SKIPPED_MAX: Nanos = 5_000 * MILLISECOND;
-/// After this many runs without the wanted rule, the seed chooses again.
-const RUNS_FOR_A_RULE: usize = 3;
-const RULES_MAX: usize = 10;
+/// It only ends a search that cannot succeed. Most rules occur in the first run.
+const RUNS_MAX: usize = 100;
 
-/// The same seed gives the same case. The future never waits, and can take seconds.
+/// The same round gives the same case. The future never waits, and can take seconds.
 ///
 /// # Errors
 /// Returns a sentence if the laboratory fails.
-pub async fn find(question: Question, seed: u64) -> Result<Case, String> {
-    let mut random = SplitMix64(seed);
-    let rules = question.rules();
-    for _ in 0..RULES_MAX {
-        let wanted = rules[(random.next_u64() % rules.len() as u64) as usize];
-        for _ in 0..RUNS_FOR_A_RULE {
-            let earliest = FORMED + random.next_u64() % SKIPPED_MAX;
-            if let Some(case) =
-                Search::new(question, random.next_u64()).run(wanted, earliest).await?
-            {
-                return Ok(case);
-            }
+pub async fn find(round: Round) -> Result<Case, String> {
+    let wanted = round.rule();
+    let mut random = SplitMix64(SplitMix64(round.seed).next_u64() ^ round.number);
+    for _ in 0..RUNS_MAX {
+        let earliest = FORMED + random.next_u64() % SKIPPED_MAX;
+        let search = Search::new(round.question, random.next_u64());
+        if let Some(case) = search.run(wanted, earliest).await? {
+            return Ok(case);
         }
     }
     Err("no suitable message was sent".to_owned())

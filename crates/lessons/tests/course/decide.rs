@@ -1,14 +1,14 @@
 //! "You are the node": compares the rule that the page names with what the real node did.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::env;
 
 use coracle_core::trace::VoteRefusal;
-use coracle_lessons::decide::{Case, Decision, Message, Question, Rule, find};
+use coracle_lessons::decide::{Case, Decision, Message, Question, Round, Rule, find};
 use futures_util::FutureExt;
 
-fn case(question: Question, seed: u64) -> Case {
-    find(question, seed).now_or_never().expect("nothing waits").expect("a situation occurs")
+fn case(round: Round) -> Case {
+    find(round).now_or_never().expect("nothing waits").expect("a situation occurs")
 }
 
 /// Whether the node's own reason, and the change of its log, are those of the rule.
@@ -42,28 +42,26 @@ fn has_its_effect(case: &Case) -> bool {
     }
 }
 
-/// `CORACLE_LONG` selects more seeds.
+/// `CORACLE_LONG` selects a longer series.
 fn agrees_with_the_node(question: Question) {
-    let seeds = if env::var_os("CORACLE_LONG").is_some() { 500 } else { 40 };
-    let mut counts = BTreeMap::new();
+    let rounds = if env::var_os("CORACLE_LONG").is_some() { 500 } else { 40 };
     let mut refusals = 0;
     let mut faults = Vec::new();
-    for seed in 1..=seeds {
-        let case = Case { run: String::new(), ..case(question, seed) };
+    for number in 0..rounds {
+        let round = Round { question, seed: 1, number };
+        let case = Case { run: String::new(), ..case(round) };
         let situation = &case.situation;
         let rule = situation.rule();
-        assert!(situation.choices().contains(&case.decision), "seed {seed}: {case:?}");
+        assert_eq!(rule, round.rule(), "{round:?}");
+        assert!(situation.choices().contains(&case.decision), "{round:?}: {case:?}");
         if case.decision != situation.by_the_paper() || !has_its_effect(&case) {
-            faults.push(format!("seed {seed}, {rule:?}: {case:?}"));
+            faults.push(format!("{round:?}, {rule:?}: {case:?}"));
         }
-        *counts.entry(rule).or_insert(0) += 1;
         let unchanged = [Decision::No, Decision::Commit(situation.node.commit)];
         refusals += u64::from(unchanged.contains(&case.decision));
     }
-    println!("{counts:?}");
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
-    assert!(question.rules().iter().all(|rule| counts.contains_key(rule)), "{counts:?}");
-    assert!((seeds / 4..=seeds * 3 / 4).contains(&refusals), "one answer is too common");
+    assert!((rounds / 4..=rounds * 3 / 4).contains(&refusals), "one answer is too common");
 }
 
 #[test]
@@ -83,6 +81,27 @@ fn the_rule_for_commits_agrees_with_the_node() {
 
 #[test]
 fn a_seed_determines_its_situation() {
-    assert_eq!(case(Question::Vote, 7), case(Question::Vote, 7));
-    assert_ne!(case(Question::Vote, 7), case(Question::Vote, 8));
+    let first = |seed| case(Round { question: Question::Vote, seed, number: 0 });
+    assert_eq!(first(7), first(7));
+    assert_ne!(first(7), first(8));
+}
+
+#[test]
+fn a_series_asks_about_all_rules_before_it_begins_again_in_another_order() {
+    for question in Question::ALL {
+        let mut all = question.rules().to_vec();
+        all.sort();
+        let count = all.len() as u64;
+        for seed in (0..100).chain([u64::MAX]) {
+            let mut orders = BTreeSet::new();
+            for first in (0..10).map(|pass| pass * count) {
+                let rule = |number| Round { question, seed, number }.rule();
+                let mut rules: Vec<Rule> = (first..first + count).map(rule).collect();
+                orders.insert(rules.clone());
+                rules.sort();
+                assert_eq!(rules, all, "seed {seed}, from {first} on");
+            }
+            assert!(orders.len() > 1, "seed {seed} repeats its order");
+        }
+    }
 }
