@@ -9,6 +9,7 @@ import { assert, browser, lab, ready, violations } from "./harness.mjs";
 import { course, prepared, solve, solveAlone, state } from "./learner.mjs";
 import { advance, comes } from "./time.mjs";
 import { id } from "./visitor.mjs";
+import { packed, zip } from "./zip.mjs";
 
 const TASKS = ["keys/first-key", "elections/failover", "challenges/stale-read", "outages/sixth", "exercises/counter"];
 const [STEP, PREDICTED, CHALLENGE, INCIDENT, EXERCISE] = TASKS;
@@ -230,6 +231,97 @@ test("the code in a file replaces a draft if the student agrees", async (t) => {
     await page.getByText(`${name}: 0 of 1 solved.`, { exact: true }).waitFor();
     assert.equal(JSON.parse(await saved(page, "Save the file to hand in")).tasks[EXERCISE].answer.code, code);
   }
+});
+
+test("a task's page says for whom it records, or how to have the work recorded", async (t) => {
+  const link = `#title=Week+3&seed=7&task=${STEP}&homework=1`;
+  const page = await openClass(await browser(t, { reducedMotion: "reduce" }), link);
+  const says = (text) => id(page, "recording").filter({ hasText: text }).waitFor();
+  const visit = async (address) => {
+    await page.goto("about:blank");
+    await page.goto(address);
+  };
+  await enter(page, "Your name", "Ada");
+  const address = await page.locator(".tasks a").evaluate((it) => it.href);
+  const plain = process.env.CORACLE_URL + new URL(address).hash;
+  const withNumber = (number) => plain.replace("#", `?homework=${number}#`);
+  const numbers = () => page.evaluate(() => Object.keys(localStorage).flatMap((it) => /homework (\d+) $/.exec(it)?.[1] ?? []));
+  const [ada] = await numbers();
+
+  // From here on, this is the browser of a classmate.
+  await page.evaluate(() => localStorage.clear());
+  await visit(withNumber(ada));
+  await says("not recorded as homework, because this address comes from another browser");
+  await visit(address);
+  await says("not recorded for “Week 3”");
+  await page.getByRole("link", { name: "Enter your name first" }).click();
+  await enter(page, "Your name", "Bea");
+  await page.getByText("Bea: 0 of 1 solved").waitFor();
+  const [bea, ...others] = await numbers();
+  assert.deepEqual(others, []);
+  await visit(plain);
+  await says("not recorded for “Week 3”. Open the task from your list");
+  await visit(withNumber(bea));
+  await says("recorded for Bea");
+  await visit(address.replace("#", "&fbclid=1#"));
+  await says("recorded for Bea");
+  await ready(page);
+  await prepared(page, "first-key");
+  await solveAlone(page, stepAt(STEP));
+  await comes(state(page, "done"));
+  await id(page, "to-homework").click();
+  await page.getByText("Bea: 1 of 1 solved").waitFor();
+});
+
+test("a ZIP is graded with its paths, and code of an earlier release is tested again", async (t) => {
+  const sample = await readFile(new URL("../../crates/lessons/tests/samples/homework-1.json", import.meta.url), "utf8");
+  const ada = JSON.parse(sample);
+  const gaveUp = { ...ada.tasks[EXERCISE], answer: { code: await code("wrong-two-attempts") } };
+  const moodle = `Zoë ${"Long-Name ".repeat(8)}_4711_assignsubmission_file/homework-Ada.json`;
+  const canvas = "bea_LATE_12_34_homework-Bea-1.json";
+  const texts = {
+    "empty/": "",
+    [moodle]: sample,
+    [canvas]: JSON.stringify({ ...ada, name: "Bea", tasks: { [EXERCISE]: gaveUp } }),
+    "cem/homework.json": sample.slice(0, 99),
+    "cem/package.json": "{}",
+    "cem/all.zip": "",
+    "__MACOSX/._homework.json": "\0",
+    ...Object.fromEntries(Array.from({ length: 500 }, (_, number) => [`notes/${number}.pdf`, ""])),
+  };
+  const link = `seed=7&task=${EXERCISE}&homework=1`;
+  const page = await openClass(await browser(t, { realTime: true }), `#grade&${link}`);
+  const choose = (name, buffer) => id(page, "files").setInputFiles({ name, mimeType: "application/zip", buffer });
+  const refused = (text) => page.getByRole("alert").filter({ hasText: text }).waitFor();
+
+  const zeros = packed(Buffer.alloc(2 ** 23 + 1));
+  const bomb = (size) => zip(Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`${at}.json`, { ...zeros, size }])));
+  await choose("honest.zip", bomb(zeros.size));
+  await refused("honest.zip was refused, because it is too large when it is unpacked");
+  await choose("lying.zip", bomb(1));
+  await refused("lying.zip was refused, because it is too large when it is unpacked");
+  const archive = zip(Object.fromEntries(Object.entries(texts).map(([path, text]) => [path, packed(text)])));
+  await choose("cut.zip", archive.subarray(0, -30));
+  await refused("cut.zip is damaged");
+
+  await choose("Week 3.ZIP", archive);
+  await button(page, "Run the students' code").click();
+  await page.getByText("3 files. The table is complete.").waitFor();
+  assert.deepEqual(await marks(page), { "Ada Lovelace": "+", Bea: "?", "cem/homework.json": "?" });
+  assert.equal(await row(page, "Ada Lovelace").getByText(moodle).count(), 1);
+  await page.getByText("503 files skipped").click();
+  assert.match(await id(page, "skipped").innerText(), /MACOSX.*cem\/all.zip: a ZIP inside.*package.json: no homework/s);
+  const csv = await saved(page, "Save as CSV");
+  assert.ok(csv.includes(`"Ada Lovelace","${moodle}"`), csv);
+  assert.match(csv, /"Bea","bea_LATE.*"not checkable".*An increment is lost.*not made with this version/);
+
+  await page.goto(`${process.env.CORACLE_URL}class.html#${link}`);
+  await page.getByLabel("Continue from").setInputFiles({ name: "a", mimeType: "text/plain", buffer: Buffer.from(sample) });
+  await page.getByText("Ada Lovelace: 0 of 1 solved").waitFor();
+  await page.getByText("test it again").waitFor();
+  await page.locator(".tasks a").click();
+  await page.getByRole("textbox", { name: "Your code" }).getByText("modRevision").waitFor();
+  await state(page, "ready").waitFor();
 });
 
 test("a teacher's own lesson is loaded for a link, and never for a student's file", async (t) => {

@@ -3,6 +3,7 @@
 use yew::prelude::*;
 
 use crate::classroom::Classroom;
+use crate::classroom::homework::Recording;
 use crate::classroom::state::View;
 use crate::components::banners::Banners;
 use crate::components::client_panel::ClientPanel;
@@ -119,6 +120,7 @@ fn Page() -> Html {
             if !is_focused { { skip_link(&visitor) } }
             <Header />
             <Banners />
+            <Recording />
             <Replaying />
             <main class="bench">
                 if !is_focused {

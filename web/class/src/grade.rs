@@ -11,8 +11,9 @@ use coracle_web::words::{grading as words, homework};
 use yew::prelude::*;
 
 use crate::app::{GRADE, SET};
+use crate::archive::ENTRIES_MAX;
 use crate::checks::{Checks, Permit, Places, use_checks, use_columns};
-use crate::inputs::{Ask, FILES_MAX, file_button, on_drop};
+use crate::inputs::{Ask, Chosen, FILES_MAX, Skipped, file_button, on_drop};
 use crate::marks::{self, Selected};
 
 const STATUS: &str = "grade-status";
@@ -20,14 +21,15 @@ const STATUS: &str = "grade-status";
 #[derive(Clone)]
 struct Class {
     files: Rc<Vec<File>>,
+    skipped: Rc<Vec<Skipped>>,
     permit: Permit,
     selected: Option<Selected>,
-    problem: Option<String>,
+    problems: Vec<String>,
 }
 
 #[derive(Clone)]
 enum Change {
-    Add(Vec<File>),
+    Add(Chosen),
     Clear,
     Permit(Permit),
     Select(Option<Selected>),
@@ -36,18 +38,30 @@ enum Change {
 
 impl Class {
     fn new() -> Class {
-        Class { files: Rc::default(), permit: Permit::Replays, selected: None, problem: None }
+        Class {
+            files: Rc::default(),
+            skipped: Rc::default(),
+            permit: Permit::Replays,
+            selected: None,
+            problems: Vec::new(),
+        }
     }
 
-    fn add(&mut self, more: Vec<File>) {
+    fn add(&mut self, more: Chosen) {
         let files = Rc::make_mut(&mut self.files);
-        for file in more {
+        for file in more.files {
             if !files.contains(&file) {
                 files.push(file);
             }
         }
-        self.problem = (files.len() > FILES_MAX).then(|| words::too_many(FILES_MAX));
+        self.problems = more.problems;
+        self.problems.extend((files.len() > FILES_MAX).then(|| words::too_many(FILES_MAX)));
         files.truncate(FILES_MAX);
+        let skipped = Rc::make_mut(&mut self.skipped);
+        skipped.extend(more.skipped);
+        skipped.sort_by(|one, other| one.path.cmp(&other.path));
+        skipped.dedup();
+        skipped.truncate(ENTRIES_MAX);
         self.selected = None;
     }
 
@@ -69,7 +83,7 @@ impl Reducible for Class {
             Change::Clear => class = Class::new(),
             Change::Permit(permit) => class.permit = permit,
             Change::Select(selected) => class.selected = selected,
-            Change::Problem(problem) => class.problem = problem.map(String::from),
+            Change::Problem(problem) => class.problems = Vec::from_iter(problem.map(String::from)),
         }
         class.into()
     }
@@ -114,7 +128,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
                     onsubmit={change.reform(open_link)} />
                 <p class="faint">{ words::LINK_ABOUT }</p>
             }
-            if let Some(problem) = &class.problem { <p role="alert">{ problem }</p> }
+            { for class.problems.iter().map(|it| html! { <p role="alert">{ it }</p> }) }
             if table.rows.is_empty() {
                 <p class="drop">{ words::DROP }{ " " }{ choose }</p>
             } else {
@@ -125,6 +139,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
                 { marks::table(&table, &outcomes, &select) }
                 { marks::dialog(&table, &outcomes, class.selected, &select) }
             }
+            if !class.skipped.is_empty() { { skipped(&class.skipped) } }
             { list(words::MARKS, &words::MEANINGS) }
             { list(words::LIMITS, &words::NOT_PREVENTED) }
         </>
@@ -178,6 +193,20 @@ fn buttons(table: &Rc<Table>, checks: &Checks, change: &Callback<Change>, choose
                 </p>
             }
         </>
+    }
+}
+
+fn skipped(files: &[Skipped]) -> Html {
+    /// A longer list begins folded.
+    const OPEN_MAX: usize = 20;
+    let item = |Skipped { path, reason }: &Skipped| {
+        html! { <li><bdi>{ path }</bdi>{ ": " }{ words::skip(*reason) }</li> }
+    };
+    html! {
+        <details open={files.len() <= OPEN_MAX} data-testid="skipped">
+            <summary>{ words::skipped(files.len()) }</summary>
+            <ul class="bullets faint">{ for files.iter().map(item) }</ul>
+        </details>
     }
 }
 

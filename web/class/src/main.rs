@@ -11,8 +11,10 @@
 //! | [`decide`], [`arrival`] | "You are the node"; its picture |
 //! | [`jobs`] | runs nodes in a worker |
 //! | [`inputs`] | text fields, and chosen or dropped files |
+//! | [`archive`] | the files in a ZIP |
 
 mod app;
+mod archive;
 mod arrival;
 mod checks;
 mod decide;

@@ -32,8 +32,10 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &Select) -> Html
         let cells = student.cells.iter().enumerate();
         html! {
             <tr>
-                <th scope="row" title={student.file.clone()}>
-                    <bdi>{ &student.name }</bdi><small>{ words::remarks(student) }</small>
+                <th scope="row">
+                    <bdi>{ &student.name }</bdi>
+                    if student.file != student.name { <small>{ &student.file }</small> }
+                    <small>{ words::remarks(student) }</small>
                 </th>
                 <td>{ student.checked(outcomes) }</td>
                 { for cells.map(|(column, it)| cell(it, Selected { row, column })) }

@@ -1,8 +1,8 @@
 //! A student's name, tasks and file. It replays the student's runs as the teacher's page will, so
 //! that one which fails there can be repeated before it is handed in.
 
-use coracle_lessons::homework::file::{Evidence, HandIn, Work};
-use coracle_lessons::homework::link::{Homework, Student};
+use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
+use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::table::{Cell, Column, File, Mark, Outcomes, Table};
 use coracle_lessons::homework::{lesson_and_step, tidy};
 use coracle_web::class;
@@ -12,7 +12,7 @@ use yew::prelude::*;
 
 use crate::app::GRADE;
 use crate::checks::{Permit, Places, use_checks, use_columns};
-use crate::inputs::{Ask, file_button};
+use crate::inputs::{Ask, Chosen, file_button};
 
 const HEADING: &str = "sheet-heading";
 
@@ -23,7 +23,7 @@ pub(crate) struct Props {
 
 #[component]
 pub(crate) fn Sheet(Props { homework }: &Props) -> Html {
-    let key = format!("coracle-student {}", homework.seed);
+    let key = class::name_key(homework);
     let name = use_state(|| dom::stored(&key).unwrap_or_default());
     let problem = use_state(|| None);
     let rename = {
@@ -41,7 +41,10 @@ pub(crate) fn Sheet(Props { homework }: &Props) -> Html {
     let on_files = on_problem.reform({
         let homework = homework.clone();
         let rename = rename.clone();
-        move |mut files: Vec<File>| resume(&homework, files.pop()?).map(|it| rename.emit(it)).err()
+        move |mut chosen: Chosen| {
+            let file = chosen.files.pop().ok_or(grading::unreadable(BadFile::Other));
+            file.and_then(|file| resume(&homework, file)).map(|name| rename.emit(name)).err()
+        }
     });
     html! {
         <>
@@ -141,7 +144,9 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     let outcomes = checks.outcomes.borrow();
     let cells = &table.rows[0].cells;
     let solved = cells.iter().filter(|cell| own_mark(cell, &outcomes) == Mark::Checked).count();
-    let tasks = columns.iter().zip(cells).map(|(column, it)| task(student, column, it, &outcomes));
+    let laboratory = class::laboratory(homework, student);
+    let tasks =
+        columns.iter().zip(cells).map(|(column, it)| task(&laboratory, column, it, &outcomes));
     let save = on_problem.reform(move |_| {
         let name = work.name.replace(|sign: char| !sign.is_alphanumeric(), "-");
         let saved = dom::download(&format!("homework-{name}.json"), work.write().as_bytes());
@@ -159,9 +164,15 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     }
 }
 
+/// Whether the code has passed only the runs of another release, which may have had fewer.
+fn needs_test(cell: &Cell) -> bool {
+    cell.work.solved && cell.work.code().is_some() && cell.is_other_release
+}
+
 /// Code is not run here: it has passed in its exercise.
 fn own_mark(cell: &Cell, outcomes: &Outcomes) -> Mark {
     match cell.mark(outcomes) {
+        Mark::Claimed if needs_test(cell) => Mark::Failed,
         Mark::Claimed if cell.work.code().is_some() => Mark::Checked,
         Mark::Claimed if cell.check.is_none() || cell.outcome(outcomes).is_some() => Mark::Failed,
         Mark::NotCheckable => Mark::Failed,
@@ -169,13 +180,14 @@ fn own_mark(cell: &Cell, outcomes: &Outcomes) -> Mark {
     }
 }
 
-fn task(student: Student, column: &Column, cell: &Cell, outcomes: &Outcomes) -> Html {
+fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> Html {
     let Some(task) = &column.task else {
         return html! { <li>{ &column.title }<p role="alert">{ words::NO_TASK }</p></li> };
     };
     let (lesson, step) = lesson_and_step(&column.place);
     let mark = own_mark(cell, outcomes);
     let label = match mark {
+        _ if needs_test(cell) => words::TEST_AGAIN,
         Mark::Checked => words::SOLVED,
         Mark::Claimed => words::CHECKING,
         Mark::NotDone => words::OPEN,
@@ -183,10 +195,14 @@ fn task(student: Student, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
     };
     html! {
         <li>
-            <a href={class::laboratory(student) + &class::link(lesson, step)}>{ &column.title }</a>
+            <a href={laboratory.to_owned() + &class::link(lesson, step)}>{ &column.title }</a>
             <span data-mark={grading::mark(mark)}>{ label }</span>
             <p class="faint">{ words::kind(task) }</p>
-            if mark == Mark::Failed { <p>{ grading::reason(cell, outcomes) }</p> }
+            if needs_test(cell) {
+                <p>{ words::OTHER_RELEASE }</p>
+            } else if mark == Mark::Failed {
+                <p>{ grading::reason(cell, outcomes) }</p>
+            }
         </li>
     }
 }

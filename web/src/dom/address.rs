@@ -11,6 +11,13 @@ pub fn fragment() -> String {
     window().location().hash().unwrap_or_default()
 }
 
+/// The decoded value of a parameter after the `?` of the address.
+pub(crate) fn parameter(name: &str) -> Option<String> {
+    let query = window().location().search().ok()?;
+    let mut parts = query.trim_start_matches('?').split('&');
+    parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('=')).map(decode)
+}
+
 /// Goes to another fragment, as a link does.
 pub fn go(fragment: &str) {
     let _ = window().location().set_hash(fragment);

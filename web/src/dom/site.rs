@@ -123,6 +123,12 @@ pub fn stored(name: &str) -> Option<String> {
     window().local_storage().ok()??.get_item(name).ok()?
 }
 
+/// The names of all texts that are stored in the browser.
+pub(crate) fn stored_names() -> Vec<String> {
+    let Ok(Some(storage)) = window().local_storage() else { return Vec::new() };
+    (0..).map_while(|index| storage.key(index).ok()?).collect()
+}
+
 /// Stores a text in the browser. Returns whether that is permitted and there is room for it.
 pub fn store(name: &str, text: &str) -> bool {
     let storage = window().local_storage().ok().flatten();

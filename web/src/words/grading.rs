@@ -1,7 +1,7 @@
 //! The texts of the table of a class, in the page and in its CSV file.
 
 use coracle_lab::protocol::Action;
-use coracle_lessons::homework::file::{BadFile, Evidence};
+use coracle_lessons::homework::file::{BadArchive, BadFile, Evidence, Skip};
 use coracle_lessons::homework::replay::Finding;
 use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Remark, Row, Table};
 use coracle_lessons::lesson::plain;
@@ -13,7 +13,8 @@ pub const LINK: &str = "The link that you gave to the class";
 pub const USE_LINK: &str = "Use this link";
 pub const LINK_ABOUT: &str = "The tasks and variants come from your link, and never from a \
                               student's file. Files of “Export progress” need no link.";
-pub const DROP: &str = "Drop the students' files onto this page. They stay on your computer.";
+pub const DROP: &str = "Drop the students' files onto this page, or the ZIP that Moodle or \
+                        Canvas exports. They stay on your computer.";
 pub const CHOOSE: &str = "Choose files";
 pub const CANCEL: &str = "Cancel";
 pub const CONTINUE: &str = "Continue the replays";
@@ -46,6 +47,28 @@ pub const NOT_PREVENTED: [&str; 4] = [
 
 pub fn too_many(limit: usize) -> String {
     format!("A table has at most {limit} files. The further ones were left out.")
+}
+
+pub fn refused(name: &str, archive: BadArchive) -> String {
+    let reason = match archive {
+        BadArchive::Damaged => return format!("{name} is damaged, or no ZIP. Download it again."),
+        BadArchive::TooLarge => "is too large",
+        BadArchive::TooManyFiles => "has too many files",
+        BadArchive::UnpacksTooLarge => "is too large when it is unpacked",
+    };
+    format!("{name} was refused, because it {reason}. Add only the homework files from it.")
+}
+
+pub fn skipped(count: usize) -> String {
+    format!("{} skipped", plural(count as u64, "file"))
+}
+
+pub fn skip(reason: Skip) -> &'static str {
+    match reason {
+        Skip::NoHomework => "no homework file",
+        Skip::Nested => "a ZIP inside the ZIP; unpack the outer one, and add this one",
+        Skip::Locked => "encrypted, or packed by an unknown method; unpack it, and add it",
+    }
 }
 
 pub fn status(files: usize, open: usize, is_running: bool) -> String {

@@ -39,14 +39,33 @@ pub const SOLVED: &str = "✓ solved";
 pub const CHECKING: &str = "checking …";
 pub const OPEN: &str = "to do";
 pub const AGAIN: &str = "do it again";
+pub const TEST_AGAIN: &str = "test it again";
+pub const OTHER_RELEASE: &str = "Your code has passed in another version of this site, and your \
+    teacher's tests may be stricter. Open the task, and choose “Test my code”.";
 pub const NO_TASK: &str = "This task cannot be loaded. Reload the page, or tell your teacher.";
 pub const NO_DOWNLOAD: &str = "The browser does not save the file.";
 pub const NOT_STORED: &str = "This browser cannot store your homework. Free some of its storage or \
                               use another browser, and then solve the task.";
 pub(crate) const BACK: &str = "To the homework";
+pub(crate) const ENTER_NAME: &str = "Enter your name first.";
+pub(crate) const FROM_LIST: &str = "Open the task from your list.";
+pub(crate) const UNKNOWN_ADDRESS: &str = "Your work here is not recorded as homework, because \
+    this address comes from another browser. Open your teacher's link, and choose the task there.";
 
 pub fn title(homework: &Homework) -> &str {
     if homework.title.is_empty() { "Homework" } else { &homework.title }
+}
+
+pub(crate) fn recorded(homework: &Homework, name: &str) -> String {
+    format!("“{}”: your work is recorded for {name}.", title(homework))
+}
+
+pub(crate) fn not_recorded(homework: &Homework) -> String {
+    format!("Your work here is not recorded for “{}”.", title(homework))
+}
+
+pub(crate) fn no_task_of(homework: &Homework) -> String {
+    format!("This step does not count: it is no task of “{}”.", title(homework))
 }
 
 pub fn chosen(count: usize) -> String {

@@ -51,6 +51,25 @@ pub enum BadFile {
     TooLarge,
 }
 
+/// Why a file in a ZIP gets no row in the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Skip {
+    NoHomework,
+    /// It is a ZIP itself.
+    Nested,
+    /// It is encrypted, or compressed by a rare method.
+    Locked,
+}
+
+/// Why a whole ZIP is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BadArchive {
+    Damaged,
+    TooLarge,
+    TooManyFiles,
+    UnpacksTooLarge,
+}
+
 impl HandIn {
     pub fn write(&self) -> String {
         let mut file = serde_json::json!(self);

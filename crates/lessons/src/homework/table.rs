@@ -18,6 +18,7 @@ pub struct Column {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
+    /// For a file from a ZIP, its whole path in there.
     pub name: String,
     pub content: Result<HandIn, BadFile>,
 }

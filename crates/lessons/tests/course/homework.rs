@@ -8,7 +8,7 @@ use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
 use coracle_lessons::homework::link::{BadLink, Homework};
 use coracle_lessons::homework::replay::{Finding, replay};
 use coracle_lessons::homework::table::{Column, File, Mark, Outcomes, Table};
-use coracle_lessons::homework::{csv, lesson_and_step, tidy};
+use coracle_lessons::homework::{csv, lesson_and_step, tidy, tidy_path};
 use coracle_lessons::lesson::{Task, id};
 use coracle_lessons::play::check::play;
 use coracle_lessons::play::{VARIANTS, challenge, moment, with_seed};
@@ -171,6 +171,8 @@ fn the_shortest_solution_of_a_release_and_the_first_prediction_stay() {
 #[test]
 fn names_stay_text() {
     assert_eq!(tidy(" Ada\n\u{202e}Lovelace\t"), "Ada Lovelace");
+    let folder = "a".repeat(200);
+    assert_eq!(tidy_path(&format!("{folder}/\u{202e}b\n.json")), format!("{folder}/ b .json"));
     for (name, written) in [
         ("Zoë O'Neil-Li", "Zoë O'Neil-Li"),
         ("=1+1", "'=1+1"),
