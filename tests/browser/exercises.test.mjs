@@ -1,6 +1,7 @@
 // Uses the programming exercises in the page. `solutions.test.mjs` tests their verdicts.
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
+import { clarity } from "./clarity.mjs";
 import { firefox } from "./firefox.mjs";
 import { LONG, assert, browser, open, until, violations } from "./harness.mjs";
 import { exercises, judge, solutions } from "./search.mjs";
@@ -33,15 +34,24 @@ function misfits() {
 test("a student watches a counterexample, repairs the code, and finds it again later", async (t) => {
   const page = await open(await browser(t, { viewport: { width: 1280, height: 720 } }), COUNTER);
   await id(page, "exercise-run").press("Enter");
-  assert.match(await verdict(page, "failed"), /2 calls have returned, but \/counter is 1.*no fault/s);
+  assert.match(await verdict(page, "failed"), /2 calls have returned, but \/counter is 1/);
   assert.equal(await solved(page), null);
   const marked = (text) => page.locator(".cm-line.is-marked", { hasText: text }).waitFor();
-  await page.getByRole("listbox").press("Home");
-  await page.getByRole("option", { name: "ada: get" }).click();
-  await marked("etcd.get");
-  await page.locator("[data-item=operation-3] rect").dispatchEvent("click");
   await marked("etcd.put");
-  await page.getByRole("listbox").press("End");
+  await page.locator(".run-tie path[d^=M]").waitFor({ state: "attached" });
+  await page.getByRole("option", { name: "ada: get /counter (line 2)" }).click();
+  await marked("etcd.get");
+  await page.getByRole("button", { name: "Later" }).click();
+  await page.getByRole("option", { name: 'Answer to ada: get /counter → "0"', selected: true }).waitFor();
+  await page.getByRole("listbox").press("Home");
+  const { events } = await judge(exercises.counter, exercises.counter.code);
+  for (const { text } of events) {
+    assert.ok((await page.getByRole("option", { selected: true }).innerText()).startsWith(text), text);
+    await page.keyboard.press("ArrowDown");
+  }
+  await page.getByRole("button", { name: "Reference" }).click();
+  await page.getByRole("region", { name: "Reference" }).getByText("etcd.list(prefix)").waitFor();
+  await page.getByRole("button", { name: "Reference" }).click();
   await page.getByRole("option", { name: "The check fails", selected: true }).waitFor();
   for (const { colorScheme, ...size } of [
     { colorScheme: "dark", width: 390, height: 844 },
@@ -56,7 +66,7 @@ test("a student watches a counterexample, repairs the code, and finds it again l
   await submit(page, "\nconst = 1;");
   await id(page, "exercise-verdict").getByText(/Line 2: .*SyntaxError/).waitFor();
   await submit(page, `${RIGHT}console.log("<b>text</b>");`);
-  assert.match(await verdict(page, "passed"), /all 30 runs.*no proof/s);
+  assert.match(await verdict(page, "passed"), /all 35 runs.*no proof/s);
   await page.getByRole("option", { name: "ada logs: <b>text</b>" }).waitFor();
   assert.equal(await solved(page), "exercises/counter");
 
@@ -105,6 +115,17 @@ test("the manual's exercise loads its files on demand, and runs only after a cli
   assert.match(await editor(page).innerText(), /source\.value/);
 });
 
+test("no labels overlap in a run with a resource and a crash", async (t) => {
+  const page = await open(await browser(t, { viewport: { width: 1280, height: 720 } }), "#lesson=exercises&step=queue");
+  await id(page, "exercise-run").click();
+  await verdict(page, "failed");
+  assert.deepEqual(await page.locator(".run-heads b").allInnerTexts(), ["ada", "bob", "store", "run"]);
+  for (const key of ["Home", "End"]) {
+    await page.getByRole("listbox").press(key);
+    assert.deepEqual(await clarity(page, `queue-${key}`), []);
+  }
+});
+
 test("an older tab does not overwrite newer code", async (t) => {
   const context = await browser(t);
   const older = await open(context, COUNTER);
@@ -126,10 +147,10 @@ test("Firefox finds the same counterexample as Node, and passes a solution", LON
   const tab = await firefox(t);
   await tab.visit(`${process.env.CORACLE_URL}#lesson=exercises&step=fencing`);
   await tab.click("[data-testid=exercise-run]");
-  await tab.until("document.querySelector('#exercise-diagram [data-item]') !== null");
+  await tab.until("document.querySelector('#exercise-diagram [role=option]') !== null");
   const { events } = await judge(exercises.fencing, exercises.fencing.code);
   const listed = "[...document.querySelectorAll('[role=option] > span')].map((it) => it.textContent)";
-  assert.deepEqual(await tab.evaluate(listed), events.map(({ text }) => text));
+  assert.deepEqual(await tab.evaluate(listed), events.map(({ text, line }) => (line ? `${text} (line ${line})` : text)));
 
   await tab.evaluate(`localStorage.setItem("coracle-code exercises/counter", ${JSON.stringify(RIGHT)})`);
   await tab.evaluate(`location.hash = "${COUNTER}"`);

@@ -24,9 +24,14 @@ const { steps } = JSON.parse(await readFile(join(site, "lessons/en/exercises.jso
 /** The exercises of the lesson, by the names of their steps. */
 export const exercises = Object.fromEntries(steps.map(({ id, task }) => [id, task.exercise]));
 
-/** The verdict after the page's schedules, and `more` random ones. */
-export const judge = async (exercise, code, more = 0) =>
-  JSON.parse(await search({ programs, exercise: JSON.stringify(exercise), code, more }));
+/**
+ * The verdict, with the events of its picture. The search begins at the schedule `first`, and tries
+ * `more` random ones after those of the page.
+ */
+export async function judge(exercise, code, { first, more } = {}) {
+  const verdict = JSON.parse(await search({ programs, exercise: JSON.stringify(exercise), code, first, more }));
+  return { ...verdict, events: verdict.diagram ? JSON.parse(verdict.diagram).events : [] };
+}
 
 /** The files of `solutions/STEP` whose names begin with `prefix`. */
 export async function solutions(step, prefix) {

@@ -1,43 +1,114 @@
-// Draws a run of an exercise as a space-time diagram, and marks the selected event in it.
-import { Drawing } from "../diagram-svg.js";
+// Shows a run of an exercise as a picture, in which the pointer or the keyboard selects an event.
+import { html, svg } from "./elements.js";
+import { label } from "./labels.js";
+import { layOut } from "./picture.js";
+import { tiePath } from "./tie.js";
 
-/** The least width for each request, so that its label finds room. */
-const REQUEST_WIDTH = 85;
+/** How far each key moves the selection. @type {Record<string, number>} */
+const KEYS = { ArrowUp: -1, ArrowDown: 1, PageUp: -10, PageDown: 10, Home: -Infinity, End: Infinity };
+/** The pixels that stay visible around the selected event. */
+const MARGIN = 48;
 
-/** @param {HTMLElement} area @param {string} json @param {(event: number) => void} onSelect */
+/** @type {(run: ExerciseRun) => import("./picture.js").Parts} */
+function createParts(run) {
+  const labels = run.events.map((_, index) => label(run, index));
+  const heads = html("div", "run-heads");
+  const decoration = html("div", "run-decoration");
+  const sheet = html("div", "run-sheet", decoration, ...labels);
+  const list = html("div", "run-list", sheet);
+  for (const element of [heads, decoration]) element.setAttribute("aria-hidden", "true");
+  list.setAttribute("role", "listbox");
+  list.setAttribute("aria-label", "The events of the run");
+  list.tabIndex = 0;
+  return { heads, list, sheet, labels };
+}
+
+/**
+ * `onSelect` receives the line of code of each event that is selected.
+ * @param {HTMLElement} area @param {string} json @param {(line?: number) => void} onSelect
+ */
 export function draw(area, json, onSelect) {
   /** @type {ExerciseRun} */
   const run = JSON.parse(json);
-  let selected = 0;
+  const parts = createParts(run);
+  const { list, labels } = parts;
+  const tieLine = svg("path");
+  /** @type {import("./picture.js").Picture | undefined} */
+  let picture;
+  let { selected } = run;
 
-  function redraw() {
-    // On a projector, the page's font is larger.
-    const size = Number.parseFloat(getComputedStyle(area).fontSize) / 12;
-    const width = Math.max(area.clientWidth / size, run.operations.length * REQUEST_WIDTH);
-    const view = { from: 0, to: run.time_ms, zoom: 1, width, height: area.clientHeight / size };
-    const drawing = new Drawing(run, view, (name) => `var(--${name})`);
-    for (const { key, element } of drawing.items) {
-      const event = run.events.findIndex(({ items }) => items.includes(key));
-      element.querySelector("title").textContent = run.events[event].text;
-      element.onclick = () => onSelect(event);
-      element.classList.toggle("is-selected", event === selected);
-    }
-    const time = run.events[selected].time_ms;
-    drawing.mark(time, time);
-    drawing.showIn(area, size);
-    const x = drawing.x(time) * size;
-    const part = (x - area.scrollLeft) / area.clientWidth;
-    if (part < 0.25 || part > 0.8) area.scrollLeft = x - area.clientWidth / 2;
+  /** Updates what depends on the scrolling of the list or the editor. */
+  function tie() {
+    tieLine.setAttribute("d", tiePath(picture?.lines[selected], list));
+    const { scrollTop, clientHeight } = list;
+    const count = (/** @type {(label: HTMLElement) => boolean} */ isHidden) => String(labels.filter(isHidden).length);
+    area.dataset.earlier = count(({ offsetTop }) => offsetTop < scrollTop - 1);
+    area.dataset.later = count(({ offsetTop }) => offsetTop + MARGIN / 4 > scrollTop + clientHeight);
   }
 
+  function mark() {
+    // The arrow of an arrival belongs to its request.
+    const stroke = run.events[selected].request ?? selected;
+    const badge = picture.lines[selected];
+    labels.forEach((element, index) => {
+      element.setAttribute("aria-selected", String(index === selected));
+      picture.strokes[index].classList.toggle("is-selected", index === stroke);
+      const line = picture.lines[index];
+      line?.classList.toggle("is-selected", index === selected);
+      const distance = Number.parseFloat(line?.style.top) - Number.parseFloat(badge?.style.top);
+      line?.classList.toggle("is-covered", index !== selected && Math.abs(distance) < MARGIN / 2);
+    });
+    list.setAttribute("aria-activedescendant", labels[selected].id);
+    // `scrollIntoView` would also scroll the page.
+    const top = labels[selected].offsetTop;
+    const bottom = top + labels[selected].querySelector(".run-face").clientHeight;
+    list.scrollTop = Math.min(Math.max(list.scrollTop, bottom + MARGIN - list.clientHeight), top - MARGIN);
+    tie();
+  }
+
+  /** @param {number} index */
+  function select(index) {
+    selected = Math.max(0, Math.min(index, labels.length - 1));
+    if (picture) mark();
+    onSelect(run.events[selected].line ?? undefined);
+  }
+
+  function redraw() {
+    // The reference can hide the picture.
+    if (list.clientWidth === 0) return tie();
+    const isFirst = !picture;
+    picture = layOut(run, parts);
+    if (isFirst && selected > 0) {
+      const suspect = labels[run.events.findIndex(({ blame }) => blame === "suspect")];
+      list.scrollTop = suspect ? suspect.offsetTop - list.clientHeight / 3 : list.scrollHeight;
+    }
+    mark();
+  }
+
+  labels.forEach((element, index) => {
+    element.onclick = () => select(index);
+  });
+  list.onkeydown = (event) => {
+    if (!Object.hasOwn(KEYS, event.key)) return;
+    event.preventDefault();
+    select(selected + KEYS[event.key]);
+  };
+  area.classList.toggle("has-resource", run.resource !== null);
+  area.replaceChildren(parts.heads, list, svg("svg", { class: "run-tie", "aria-hidden": "true" }, tieLine));
+  const listeners = new AbortController();
+  const { signal } = listeners;
+  document.addEventListener("scroll", tie, { capture: true, signal });
+  document.fonts.addEventListener("loadingdone", redraw, { signal });
   const sizes = new ResizeObserver(redraw);
   sizes.observe(area);
+  redraw();
+  select(selected);
   return {
-    /** @param {number} event */
-    mark(event) {
-      selected = event;
-      redraw();
+    step: (/** @type {number} */ by) => select(selected + by),
+    tie,
+    remove() {
+      sizes.disconnect();
+      listeners.abort();
     },
-    remove: () => sizes.disconnect(),
   };
 }

@@ -12,6 +12,7 @@ import { Sandboxes } from "./sandboxes.js";
  * @property {Programs} programs
  * @property {string} exercise in JSON
  * @property {string} code
+ * @property {number} [first] the schedule at which the search begins, counted from 0
  * @property {number} [more] the number of random schedules after the fixed ones
  */
 
@@ -19,16 +20,16 @@ import { Sandboxes } from "./sandboxes.js";
  * Returns the `Verdict` of crates/lessons/src/exercise.rs in JSON.
  * @type {(task: Task, onProgress?: (passed: number) => void) => Promise<string>}
  */
-export async function search({ programs, exercise, code, more = 0 }, onProgress) {
+export async function search({ programs, exercise, code, first = 0, more = 0 }, onProgress) {
   await init({ module_or_path: programs.checker });
   const count = runs() + more;
-  let first;
-  for (let number = 0; number < count; number++) {
+  let shown;
+  for (let number = first; number < count; number++) {
     onProgress?.(number);
     const sandboxes = await Sandboxes.create(programs.interpreter, programs.guest);
     const verdict = JSON.parse(try_schedule(exercise, code, number, sandboxes));
     if (verdict.failure) return JSON.stringify(verdict);
-    first ??= verdict;
+    shown ??= verdict;
   }
-  return JSON.stringify({ ...first, runs: count });
+  return JSON.stringify({ ...shown, runs: count });
 }

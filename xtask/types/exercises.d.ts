@@ -12,9 +12,39 @@ declare module "*/checker.js" {
   ): string;
 }
 
-/** What crates/exercises/src/diagram.rs writes. An event has the keys of its items in the drawing. */
-interface ExerciseRun extends Run {
-  events: { time_ms: number; text: string; items: string[] }[];
+/** What crates/exercises/src/diagram.rs writes. */
+interface ExerciseRun {
+  clients: string[];
+  /** The key or the prefix that heads the store's lane, or "". */
+  subject: string;
+  /** The keys whose `values` each revision has. */
+  shown: string[];
+  resource: string | null;
+  selected: number;
+  events: RunEvent[];
+}
+
+/** See crates/exercises/src/event.rs. The optional fields belong to single kinds. */
+interface RunEvent {
+  kind: "call" | "return" | "request" | "arrival" | "answer" | "error" | "log" | "cache" | "revision"
+    | "resource" | "crash" | "absence" | "recovery" | "fault" | "note" | "failure";
+  time_ms: number;
+  client: number | null;
+  text: string;
+  label: string;
+  line: number | null;
+  blame: "fails" | "suspect" | null;
+  to?: "store" | "resource";
+  from?: "store" | "resource";
+  course?: "direct" | "delayed" | "lost" | "open";
+  request?: number;
+  is_late?: boolean;
+  is_lost?: boolean;
+  revision?: number;
+  changes?: { key: string; value: string | null; has_lease: boolean }[];
+  values?: (string | null)[];
+  is_requested?: boolean;
+  lines?: string[];
 }
 
 /** The script that xtask/src/exercises.rs writes. */

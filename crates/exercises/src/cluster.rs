@@ -45,11 +45,6 @@ pub(crate) enum Seen {
         code: u32,
         message: String,
     },
-    Role {
-        node: NodeNumber,
-        role: Role,
-        term: u64,
-    },
 }
 
 #[derive(Default)]
@@ -193,7 +188,7 @@ impl Cluster {
                 self.step(number, now, &mut seen);
             }
         }
-        // The list of events shows a change before the watches that report it.
+        // The journal needs a change before the answers and watches that report it.
         seen.sort_by_key(|it| !matches!(it, Seen::Revision(_)));
         seen
     }
@@ -205,10 +200,6 @@ impl Cluster {
         let inputs = node.inputs.remove(&now).into_iter().flatten().map(|it| (at, it)).collect();
         let output = process.step(StepInput { from: at, inputs, until: at });
         node.timer = output.next.and_then(|next| next.div_ceil(MILLISECOND).try_into().ok());
-        let NodeStatus { role, term, .. } = output.status;
-        if role != node.status.role || term != node.status.term {
-            seen.push(Seen::Role { node: number, role, term });
-        }
         node.status = output.status;
         for packet in output.packets {
             match (packet.to, packet.body) {

@@ -9,10 +9,13 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_lab::protocol::Method;
 use prost::Message;
+use serde_json::Value;
 
-use crate::sandbox::{Argument, CacheChange, Tool};
+use crate::event::Words;
+use crate::label::{self, CACHE};
+use crate::sandbox::{Argument, CacheChange, Client, Tool};
 
-const VALUE_LETTERS_MAX: usize = 40;
+pub(crate) const VALUE_LETTERS_MAX: usize = 40;
 
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -34,7 +37,7 @@ pub(crate) fn decoded<T: Message + Default>(data: &[u8]) -> T {
     T::decode(data).unwrap_or_default()
 }
 
-fn joined<T>(items: &[T], separator: &str, describe: impl Fn(&T) -> String) -> String {
+pub(crate) fn joined<T>(items: &[T], separator: &str, describe: impl Fn(&T) -> String) -> String {
     items.iter().map(describe).collect::<Vec<_>>().join(separator)
 }
 
@@ -57,7 +60,7 @@ pub(crate) fn request(method: Method, data: &[u8]) -> String {
     }
 }
 
-fn range(request: &RangeRequest) -> String {
+pub(crate) fn range(request: &RangeRequest) -> String {
     let verb = if request.range_end.is_empty() { "get" } else { "list" };
     format!("{verb} {}", text(&request.key))
 }
@@ -88,14 +91,18 @@ fn txn(request: &TxnRequest) -> String {
     words
 }
 
-fn comparison(compare: &Compare) -> String {
-    let key = text(&compare.key);
-    let sign = match compare.result() {
+pub(crate) fn sign(compare: &Compare) -> &'static str {
+    match compare.result() {
         CompareResult::Equal => "=",
         CompareResult::NotEqual => "≠",
         CompareResult::Less => "<",
         CompareResult::Greater => ">",
-    };
+    }
+}
+
+fn comparison(compare: &Compare) -> String {
+    let key = text(&compare.key);
+    let sign = sign(compare);
     match &compare.target_union {
         Some(TargetUnion::Value(it)) => format!("{key} {sign} {}", quoted(&text(it))),
         Some(TargetUnion::Version(it)) => format!("version({key}) {sign} {it}"),
@@ -106,43 +113,54 @@ fn comparison(compare: &Compare) -> String {
     }
 }
 
-pub(crate) fn reply(method: Method, request: &[u8], data: &[u8]) -> String {
-    match method {
-        Method::Range => {
-            let RangeResponse { header, kvs, .. } = decoded(data);
-            match &kvs[..] {
-                [] => "nothing".to_owned(),
-                [one] if decoded::<RangeRequest>(request).range_end.is_empty() => {
-                    quoted(&text(&one.value))
-                }
-                all => {
-                    let revision = header.unwrap_or_default().revision;
-                    format!("{} at revision {revision}", joined(all, ", ", |kv| text(&kv.key)))
-                }
-            }
-        }
+pub(crate) fn reply(method: Method, request: &[u8], data: &[u8]) -> Words {
+    Words::same(&match method {
+        Method::Range => return found(&decoded(request), decoded(data)),
         Method::Txn if decoded::<TxnResponse>(data).succeeded => "succeeded".to_owned(),
         Method::Txn => "failed".to_owned(),
         Method::DeleteRange => format!("{} deleted", decoded::<DeleteRangeResponse>(data).deleted),
         _ => "OK".to_owned(),
+    })
+}
+
+fn found(request: &RangeRequest, response: RangeResponse) -> Words {
+    match &response.kvs[..] {
+        [] => Words::same("nothing"),
+        [one] if request.range_end.is_empty() => {
+            Words::new(&quoted(&text(&one.value)), &label::value(&one.value))
+        }
+        all => {
+            let revision = response.header.unwrap_or_default().revision;
+            let keys = joined(all, ", ", |kv| text(&kv.key));
+            let name =
+                |kv: &KeyValue| text(kv.key.strip_prefix(&request.key[..]).unwrap_or(&kv.key));
+            let label = match all.len() {
+                ..=2 => format!("[{}]", clipped(&joined(all, ", ", name), VALUE_LETTERS_MAX)),
+                count => format!("{count} keys, revision {revision}"),
+            };
+            Words::new(&format!("{keys} at revision {revision}"), &label)
+        }
     }
 }
 
 /// What a watch reports, unless that is only its creation or its progress.
-pub(crate) fn events(data: &[u8]) -> Option<String> {
+pub(crate) fn events(data: &[u8], subject: &str) -> Option<Words> {
     let WatchResponse { compact_revision, events, .. } = decoded(data);
     if compact_revision > 0 {
-        return Some(format!("that the history before revision {compact_revision} is compacted"));
+        let text = format!("that the history before revision {compact_revision} is compacted");
+        return Some(Words::new(&text, "watch: compacted"));
     }
     let changes: Vec<KeyValue> = events.into_iter().filter_map(|event| event.kv).collect();
-    let change = |kv: &KeyValue| match kv.version {
-        0 => format!("delete {}", text(&kv.key)),
-        _ => format!("put {}", text(&kv.key)),
+    let list = |name: &dyn Fn(&[u8]) -> String| {
+        let verb = |kv: &KeyValue| if kv.version == 0 { "delete" } else { "put" };
+        joined(&changes, ", ", |kv| format!("{} {}", verb(kv), name(&kv.key)))
     };
-    (!changes.is_empty()).then(|| joined(&changes, ", ", change))
+    let label = format!("watch: {}", list(&|key| label::key(key, subject)));
+    (!changes.is_empty()).then(|| Words::new(&list(&text), &label))
 }
 
-pub(crate) fn call(name: &str, given: &[Argument]) -> String {
+/// The picture has no room for the arguments that are equal in all calls.
+pub(crate) fn call(client: Client, name: &str, given: &[Argument], subject: &str) -> Words {
     let argument = |argument: &Argument| match argument {
         Argument::Value(value) => value.to_string(),
         Argument::Work => "work".to_owned(),
@@ -150,7 +168,15 @@ pub(crate) fn call(name: &str, given: &[Argument]) -> String {
         Argument::Disk => "disk".to_owned(),
         Argument::Cache => "cache".to_owned(),
     };
-    format!("{name}(etcd, {})", joined(given, ", ", argument))
+    let text = format!("{client} calls {name}(etcd, {})", joined(given, ", ", argument));
+    let label = match given {
+        [Argument::Value(from), Argument::Value(to), Argument::Value(amount), _] => {
+            let short = |key: &Value| label::key(key.as_str().unwrap_or("").as_bytes(), subject);
+            format!("{name} {amount}: {} → {}", short(from), short(to))
+        }
+        _ => format!("{name}(…)"),
+    };
+    Words::new(&text, &label)
 }
 
 pub(crate) fn tool(tool: &Tool) -> String {
@@ -166,10 +192,17 @@ pub(crate) fn tool(tool: &Tool) -> String {
     }
 }
 
-pub(crate) fn cache_change(change: &CacheChange) -> String {
+pub(crate) fn cache_change(change: &CacheChange, subject: &str) -> Words {
+    let short = |key: &str| label::key(key.as_bytes(), subject);
     match change {
-        CacheChange::Set { key, value } => format!("cache.set({}, {})", quoted(key), quoted(value)),
-        CacheChange::Delete { key } => format!("cache.delete({})", quoted(key)),
-        CacheChange::Clear => "cache.clear()".to_owned(),
+        CacheChange::Set { key, value } => Words::new(
+            &format!("cache.set({}, {})", quoted(key), quoted(value)),
+            &format!("{CACHE}set {}", short(key)),
+        ),
+        CacheChange::Delete { key } => Words::new(
+            &format!("cache.delete({})", quoted(key)),
+            &format!("{CACHE}delete {}", short(key)),
+        ),
+        CacheChange::Clear => Words::new("cache.clear()", &format!("{CACHE}clear")),
     }
 }

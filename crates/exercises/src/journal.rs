@@ -1,14 +1,12 @@
-//! Records a run, and shortens it to a list that a student can read.
-
-use coracle_lab::protocol::NodeNumber;
-use coracle_lessons::exercise::{Event, EventKind};
+//! Records a run, and shortens it to what a student can read.
 
 use crate::Millis;
-use crate::describe::clipped;
+use crate::event::{Blame, Event, Kind, Words};
+use crate::label::CACHE;
 use crate::sandbox::Client;
+use crate::schedule::Loss;
 
-pub(crate) const LETTERS_MAX: usize = 400;
-/// Of a longer run, the list has this many rows from the beginning and as many from the end.
+/// Of a longer run, this many rows from the beginning are kept, and as many from the end.
 const HALF_ROWS_MAX: usize = 100;
 /// How many rows back a repetition is looked for.
 const LOOP_ROWS_MAX: usize = 12;
@@ -16,138 +14,179 @@ const LOOP_ROWS_MAX: usize = 12;
 /// The limits of a run bound its size.
 #[derive(Default)]
 pub(crate) struct Journal {
-    /// When the clients start. The student sees times from then on.
-    pub(crate) start: Millis,
     pub(crate) rows: Vec<Row>,
-    pub(crate) states: Vec<State>,
 }
 
 pub(crate) struct Row {
-    pub(crate) time: Millis,
-    pub(crate) kind: EventKind,
-    pub(crate) text: String,
-    pub(crate) line: Option<u32>,
+    /// Its index before the journal is shortened.
+    pub(crate) number: usize,
+    pub(crate) event: Event,
+    /// What has become of a request to a node.
     pub(crate) exchange: Option<Exchange>,
-    repeats: usize,
+    pub(crate) repeats: usize,
 }
 
-/// A request to a node, or the call of a tool.
+#[derive(Default)]
 pub(crate) struct Exchange {
-    pub(crate) client: Client,
-    pub(crate) node: Option<NodeNumber>,
-    pub(crate) request: Option<Flight>,
-    pub(crate) answer: Option<Flight>,
-    pub(crate) outcome: Option<Outcome>,
+    /// The request's text, without its client.
+    pub(crate) request: String,
+    /// Whether it is a step inside `etcd.lock`, which is shown only if a fault hits it.
+    pub(crate) is_detail: bool,
+    pub(crate) loss: Option<Loss>,
+    pub(crate) is_slow: bool,
+    pub(crate) handling: Option<Handling>,
+    /// What the node has sent, unless the connection had ended by then.
+    pub(crate) answer: Option<Outcome>,
+    /// What the client gets in place of an answer.
+    pub(crate) error: Option<Outcome>,
 }
 
+/// A node has carried out a request.
 #[derive(Clone, Copy)]
-pub(crate) struct Flight {
-    pub(crate) sent: Millis,
-    pub(crate) arrives: Millis,
-    pub(crate) is_lost: bool,
+pub(crate) struct Handling {
+    pub(crate) time: Millis,
+    /// The number of the next row at the time of the answer.
+    pub(crate) before: usize,
+    pub(crate) access: Access,
+}
+
+/// What an answer says about the place of its request among the revisions.
+#[derive(Clone, Copy)]
+pub(crate) enum Access {
+    Read { revision: i64 },
+    Write { revision: i64 },
+    Revoke { lease: i64 },
+    Refused,
 }
 
 pub(crate) struct Outcome {
+    /// When it reaches the client.
     pub(crate) time: Millis,
-    pub(crate) text: String,
-}
-
-/// A node or a client has this state in the diagram from `time` on.
-pub(crate) struct State {
-    pub(crate) time: Millis,
-    pub(crate) id: NodeNumber,
-    pub(crate) name: &'static str,
-    pub(crate) term: u64,
+    pub(crate) words: Words,
 }
 
 impl Row {
-    pub(crate) fn sentence(&self) -> String {
-        let Some(Exchange { client, outcome, .. }) = &self.exchange else {
-            return self.text.clone();
+    fn can_repeat(&self) -> bool {
+        use Kind::{Answer, Cache, Error, Log, Request};
+        matches!(self.event.kind, Request { .. } | Answer { .. } | Cache | Error | Log)
+    }
+
+    /// Adds a change of the cache to those that the same line has just made.
+    fn absorbs(&mut self, later: &Event) -> bool {
+        let Event { ref kind, client, line, ref mut words, .. } = self.event;
+        let is_cache = matches!((kind, &later.kind), (Kind::Cache, Kind::Cache));
+        let belongs = is_cache && client == later.client && line == later.line;
+        if belongs {
+            let label = later.words.label.trim_start_matches(CACHE);
+            let text = format!("{}; {}", words.text, later.words.text);
+            *words = Words::new(&text, &format!("{}, {label}", words.label));
+        }
+        belongs
+    }
+
+    /// A request with a loss, or one that has written, keeps its own row.
+    fn is_repeated_by(&self, later: &Row) -> bool {
+        let outcome = |row: &Row| {
+            let exchange = row.exchange.as_ref()?;
+            Some(exchange.answer.as_ref().or(exchange.error.as_ref())?.words.text.clone())
         };
-        let outcome = outcome.as_ref().map_or("no answer", |outcome| &outcome.text);
-        format!("{client}: {} → {outcome}", self.text)
+        let is_special = |row: &Row| {
+            row.exchange.as_ref().is_some_and(|exchange| {
+                let access = exchange.handling.map(|handling| handling.access);
+                exchange.loss.is_some() || matches!(access, Some(Access::Write { .. }))
+            })
+        };
+        self.event.line == later.event.line
+            && self.event.words == later.event.words
+            && outcome(self) == outcome(later)
+            && !is_special(self)
+            && !is_special(later)
     }
 }
 
 impl Journal {
-    pub(crate) fn add(&mut self, time: Millis, kind: EventKind, text: &str, line: Option<u32>) {
-        let text = clipped(text, LETTERS_MAX);
-        self.rows.push(Row { time, kind, text, line, exchange: None, repeats: 0 });
+    pub(crate) fn add(&mut self, event: Event) -> &mut Row {
+        let number = self.rows.len();
+        self.rows.push(Row { number, event, exchange: None, repeats: 0 });
+        &mut self.rows[number]
     }
 
-    /// Adds the row of an exchange, and returns its index.
-    pub(crate) fn begin(
-        &mut self,
-        time: Millis,
-        client: Client,
-        text: &str,
-        line: Option<u32>,
-    ) -> usize {
-        let row = self.rows.len();
-        self.add(time, EventKind::Request, text, line);
-        self.rows[row].exchange =
-            Some(Exchange { client, node: None, request: None, answer: None, outcome: None });
-        row
+    pub(crate) fn exchange(&mut self, row: Option<usize>) -> Option<&mut Exchange> {
+        self.rows[row?].exchange.as_mut()
     }
 
-    /// The exchange of a row, until it has an outcome.
-    pub(crate) fn open(&mut self, row: Option<usize>) -> Option<&mut Exchange> {
-        self.rows[row?].exchange.as_mut().filter(|exchange| exchange.outcome.is_none())
-    }
-
-    pub(crate) fn end(&mut self, row: Option<usize>, time: Millis, text: &str) {
-        if let Some(exchange) = self.open(row) {
-            exchange.outcome = Some(Outcome { time, text: clipped(text, LETTERS_MAX) });
+    /// Records the error that ends a request, unless the client gets its answer.
+    pub(crate) fn fail(&mut self, row: Option<usize>, time: Millis, text: &str) {
+        let is_open = |it: &&mut Exchange| it.answer.is_none() || it.loss == Some(Loss::Answer);
+        if let Some(exchange) = self.exchange(row).filter(is_open) {
+            exchange.error.get_or_insert(Outcome { time, words: Words::same(text) });
         }
     }
 
-    /// Ends the exchanges whose results have not reached a client before its crash.
+    /// Notes that the answers and errors which are on their way do not reach a crashed client.
     pub(crate) fn interrupt(&mut self, client: Client, time: Millis) {
-        let all = self.rows.iter_mut().filter_map(|row| row.exchange.as_mut());
-        for Exchange { outcome, .. } in all.filter(|exchange| exchange.client == client) {
-            if outcome.as_ref().is_none_or(|outcome| outcome.time >= time) {
-                *outcome = Some(Outcome { time, text: "interrupted".to_owned() });
+        let own = self.rows.iter_mut().filter(|row| row.event.client == Some(client));
+        for exchange in own.filter_map(|row| row.exchange.as_mut()) {
+            exchange.error.take_if(|error| error.time >= time);
+            if exchange.answer.as_ref().is_some_and(|answer| answer.time >= time) {
+                exchange.loss = Some(Loss::Answer);
             }
         }
     }
 
     /// The line of the client's latest request.
     pub(crate) fn last_line(&self, client: Client) -> Option<u32> {
-        let is_own = |row: &&Row| row.exchange.as_ref().is_some_and(|it| it.client == client);
-        self.rows.iter().rev().filter(is_own).find_map(|row| row.line)
+        let is_own =
+            |it: &&Event| it.client == Some(client) && matches!(it.kind, Kind::Request { .. });
+        self.rows.iter().rev().map(|row| &row.event).filter(is_own).find_map(|event| event.line)
     }
 
-    /// Counts the rows that a loop repeats while nothing else happens, and omits the middle of a
-    /// long run.
+    /// Marks the latest event as the one at which the check fails.
+    pub(crate) fn blame_last(&mut self) {
+        if let Some(Row { event, .. }) = self.rows.last_mut() {
+            event.blame = Some(Blame::Fails);
+            event.words.text += ". The check fails";
+        }
+    }
+
+    /// Marks the latest revision that has changed this key.
+    pub(crate) fn suspect(&mut self, key: &str) {
+        let has_changed = |row: &&mut Row| match &row.event.kind {
+            Kind::Revision { changes, .. } => changes.iter().any(|change| change.key == key),
+            _ => false,
+        };
+        if let Some(row) = self.rows.iter_mut().rfind(has_changed) {
+            row.event.blame = Some(Blame::Suspect);
+        }
+    }
+
+    /// Omits details, joins the changes of a cache, counts the rows that a loop repeats while
+    /// nothing else happens, and omits the middle of a long run.
     pub(crate) fn shorten(&mut self) {
         for row in std::mem::take(&mut self.rows) {
-            let sentence = row.sentence();
+            let is_hidden =
+                row.exchange.as_ref().is_some_and(|it| it.is_detail && it.loss.is_none());
+            if is_hidden || self.rows.last_mut().is_some_and(|last| last.absorbs(&row.event)) {
+                continue;
+            }
             let recent = self.rows.iter_mut().rev().take(LOOP_ROWS_MAX);
-            let mut of_loop =
-                recent.take_while(|it| matches!(it.kind, EventKind::Request | EventKind::Log));
-            match of_loop.find(|it| it.line == row.line && it.sentence() == sentence) {
+            match recent.take_while(|it| it.can_repeat()).find(|it| it.is_repeated_by(&row)) {
                 Some(first) => first.repeats += 1,
                 None => self.rows.push(row),
             }
         }
-        if self.rows.len() > 2 * HALF_ROWS_MAX + 1 {
-            let end = self.rows.split_off(self.rows.len() - HALF_ROWS_MAX);
-            let omitted = self.rows.split_off(HALF_ROWS_MAX);
-            let text = format!("{} events are omitted here", omitted.len());
-            self.add(omitted[0].time, EventKind::Note, &text, None);
-            self.rows.extend(end);
+        if self.rows.len() <= 2 * HALF_ROWS_MAX + 1 {
+            return;
         }
-    }
-
-    pub(crate) fn events(&self) -> Vec<Event> {
-        let event = |row: &Row| {
-            let text = match row.repeats {
-                0 => row.sentence(),
-                repeats => format!("{} ({} times)", row.sentence(), repeats + 1),
-            };
-            Event { time_ms: row.time - self.start, kind: row.kind, text, line: row.line }
-        };
-        self.rows.iter().map(event).collect()
+        let end = self.rows.split_off(self.rows.len() - HALF_ROWS_MAX);
+        let mut middle = self.rows.split_off(HALF_ROWS_MAX);
+        let words = Words::same("Events are omitted here");
+        let event = Event::new(middle[0].event.time_ms, Kind::Note, words);
+        self.rows.push(Row { number: middle[0].number, event, exchange: None, repeats: 0 });
+        // The end needs the state of the store in which it begins.
+        let is_revision = |row: &&Row| matches!(row.event.kind, Kind::Revision { .. });
+        let last_revision = middle.iter().rfind(is_revision).map(|row| row.number);
+        middle.retain(|row| row.event.blame.is_some() || Some(row.number) == last_revision);
+        self.rows.extend(middle.into_iter().chain(end));
     }
 }

@@ -7,20 +7,26 @@
 //! | module | holds |
 //! |---|---|
 //! | [`schedule`] | the clients and the faults of each run |
+//! | [`scripts`] | the runs for single demands of an exercise |
 //! | [`mod@run`] | virtual time, the clients, and their connections to the nodes |
 //! | [`sandbox`] | the messages to and from a client's interpreter |
 //! | [`cluster`], [`store`] | the nodes; their keys at one revision |
 //! | [`checkers`] | each kind of exercise: its calls and its properties |
-//! | [`journal`], [`describe`], [`diagram`] | the run as the student sees it |
+//! | [`journal`], [`event`] | the record of a run; one of its events |
+//! | [`diagram`] | the order of the events in the picture |
+//! | [`describe`], [`label`] | requests and answers in sentences; in the picture |
 
 mod checkers;
 mod cluster;
 mod describe;
 mod diagram;
+mod event;
 mod journal;
+mod label;
 mod run;
 mod sandbox;
 mod schedule;
+mod scripts;
 mod store;
 
 use coracle_lessons::exercise::{Exercise, RUNS};

@@ -29,11 +29,11 @@ impl Sandboxes {
 }
 
 /// A copy of the student's code, counted from 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Client(pub(crate) usize);
 
 impl Client {
-    /// Its number in the network and in the diagram.
+    /// Its number in the network.
     pub(crate) fn number(self) -> NodeNumber {
         FIRST_CLIENT + self.0 as NodeNumber
     }
@@ -116,6 +116,11 @@ pub(crate) enum Output {
         text: String,
         line: Option<u32>,
     },
+    /// `etcd.lock` returns.
+    Locked {
+        token: f64,
+        line: Option<u32>,
+    },
     Returned {
         value: Option<bool>,
     },
@@ -142,6 +147,8 @@ pub(crate) struct Request {
     pub(crate) path: String,
     pub(crate) body: String,
     pub(crate) line: Option<u32>,
+    /// Whether `etcd.lock` makes it.
+    pub(crate) is_of_lock: bool,
 }
 
 /// A call to something outside etcd, which takes time.

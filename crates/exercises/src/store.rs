@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::RangeResponse;
+use serde::Serialize;
 
-use crate::describe::{quoted, text};
+use crate::describe::{VALUE_LETTERS_MAX, clipped, quoted, text};
 
 #[derive(Default)]
 pub(crate) struct Store {
@@ -15,7 +16,40 @@ pub(crate) struct Store {
 pub(crate) struct Entry {
     pub(crate) value: String,
     pub(crate) mod_revision: i64,
+    /// It is 0 for a key without one.
+    pub(crate) lease: i64,
+}
+
+/// What a revision does to one key.
+#[derive(Clone, Serialize)]
+pub(crate) struct Change {
+    pub(crate) key: String,
+    /// `None` if the key is deleted.
+    value: Option<String>,
     has_lease: bool,
+    #[serde(skip)]
+    lease: i64,
+}
+
+impl Change {
+    fn new(key: &str, value: Option<&str>, lease: i64) -> Change {
+        let value = value.map(|value| clipped(value, VALUE_LETTERS_MAX));
+        Change { key: key.to_owned(), value, has_lease: lease != 0, lease }
+    }
+
+    /// Whether it deletes a key of this lease.
+    pub(crate) fn ends(&self, lease: i64) -> bool {
+        self.value.is_none() && self.lease == lease
+    }
+
+    pub(crate) fn phrase(&self) -> String {
+        let key = &self.key;
+        match &self.value {
+            Some(value) => format!("{key} = \"{value}\""),
+            None if self.has_lease => format!("{key}, which had a lease, is deleted"),
+            None => format!("{key} is deleted"),
+        }
+    }
 }
 
 /// A write of the exercise itself, and not of the student's code.
@@ -35,7 +69,7 @@ impl Store {
         let mut entries = BTreeMap::new();
         for kv in &all.kvs {
             let value = text(&kv.value);
-            let entry = Entry { value, mod_revision: kv.mod_revision, has_lease: kv.lease != 0 };
+            let entry = Entry { value, mod_revision: kv.mod_revision, lease: kv.lease };
             entries.insert(text(&kv.key), entry);
         }
         Store { revision, entries }
@@ -56,15 +90,11 @@ impl Store {
         self.entries.iter().map(|(key, entry)| key.len() + entry.value.len()).sum()
     }
 
-    /// Says what this revision has changed.
-    pub(crate) fn changes(&self, before: &Store) -> String {
-        let written = self.entries.iter().filter(|(_, it)| it.mod_revision == self.revision);
-        let written = written.map(|(key, entry)| format!("{key} = {}", quoted(&entry.value)));
+    /// What has changed since an earlier revision.
+    pub(crate) fn changes(&self, before: &Store) -> Vec<Change> {
+        let written = self.entries.iter().filter(|(_, it)| it.mod_revision > before.revision);
+        let written = written.map(|(key, it)| Change::new(key, Some(&it.value), it.lease));
         let deleted = before.entries.iter().filter(|(key, _)| !self.entries.contains_key(*key));
-        let deleted = deleted.map(|(key, entry)| match entry.has_lease {
-            true => format!("{key}, which had a lease, is deleted"),
-            false => format!("{key} is deleted"),
-        });
-        written.chain(deleted).collect::<Vec<_>>().join(", ")
+        written.chain(deleted.map(|(key, it)| Change::new(key, None, it.lease))).collect()
     }
 }

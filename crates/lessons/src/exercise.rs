@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The number of runs that a solution must pass.
-pub const RUNS: u32 = 30;
+pub const RUNS: u32 = 35;
 /// The size of the longest code that is run or stored.
 pub const CODE_BYTES_MAX: usize = 20_000;
 
@@ -42,6 +42,10 @@ pub enum Fault {
     NodeCrashes,
     /// The history is compacted while a client is cut off.
     Compactions,
+    /// Another client writes first, ten times in a row.
+    Conflicts,
+    /// A service crashes, and starts again before its lease has expired.
+    Restarts,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,9 +54,8 @@ pub struct Verdict {
     pub runs: u32,
     /// `None` if the code has passed.
     pub failure: Option<Failure>,
-    /// The events of the run that failed, or else of the first run, in the order of time.
-    pub events: Vec<Event>,
-    /// The same run for `www/diagram-svg.js`, in JSON.
+    /// The run that failed, or else the first run, in JSON for `www/exercises/diagram.js`. It is
+    /// empty if the code has done nothing, as after a syntax error.
     pub diagram: String,
 }
 
@@ -62,25 +65,4 @@ pub struct Failure {
     pub sentence: String,
     /// The line of an error. The first line is 1.
     pub line: Option<u32>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Event {
-    pub time_ms: u32,
-    pub kind: EventKind,
-    pub text: String,
-    /// The line of the code that caused it.
-    pub line: Option<u32>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum EventKind {
-    /// A request with its result.
-    Request,
-    /// The output of `console.log`.
-    Log,
-    Fault,
-    /// A call begins or returns, the store changes, or a fault ends.
-    Note,
 }

@@ -1,4 +1,4 @@
-//! A step with a programming exercise: its text and its hints, beside the workbench.
+//! A step with a programming exercise: its text and its hints, above the workbench.
 
 use coracle_lessons::homework::file::Evidence;
 use yew::prelude::*;
@@ -22,9 +22,7 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     });
     // In homework, only this student's solution counts.
     let student = homework::student();
-    let is_done = student.map_or(is_done, |student| {
-        homework::stored_work(student, &open.place()).is_some_and(|work| work.solved)
-    });
+    let is_done = student.map_or(is_done, |student| homework::has_solved(student, &open.place()));
     let update = use_force_update();
     // A solved exercise opens at its beginning, like any other.
     let was_done = *use_state(|| is_done);
@@ -51,33 +49,30 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
         true => format!("file {}/{}", lesson.title, step.id),
         false => student.map_or_else(|| open.place(), |it| homework::code_place(it, &open.place())),
     };
+    let reference = (!lesson.intro.is_empty()).then(|| texts(&lesson.intro, open));
+    let footer = {
+        let open = open.clone();
+        Callback::from(move |buttons: Html| {
+            html! { <End open={open.clone()} {is_done}>{ buttons }</End> }
+        })
+    };
     html! {
-        <div class="exercise">
-            <article class="lesson is-dense" data-testid="lesson" data-step={step.id.clone()}
-                data-state={if is_done { "done" } else { "ready" }}>
-                <div id={PANE} class="lesson-pane" tabindex="0">
-                    <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
-                    <p class="lesson-links">{ check_link(open) }</p>
-                    <div class="lesson-text">{ texts(&step.text, open) }</div>
-                    if !lesson.intro.is_empty() {
-                        <details>
-                            <summary>{ words::REFERENCE }</summary>
-                            <div class="lesson-text">{ texts(&lesson.intro, open) }</div>
-                        </details>
-                    }
-                    { hints(open) }
-                    if is_done {
-                        <div class="lesson-text lesson-after is-revealed"
-                            data-testid="lesson-after">
-                            <h3>{ words::SOLVED }</h3>
-                            { texts(&step.after, open) }
-                        </div>
-                    }
-                </div>
-                <MoreBelow />
-                <End open={open.clone()} {is_done} />
-            </article>
-            <Workbench {place} {exercise} {on_pass} />
-        </div>
+        <article class="lesson exercise" data-testid="lesson" data-step={step.id.clone()}
+            data-state={if is_done { "done" } else { "ready" }}>
+            <div id={PANE} class="lesson-pane" tabindex="0">
+                <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                <p class="lesson-links">{ check_link(open) }</p>
+                <div class="lesson-text">{ texts(&step.text, open) }</div>
+                { hints(open) }
+                if is_done {
+                    <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
+                        <h3>{ words::SOLVED }</h3>
+                        { texts(&step.after, open) }
+                    </div>
+                }
+            </div>
+            <MoreBelow />
+            <Workbench {place} {exercise} {is_done} {reference} {footer} {on_pass} />
+        </article>
     }
 }

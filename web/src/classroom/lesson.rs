@@ -250,6 +250,9 @@ fn Solution(props: &ButtonsProps) -> Html {
 pub(super) struct EndProps {
     pub(super) open: Open,
     pub(super) is_done: bool,
+    /// Further buttons, before the last one.
+    #[prop_or_default]
+    pub(super) children: Html,
 }
 
 /// The buttons below a step: the step before, the same one again, a hint, and the next step or the
@@ -257,7 +260,7 @@ pub(super) struct EndProps {
 #[component]
 pub(super) fn End(props: &EndProps) -> Html {
     let visitor = use_visitor();
-    let EndProps { ref open, is_done } = *props;
+    let EndProps { ref open, is_done, ref children } = *props;
     let has_acted = use_slice((), |state, ()| state.actions > 0);
     let go = |step: usize| {
         let address = open.lesson.steps.get(step).map(|step| link(&open.name, &step.id));
@@ -291,6 +294,7 @@ pub(super) fn End(props: &EndProps) -> Html {
                     { icon(Icon::Again) }<span>{ words::RESET }</span>
                 </button>
             }
+            { children.clone() }
             if let Some(address) = super::homework::address() {
                 <button class={classes!("next", is_over.then_some("primary"))}
                     onclick={move |_| dom::address::open(&address)} data-testid="to-homework">

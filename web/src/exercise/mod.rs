@@ -3,7 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`workbench`] | the editor, its buttons and the verdict |
-//! | [`replay`] | a run as a list of events and as a diagram |
+//! | [`replay`] | the picture of a run, with its buttons |
 //! | [`mod@judge`] | the search for a run in which the code fails |
 //! | [`code`] | the student's code in the browser's storage |
 //! | [`tools`] | the calls to JavaScript |

@@ -31,7 +31,7 @@ extern "C" {
         this: &Tools,
         parent: &Element,
         diagram: &str,
-        on_select: &Closure<dyn Fn(u32)>,
+        on_select: &Closure<dyn Fn(Option<u32>)>,
     ) -> Diagram;
 
     pub(super) type Search;
@@ -51,7 +51,10 @@ extern "C" {
 
     pub(super) type Diagram;
     #[wasm_bindgen(method)]
-    pub(super) fn mark(this: &Diagram, event: u32);
+    pub(super) fn step(this: &Diagram, by: i32);
+    /// Joins the selected event to the line that the editor marks.
+    #[wasm_bindgen(method)]
+    pub(super) fn tie(this: &Diagram);
     #[wasm_bindgen(method)]
     pub(super) fn remove(this: &Diagram);
 }

@@ -8,17 +8,23 @@ use yew::prelude::*;
 use super::replay::Replay;
 use super::tools::{self, Editor, Tools};
 use super::{judge, store_code, stored_code};
+use crate::components::icon::{Icon, icon};
 use crate::dom;
 use crate::words::exercise as words;
 
 const CODE: &str = "exercise-code";
-const BAR: &str = "exercise-bar";
+const SCENE: &str = "exercise-scene";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     /// It must not change, so use it as the component's key.
     pub(crate) place: String,
     pub(crate) exercise: Exercise,
+    pub(crate) is_done: bool,
+    /// The description of the client's calls.
+    pub(crate) reference: Option<Html>,
+    /// Puts the workbench's buttons among those of the step.
+    pub(crate) footer: Callback<Html, Html>,
     /// Receives the code that has passed.
     pub(crate) on_pass: Callback<String>,
 }
@@ -32,7 +38,9 @@ pub(crate) enum Message {
     Stop,
     Progress(u32),
     Judged { code: String, result: Result<Verdict, String> },
-    Select(usize),
+    Step(i32),
+    Selected { line: Option<u32> },
+    ToggleReference,
 }
 
 enum Test {
@@ -75,6 +83,8 @@ pub(crate) struct Workbench {
     is_stored: bool,
     test: Test,
     marked_line: Option<u32>,
+    /// Whether the reference is shown although there is a run.
+    wants_reference: bool,
 }
 
 impl Component for Workbench {
@@ -91,11 +101,12 @@ impl Component for Workbench {
             is_stored: true,
             test: Test::None,
             marked_line: None,
+            wants_reference: false,
         }
     }
 
     fn update(&mut self, context: &Context<Self>, message: Message) -> bool {
-        let Props { place, exercise, on_pass } = context.props();
+        let Props { place, exercise, on_pass, .. } = context.props();
         match (message, &mut self.test) {
             (Message::Loaded(tools), _) => self.tools = Some(tools),
             (Message::Edited(code), _) => {
@@ -123,44 +134,41 @@ impl Component for Workbench {
                     on_pass.emit(code.clone());
                 }
                 *test = Test::Judged(Replay::new(code, verdict));
+                self.wants_reference = false;
                 dom::after_rendering(scroll_to_verdict);
             }
-            (Message::Select(event), Test::Judged(replay)) => replay.select(event),
-            (Message::Progress(_) | Message::Select(_), _) => return false,
+            (Message::Step(by), Test::Judged(replay)) => {
+                replay.diagram().inspect(|diagram| diagram.step(by));
+            }
+            (Message::Selected { line }, Test::Judged(replay)) => replay.line = line,
+            (Message::ToggleReference, _) => self.wants_reference = !self.wants_reference,
+            (Message::Progress(_) | Message::Step(_) | Message::Selected { .. }, _) => {
+                return false;
+            }
         }
         true
     }
 
     fn view(&self, context: &Context<Self>) -> Html {
-        match &self.tools {
-            None => return html! { <p class="faint" role="status">{ words::LOADING }</p> },
-            Some(Err(reason)) => return html! { <p role="alert">{ reason }</p> },
-            Some(Ok(_)) => {}
-        }
-        let link = context.link();
-        let is_running = matches!(self.test, Test::Running(_));
-        let toggle = link.callback(move |_| if is_running { Message::Stop } else { Message::Test });
+        let footer = &context.props().footer;
+        let waiting = match &self.tools {
+            None => html! { <p class="faint" role="status">{ words::LOADING }</p> },
+            Some(Err(reason)) => html! { <p role="alert">{ reason }</p> },
+            Some(Ok(_)) => html! {},
+        };
+        let is_loaded = matches!(self.tools, Some(Ok(_)));
+        let onfocusin = context.link().callback(|_| Message::Focused);
         html! {
-            <div class="workbench" onfocusin={link.callback(|_| Message::Focused)}>
-                <div id={CODE} class="exercise-code" />
-                <div id={BAR} class="exercise-bar">
-                    <button class="primary" data-testid="exercise-run" onclick={toggle}
-                        title={words::SHORTCUT}>
-                        { if is_running { words::STOP } else { words::TEST } }
-                    </button>
-                    if let Test::Running(Running { passed, .. }) = self.test {
-                        <progress max={RUNS.to_string()} value={passed.to_string()}
-                            aria-label={words::TESTING} />
-                        <span class="faint">{ words::progress(passed) }</span>
+            <>
+                <div class="exercise-code" {onfocusin}>{ waiting }<div id={CODE} /></div>
+                { footer.emit(html! { if is_loaded { { self.buttons(context) } } }) }
+                <div id={SCENE} class="exercise-scene">
+                    if is_loaded {
+                        { self.verdict(&context.props().exercise) }
+                        { self.card(context) }
                     }
-                    <button data-testid="exercise-reset" title={words::RESET_ABOUT}
-                        onclick={link.callback(|_| Message::Reset)}>{ words::RESET }</button>
                 </div>
-                { self.verdict(&context.props().exercise) }
-                if let Test::Judged(replay) = &self.test {
-                    { replay.view(&link.callback(Message::Select)) }
-                }
-            </div>
+            </>
         }
     }
 
@@ -177,16 +185,39 @@ impl Component for Workbench {
         });
         let mut line = None;
         if let Test::Judged(replay) = &mut self.test {
-            replay.draw(tools, link.callback(Message::Select));
-            line = replay.line().filter(|_| replay.code == self.code);
+            replay.draw(tools, link.callback(|line| Message::Selected { line }));
+            line = replay.line.filter(|_| replay.code == self.code);
         }
         if std::mem::replace(&mut self.marked_line, line) != line {
             open.editor.mark(line);
+        }
+        if let Test::Judged(replay) = &self.test {
+            replay.diagram().inspect(|diagram| diagram.tie());
         }
     }
 }
 
 impl Workbench {
+    fn buttons(&self, context: &Context<Self>) -> Html {
+        let link = context.link();
+        let is_running = matches!(self.test, Test::Running(_));
+        let toggle = link.callback(move |_| if is_running { Message::Stop } else { Message::Test });
+        // After a solution, the way to the next step is the filled button.
+        let class = classes!("exercise-test", (!context.props().is_done).then_some("primary"));
+        html! {
+            <>
+                <button class="quiet" data-testid="exercise-reset" title={words::RESET_ABOUT}
+                    onclick={link.callback(|_| Message::Reset)}>
+                    { icon(Icon::Again) }<span>{ words::RESET }</span>
+                </button>
+                <button {class} data-testid="exercise-run" onclick={toggle} title={words::SHORTCUT}>
+                    { icon(if is_running { Icon::Close } else { Icon::Play }) }
+                    { if is_running { words::STOP } else { words::TEST } }
+                </button>
+            </>
+        }
+    }
+
     fn verdict(&self, exercise: &Exercise) -> Html {
         let state = match &self.test {
             Test::None => "untested",
@@ -195,22 +226,79 @@ impl Workbench {
             Test::Judged(_) => "failed",
             Test::Broken(_) => "broken",
         };
-        let details = match &self.test {
-            Test::None | Test::Running(_) => words::plan(&exercise.faults),
-            Test::Judged(replay) if replay.code != self.code => words::EDITED.to_owned(),
-            Test::Judged(replay) => words::details(&replay.verdict),
-            Test::Broken(reason) => reason.clone(),
+        let text = match &self.test {
+            Test::None | Test::Running(_) => words::plan(&exercise.faults).into(),
+            Test::Judged(replay) => sentence(&replay.verdict),
+            Test::Broken(reason) => reason.into(),
         };
+        let is_edited = matches!(&self.test, Test::Judged(replay) if replay.code != self.code);
         html! {
-            <p class="exercise-verdict" role="status" data-testid="exercise-verdict"
-                data-state={state}>
-                if let Test::Judged(replay) = &self.test {
-                    <strong>{ words::verdict(&replay.verdict) }</strong>
+            <>
+                <p class="exercise-verdict" role="status" data-testid="exercise-verdict"
+                    data-state={state}>
+                    { text }
+                    if is_edited { <small>{ words::EDITED }</small> }
+                    if !self.is_stored { <strong>{ words::NOT_STORED }</strong> }
+                </p>
+                if let Test::Running(Running { passed, .. }) = self.test {
+                    <p class="exercise-progress faint">
+                        <progress max={RUNS.to_string()} value={passed.to_string()}
+                            aria-label={words::TESTING} />
+                        { words::run(passed + 1) }
+                    </p>
                 }
-                { details }
-                if !self.is_stored { <strong>{ words::NOT_STORED }</strong> }
-            </p>
+            </>
         }
+    }
+
+    /// The run, or else the reference.
+    fn card(&self, context: &Context<Self>) -> Html {
+        let link = context.link();
+        let replay = match &self.test {
+            Test::Judged(replay) if replay.has_run() => Some(replay),
+            _ => None,
+        };
+        let reference = context.props().reference.as_ref();
+        let shown = reference.filter(|_| replay.is_none() || self.wants_reference);
+        html! {
+            <>
+                if let Some(replay) = replay {
+                    { replay.view(shown.is_some(), &link.callback(Message::Step)) }
+                }
+                if replay.is_some() && reference.is_some() {
+                    <button aria-pressed={self.wants_reference.to_string()}
+                        class={classes!("quiet", "to-reference", shown.map(|_| "is-chosen"))}
+                        onclick={link.callback(|_| Message::ToggleReference)}>
+                        { icon(Icon::Book) }<span>{ words::REFERENCE }</span>
+                    </button>
+                }
+                if let Some(text) = shown {
+                    <section class="card lesson-text exercise-reference" tabindex="0"
+                        aria-label={words::REFERENCE}>
+                        <h3>{ words::REFERENCE }</h3>{ text.clone() }
+                    </section>
+                }
+            </>
+        }
+    }
+}
+
+/// The verdict, with its beginning in bold and with keys as code.
+fn sentence(verdict: &Verdict) -> Html {
+    let text = words::verdict(verdict);
+    let (head, rest) = text.split_at(text.find(": ").map_or(0, |colon| colon + 1));
+    let word = |word: &str| {
+        let key = word.trim_end_matches([' ', ',', '.', ':']);
+        match key.len() > 1 && key.starts_with('/') {
+            true => html! { <><code>{ key }</code>{ &word[key.len()..] }</> },
+            false => word.into(),
+        }
+    };
+    html! {
+        <>
+            <span class="hidden">{ if verdict.failure.is_some() { "✗ " } else { "✓ " } }</span>
+            <b>{ head }</b>{ for rest.split_inclusive(' ').map(word) }
+        </>
     }
 }
 
@@ -227,8 +315,8 @@ fn start(context: &Context<Workbench>, code: String) -> Running {
 
 /// In a narrow window, the verdict and its run are below the editor.
 fn scroll_to_verdict() {
-    if let (Some(page), Some(bar)) = (dom::layout::find(".exercise"), dom::element(BAR)) {
-        let distance = dom::layout::rect(&bar).y - dom::layout::rect(&page).y;
+    if let (Some(page), Some(scene)) = (dom::layout::find(".exercise"), dom::element(SCENE)) {
+        let distance = dom::layout::rect(&scene).y - dom::layout::rect(&page).y;
         page.set_scroll_top(page.scroll_top() + distance as i32);
     }
 }

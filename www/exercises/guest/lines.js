@@ -15,6 +15,9 @@ const ofWatches = new Map();
 /** The lines of the unfinished calls, for those like `lock` with several requests. @type {number[]} */
 const ofCalls = [];
 
+/** The lines that call `lock`. The picture omits most of its requests. @type {Set<number>} */
+export const lockLines = new Set();
+
 /** The line of the request that is being sent. @type {number | undefined} */
 export let sendingLine;
 
@@ -30,7 +33,9 @@ for (const name of Object.getOwnPropertyNames(Client.prototype)) {
   if (name === "constructor") continue;
   wrap(Client.prototype, name, (call, [keys]) => {
     const line = lineOf();
+    if (name === "lock") lockLines.add(line);
     const result = call();
+    if (name === "lock") result.then(({ token }) => emit({ locked: { token, line } }), () => {});
     if (name === "watch") {
       ofWatches.set(encodeKeys(keys).key, line);
       wrap(result, "next", (next) => traced(next(), line));

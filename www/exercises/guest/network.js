@@ -1,7 +1,7 @@
 // The endpoints of the etcd client. Their requests go to crates/exercises/src/run/requests.rs.
 import { SEND } from "../../../edge/js/client/endpoint.js";
 import { emit } from "./host.js";
-import { sendingLine } from "./lines.js";
+import { lockLines, sendingLine } from "./lines.js";
 
 /**
  * @typedef {{ type: "answer", id: number, status: number, body: string, is_last: boolean } |
@@ -30,7 +30,7 @@ async function send(node, path, { body, signal }) {
   const response = open.set(id, { parts: [] }).get(id);
   const cancel = async () => open.delete(id) && emit({ cancel: { id } });
   signal.addEventListener("abort", cancel);
-  emit({ request: { id, node, path, body, line: sendingLine } });
+  emit({ request: { id, node, path, body, is_of_lock: lockLines.has(sendingLine), line: sendingLine } });
 
   const next = async () => {
     if (response.parts.length === 0) await new Promise((wake) => Object.assign(response, { wake }));

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Call, Calls, Check, Checker, Occasion, Plan, RECIPES};
+use super::{Call, Calls, Checker, Flaw, Occasion, Plan};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, CacheChange, Client};
 use crate::schedule::Aim::Request;
+use crate::schedule::Schedule;
 use crate::store::{Store, Write};
 
 const PREFIX: &str = "/config/";
@@ -23,12 +24,18 @@ pub(super) struct Caches {
     watching: BTreeSet<Client>,
     gaps: usize,
     version: usize,
+    /// Whether this run has a key beside the prefix, and an empty value.
+    has_odd_keys: bool,
 }
 
 impl Checker for Caches {
     fn plan(&self) -> Plan {
         let aims = &[Request(4), Request(6), Request(3), Request(1), Request(2)];
-        Plan { function: "follow", calls: Calls::Service, withheld: RECIPES, aims }
+        Plan { subject: PREFIX, ..Plan::new("follow", Calls::Service, aims) }
+    }
+
+    fn prepare(&mut self, schedule: &Schedule) {
+        self.has_odd_keys = schedule.number == 1;
     }
 
     fn begin(&mut self, call: Call) -> Vec<Argument> {
@@ -51,6 +58,10 @@ impl Checker for Caches {
         if occasion == Occasion::Start {
             writes.push(Write::put(format!("{PREFIX}name"), "shop"));
         }
+        if self.has_odd_keys {
+            writes.push(Write::put(format!("/configurator-{}", self.version), "other"));
+            writes.push(Write::put(format!("{PREFIX}note-{}", self.version), ""));
+        }
         writes
     }
 
@@ -71,30 +82,46 @@ impl Checker for Caches {
         self.caches.remove(&client);
     }
 
-    fn finish(&self, store: &Store) -> Check {
+    fn finish(&self, store: &Store) -> Result<(), Flaw> {
         // Otherwise, code could pass by deleting all keys.
-        if store.get(&format!("{PREFIX}name")).is_none() {
-            return Err(format!("The code has deleted {PREFIX}name, but a cache only reads."));
+        let name = format!("{PREFIX}name");
+        if store.get(&name).is_none() {
+            return Flaw::of(
+                None,
+                &name,
+                format!("The code has deleted {name}, but a cache only reads."),
+            );
         }
         for (client, cache) in &self.caches {
             for (key, entry) in store.entries.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
                 if cache.get(key) != Some(&entry.value) {
-                    return Err(format!(
+                    let sentence = format!(
                         "A change is missed: {key} is {} since revision {}, but {client}'s cache \
                          has {}.",
                         quoted(&entry.value),
                         entry.mod_revision,
                         cache.get(key).map_or("no such key".to_owned(), |value| quoted(value))
-                    ));
+                    );
+                    return Flaw::of(Some(*client), key, sentence);
                 }
             }
-            if let Some(key) = cache.keys().find(|key| store.get(key).is_none()) {
-                return Err(format!(
-                    "A deletion is missed: {client}'s cache has {key}, but the store has not."
-                ));
+            for key in cache.keys() {
+                let has = format!("{client}'s cache has {key}");
+                if !key.starts_with(PREFIX) {
+                    return Flaw::of(
+                        Some(*client),
+                        key,
+                        format!("A key is too many: {has}, outside of {PREFIX}."),
+                    );
+                }
+                if store.get(key).is_none() {
+                    let sentence = format!("A deletion is missed: {has}, but the store has not.");
+                    return Flaw::of(Some(*client), key, sentence);
+                }
             }
             if !self.watching.contains(client) {
-                return Err(format!("{client} reads all keys again and again: use a watch."));
+                let sentence = format!("{client} reads all keys again and again: use a watch.");
+                return Err(Flaw { sentence, client: Some(*client), key: None });
             }
         }
         Ok(())

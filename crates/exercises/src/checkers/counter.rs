@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Call, Calls, Check, Checker, Occasion, Plan, RECIPES};
+use super::{Call, Calls, Check, Checker, Occasion, Plan};
 use crate::sandbox::Argument;
 use crate::schedule::Aim::{self, Request};
 use crate::store::{Store, Write};
@@ -18,7 +18,7 @@ pub(super) struct Counter {
 impl Checker for Counter {
     fn plan(&self) -> Plan {
         let aims = &[Aim::Write(1), Aim::Write(2), Aim::Write(3), Request(1), Request(2)];
-        Plan { function: "increment", calls: Calls::Repeated, withheld: RECIPES, aims }
+        Plan { subject: KEY, shown: &[KEY], ..Plan::new("increment", Calls::Repeated, aims) }
     }
 
     fn writes(&mut self, occasion: Occasion) -> Vec<Write> {

@@ -26,17 +26,15 @@ impl Disk {
     fn write(&mut self, call: Call, text: String) -> Check {
         let client = call.client;
         let change = format!("{client} writes {} over {}", quoted(&text), quoted(&self.text));
-        match text.strip_prefix(&self.text) {
+        let before = std::mem::replace(&mut self.text, text);
+        match self.text.strip_prefix(&before) {
             None => Err(format!("A word is lost: {change}, and the disk accepts it.")),
             Some("") => Ok(()),
             Some(added) if added != word(call) => Err(format!("A wrong word is added: {change}.")),
             Some(_) if !self.written.insert(call) => {
                 Err(format!("A word is added twice: {change}."))
             }
-            Some(_) => {
-                self.text = text;
-                Ok(())
-            }
+            Some(_) => Ok(()),
         }
     }
 }
@@ -55,7 +53,11 @@ impl Checker for Disk {
             Request(7),
             Request(8),
         ];
-        Plan { function: "append", calls: Calls::Abandoned, withheld: &[], aims }
+        Plan {
+            withheld: &[],
+            resource: Some("disk"),
+            ..Plan::new("append", Calls::Abandoned, aims)
+        }
     }
 
     fn begin(&mut self, call: Call) -> Vec<Argument> {
@@ -76,6 +78,11 @@ impl Checker for Disk {
             self.write(call, text)?;
         }
         Ok(Ok(self.text.clone()))
+    }
+
+    fn resource(&self) -> Vec<String> {
+        let token = (self.highest_token > 0.0).then(|| format!("token {}", self.highest_token));
+        [quoted(&self.text)].into_iter().chain(token).collect()
     }
 
     fn returned(&mut self, call: Call, _: Option<bool>, _: &Store) -> Check {

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Call, Calls, Check, Checker, Plan, RECIPES, ToolResult};
+use super::{Call, Calls, Check, Checker, Plan, ToolResult};
 use crate::sandbox::{Argument, Client, Tool};
 use crate::schedule::Aim::{self, Request, Write};
 use crate::store::Store;
 
 #[derive(Default)]
 pub(super) struct Lock {
-    working: Option<Client>,
+    working: Vec<Client>,
     worked: BTreeSet<Call>,
 }
 
@@ -28,7 +28,7 @@ impl Checker for Lock {
             Request(6),
             Request(7),
         ];
-        Plan { function: "withLock", calls: Calls::Abandoned, withheld: RECIPES, aims }
+        Plan { resource: Some("work"), ..Plan::new("withLock", Calls::Abandoned, aims) }
     }
 
     fn begin(&mut self, call: Call) -> Vec<Argument> {
@@ -37,14 +37,15 @@ impl Checker for Lock {
 
     fn tool(&mut self, call: Call, _: Tool) -> Check<ToolResult> {
         let client = call.client;
+        self.working.push(client);
         if !self.worked.insert(call) {
             return Err(format!("{client} calls work() twice in one call of withLock."));
         }
-        match self.working.replace(client) {
-            Some(other) => Err(format!(
+        match self.working[..] {
+            [other, _, ..] => Err(format!(
                 "Two clients hold the lock: {client} begins to work while {other} still works."
             )),
-            None => Ok(Ok("done".to_owned())),
+            _ => Ok(Ok("done".to_owned())),
         }
     }
 
@@ -53,7 +54,11 @@ impl Checker for Lock {
     }
 
     fn tool_ended(&mut self, client: Client) {
-        self.working.take_if(|working| *working == client);
+        self.working.retain(|working| *working != client);
+    }
+
+    fn resource(&self) -> Vec<String> {
+        self.working.iter().map(|client| format!("{client} works")).collect()
     }
 
     fn crashed(&mut self, client: Client) {
@@ -61,7 +66,7 @@ impl Checker for Lock {
     }
 
     fn returned(&mut self, call: Call, _: Option<bool>, _: &Store) -> Check {
-        match self.worked.contains(&call) && self.working != Some(call.client) {
+        match self.worked.contains(&call) && !self.working.contains(&call.client) {
             true => Ok(()),
             false => Err(format!("{}'s call returns before its work is done.", call.client)),
         }

@@ -10,10 +10,10 @@ mod queue;
 mod registration;
 mod transfer;
 
-use coracle_lessons::exercise::Checker as Kind;
+use coracle_lessons::exercise::{Checker as Kind, Exercise, Fault};
 
 use crate::sandbox::{Argument, CacheChange, Client, Tool};
-use crate::schedule::Aim;
+use crate::schedule::{Aim, Schedule};
 use crate::store::{Store, Write};
 
 /// An error is the sentence about the broken property.
@@ -33,6 +33,32 @@ pub(crate) struct Plan {
     pub(crate) withheld: &'static [&'static str],
     /// The places for outages, the most revealing first.
     pub(crate) aims: &'static [Aim],
+    /// The key or the prefix that the exercise is about, or nothing.
+    pub(crate) subject: &'static str,
+    /// The keys whose values the picture shows at every revision.
+    pub(crate) shown: &'static [&'static str],
+    /// The name of the picture's lane for the tools.
+    pub(crate) resource: Option<&'static str>,
+}
+
+impl Plan {
+    fn new(function: &'static str, calls: Calls, aims: &'static [Aim]) -> Plan {
+        Plan { function, calls, withheld: RECIPES, aims, subject: "", shown: &[], resource: None }
+    }
+}
+
+/// What is wrong at the end of a run.
+pub(crate) struct Flaw {
+    pub(crate) sentence: String,
+    pub(crate) client: Option<Client>,
+    /// The key whose last change helps to explain it.
+    pub(crate) key: Option<String>,
+}
+
+impl Flaw {
+    fn of(client: Option<Client>, key: &str, sentence: String) -> Result<(), Flaw> {
+        Err(Flaw { sentence, client, key: Some(key.to_owned()) })
+    }
 }
 
 /// How each client calls the function.
@@ -44,7 +70,7 @@ pub(crate) enum Calls {
     Abandoned,
     /// Once, and again after a crash.
     Worker,
-    /// Once. The call need not return, and a crashed client stays down.
+    /// Once. The call need not return, and a crashed client stays down unless it is restarted.
     Service,
 }
 
@@ -75,6 +101,9 @@ pub(crate) enum Occasion {
 pub(crate) trait Checker {
     fn plan(&self) -> Plan;
 
+    /// Is called before the run begins.
+    fn prepare(&mut self, _schedule: &Schedule) {}
+
     /// Returns the call's arguments after the etcd client.
     fn begin(&mut self, call: Call) -> Vec<Argument>;
 
@@ -98,6 +127,11 @@ pub(crate) trait Checker {
 
     fn tool_ended(&mut self, _client: Client) {}
 
+    /// The state of [`Plan::resource`] in a few short lines.
+    fn resource(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     fn cached(&mut self, _client: Client, _change: CacheChange) {}
 
     fn watches(&mut self, _client: Client) {}
@@ -107,25 +141,28 @@ pub(crate) trait Checker {
         false
     }
 
-    /// Any fault has hit this client, or the nodes.
+    /// A fault other than its own crash has hit this client, or the nodes.
     fn disturbed(&mut self, _client: Client) {}
 
     fn crashed(&mut self, _client: Client) {}
 
+    /// A restarted service has had the time for a few requests.
+    fn settled(&mut self, _client: Client) {}
+
     /// Is called when all faults have ended, and the clients have had time to recover.
-    fn finish(&self, _store: &Store) -> Check {
+    fn finish(&self, _store: &Store) -> Result<(), Flaw> {
         Ok(())
     }
 }
 
-pub(crate) fn new(kind: Kind, schedule: u32) -> Box<dyn Checker> {
-    match kind {
+pub(crate) fn new(exercise: &Exercise) -> Box<dyn Checker> {
+    match exercise.checker {
         Kind::Counter => Box::<counter::Counter>::default(),
-        Kind::Transfer => Box::new(transfer::Bank::new(schedule)),
+        Kind::Transfer => Box::new(transfer::Bank::new()),
         Kind::Registration => Box::<registration::Registry>::default(),
         Kind::Lock => Box::<lock::Lock>::default(),
         Kind::Fencing => Box::<fencing::Disk>::default(),
         Kind::Cache => Box::<cache::Caches>::default(),
-        Kind::Queue => Box::<queue::Queue>::default(),
+        Kind::Queue => Box::new(queue::Queue::new(exercise.faults.contains(&Fault::ClientCrashes))),
     }
 }

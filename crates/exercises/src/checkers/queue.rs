@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Calls, Check, Checker, NO_SUCH_TOOL, Occasion, Plan, RECIPES, ToolResult};
+use super::{Call, Calls, Check, Checker, Flaw, NO_SUCH_TOOL, Occasion, Plan, ToolResult};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Client, Tool};
 use crate::schedule::Aim::{self, Request};
@@ -19,10 +19,28 @@ struct Job {
     stored_at: Option<i64>,
 }
 
+struct Running {
+    client: Client,
+    job: &'static str,
+}
+
 #[derive(Default)]
 pub(super) struct Queue {
     jobs: BTreeMap<&'static str, Job>,
+    running: Vec<Running>,
     has_faults: bool,
+    /// If so, a worker must not leave a job to another one.
+    can_crash: bool,
+}
+
+impl Queue {
+    pub(super) fn new(can_crash: bool) -> Queue {
+        Queue { can_crash, ..Queue::default() }
+    }
+}
+
+fn left_job(store: &Store) -> Option<String> {
+    JOBS.into_iter().map(|name| format!("/jobs/{name}")).find(|key| store.get(key).is_some())
 }
 
 impl Checker for Queue {
@@ -39,7 +57,7 @@ impl Checker for Queue {
             Request(1),
             Request(3),
         ];
-        Plan { function: "drain", calls: Calls::Worker, withheld: RECIPES, aims }
+        Plan { resource: Some("run"), ..Plan::new("drain", Calls::Worker, aims) }
     }
 
     fn writes(&mut self, occasion: Occasion) -> Vec<Write> {
@@ -57,11 +75,34 @@ impl Checker for Queue {
         self.has_faults = true;
     }
 
+    fn crashed(&mut self, client: Client) {
+        self.has_faults = true;
+        self.running.retain(|running| running.client != client);
+    }
+
+    fn tool_ended(&mut self, client: Client) {
+        if let Some(first) = self.running.iter().position(|running| running.client == client) {
+            self.running.remove(first);
+        }
+    }
+
+    fn resource(&self) -> Vec<String> {
+        self.running.iter().map(|Running { client, job }| format!("{client}: {job}")).collect()
+    }
+
+    fn returned(&mut self, Call { client, .. }: Call, _: Option<bool>, store: &Store) -> Check {
+        match left_job(store).filter(|_| self.can_crash) {
+            Some(key) => Err(format!("A job is left: {client} returns, but {key} still exists.")),
+            None => Ok(()),
+        }
+    }
+
     fn tool(&mut self, Call { client, .. }: Call, tool: Tool) -> Check<ToolResult> {
         let Tool::Run { job } = tool else { return Err(NO_SUCH_TOOL.to_owned()) };
         let Some(name) = JOBS.into_iter().find(|name| *name == job) else {
             return Err(format!("There is no job {}: pass the value of its key.", quoted(&job)));
         };
+        self.running.push(Running { client, job: name });
         let results = &mut self.jobs.entry(name).or_default().results;
         if !results.is_empty() && !self.has_faults {
             return Err(format!("A job runs twice without a fault: {client} repeats {name}."));
@@ -79,6 +120,9 @@ impl Checker for Queue {
             if !job.results.contains(&entry.value) {
                 return Err(format!("{key} is {}, which no run returned.", quoted(&entry.value)));
             }
+            if entry.lease != 0 {
+                return Err(format!("A result will be lost: {key} ends with its lease."));
+            }
             let first = *job.stored_at.get_or_insert(entry.mod_revision);
             if first != entry.mod_revision {
                 return Err(format!(
@@ -90,17 +134,19 @@ impl Checker for Queue {
         Ok(())
     }
 
-    fn finish(&self, store: &Store) -> Check {
+    fn finish(&self, store: &Store) -> Result<(), Flaw> {
+        if let Some(key) = left_job(store) {
+            let sentence =
+                format!("A job is left: all workers have returned, but {key} still exists.");
+            return Flaw::of(None, &key, sentence);
+        }
         for name in JOBS {
-            if store.get(&format!("/jobs/{name}")).is_some() {
-                return Err(format!(
-                    "A job is left: all workers have returned, but /jobs/{name} still exists."
-                ));
-            }
-            if store.get(&format!("/results/{name}")).is_none() {
-                return Err(format!(
-                    "A job is lost: /jobs/{name} is gone, but /results/{name} does not exist."
-                ));
+            let job = format!("/jobs/{name}");
+            let result = format!("/results/{name}");
+            if store.get(&result).is_none() {
+                let sentence =
+                    format!("A job is lost: {job} is gone, but {result} does not exist.");
+                return Flaw::of(None, &job, sentence);
             }
         }
         Ok(())

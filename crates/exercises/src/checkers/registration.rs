@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Calls, Check, Checker, Plan, RECIPES};
+use super::{Call, Calls, Check, Checker, Flaw, Plan};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Client};
 use crate::schedule::Aim::{Request, Write};
@@ -16,6 +16,9 @@ struct Service {
     was_listed: bool,
     is_disturbed: bool,
     is_dead: bool,
+    has_crashed: bool,
+    /// From a crash until shortly after the restart, the former lease may take the key with it.
+    is_starting: bool,
 }
 
 #[derive(Default)]
@@ -35,11 +38,11 @@ impl Checker for Registry {
     fn plan(&self) -> Plan {
         // The third write is the first one after a loss, so two faults hit the same service.
         let aims = &[Write(2), Write(3), Write(1), Request(1), Request(2)];
-        Plan { function: "register", calls: Calls::Service, withheld: RECIPES, aims }
+        Plan::new("register", Calls::Service, aims)
     }
 
     fn begin(&mut self, Call { client, .. }: Call) -> Vec<Argument> {
-        self.services.entry(client).or_default();
+        self.services.entry(client).or_default().is_dead = false;
         vec![Argument::Value(key(client).into()), Argument::Value(address(client).into())]
     }
 
@@ -48,16 +51,30 @@ impl Checker for Registry {
     }
 
     fn crashed(&mut self, client: Client) {
-        self.services.entry(client).or_default().is_dead = true;
+        let service = self.services.entry(client).or_default();
+        service.is_dead = true;
+        service.is_starting = true;
+        service.has_crashed = true;
+    }
+
+    fn settled(&mut self, client: Client) {
+        self.services.entry(client).or_default().is_starting = false;
     }
 
     fn changed(&mut self, store: &Store) -> Check {
         for (&client, service) in &mut self.services {
             let key = key(client);
             let is_listed = store.get(&key).is_some();
-            if service.was_listed && !is_listed && !service.is_disturbed {
+            if let Some(value) = store.get(&key).filter(|value| *value != address(client)) {
+                return Err(format!("{key} is {}, and not the service's address.", quoted(value)));
+            }
+            if service.was_listed && !is_listed && !service.is_disturbed && !service.is_starting {
+                let state = match service.has_crashed {
+                    true => format!("{client} runs again after its restart"),
+                    false => format!("no fault hit {client}"),
+                };
                 return Err(format!(
-                    "A healthy service has lost its key: no fault hit {client}, but {key} is gone."
+                    "A healthy service has lost its key: {state}, but {key} is gone."
                 ));
             }
             service.was_listed = is_listed;
@@ -65,10 +82,10 @@ impl Checker for Registry {
         Ok(())
     }
 
-    fn finish(&self, store: &Store) -> Check {
+    fn finish(&self, store: &Store) -> Result<(), Flaw> {
         for (&client, service) in &self.services {
             let key = key(client);
-            return Err(match store.get(&key) {
+            let sentence = match store.get(&key) {
                 Some(_) if service.is_dead => {
                     format!("A dead service stays listed: {client} has crashed, but {key} remains.")
                 }
@@ -76,11 +93,9 @@ impl Checker for Registry {
                     "A living service is not listed: {client} runs and reaches etcd, but {key} is \
                      missing."
                 ),
-                Some(value) if value != address(client) => {
-                    format!("{key} is {}, and not the service's address.", quoted(value))
-                }
                 _ => continue,
-            });
+            };
+            return Flaw::of(Some(client), &key, sentence);
         }
         Ok(())
     }

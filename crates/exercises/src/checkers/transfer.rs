@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Calls, Check, Checker, Occasion, Plan, RECIPES};
+use super::{Call, Calls, Check, Checker, Occasion, Plan};
 use crate::sandbox::Argument;
 use crate::schedule::Aim::{self, Request};
+use crate::schedule::Schedule;
 use crate::store::{Store, Write};
 
 const ACCOUNTS: [&str; 3] = ["/accounts/a", "/accounts/b", "/accounts/c"];
@@ -21,6 +22,8 @@ const ORDERS: [Order; 7] = [
     Order { from: 1, to: 0, amount: 45 },
     Order { from: 2, to: 0, amount: 15 },
 ];
+/// A rival changes both accounts of the first order, and leaves enough money for it.
+const RIVAL_ORDER: Order = Order { from: 1, to: 0, amount: 2 };
 
 type Balances = [i64; ACCOUNTS.len()];
 
@@ -48,22 +51,29 @@ struct Transfer {
 
 pub(super) struct Bank {
     next_order: usize,
+    has_rival: bool,
     balances: Balances,
     /// The calls that have not returned, also those of crashed clients.
     open: BTreeMap<Call, Transfer>,
 }
 
 impl Bank {
-    pub(super) fn new(schedule: u32) -> Bank {
+    pub(super) fn new() -> Bank {
         let balances = [OPENING; ACCOUNTS.len()];
-        Bank { next_order: schedule as usize, balances, open: BTreeMap::new() }
+        Bank { next_order: 0, has_rival: false, balances, open: BTreeMap::new() }
     }
 }
 
 impl Checker for Bank {
     fn plan(&self) -> Plan {
         let aims = &[Aim::Write(1), Request(1), Request(3), Aim::Write(2), Request(4)];
-        Plan { function: "transfer", calls: Calls::Abandoned, withheld: RECIPES, aims }
+        let plan = Plan::new("transfer", Calls::Abandoned, aims);
+        Plan { subject: "/accounts/", shown: &ACCOUNTS, ..plan }
+    }
+
+    fn prepare(&mut self, schedule: &Schedule) {
+        self.next_order = schedule.number as usize;
+        self.has_rival = schedule.rival.is_some();
     }
 
     fn writes(&mut self, occasion: Occasion) -> Vec<Write> {
@@ -74,7 +84,11 @@ impl Checker for Bank {
     }
 
     fn begin(&mut self, call: Call) -> Vec<Argument> {
-        let order = ORDERS[self.next_order % ORDERS.len()];
+        let order = match (self.has_rival, call.client.0) {
+            (true, 0) => ORDERS[0],
+            (true, _) => RIVAL_ORDER,
+            (false, _) => ORDERS[self.next_order % ORDERS.len()],
+        };
         self.next_order += 1;
         let Order { from, to, amount } = order;
         let may_refuse = self.balances[from] < amount;
@@ -122,6 +136,7 @@ impl Checker for Bank {
             Some(false) if !transfer.may_refuse => "false, but the account had enough money",
             Some(_) => return Ok(()),
         };
-        Err(format!("{}'s transfer of {} returns {wrong}.", call.client, transfer.order.amount))
+        let amount = transfer.order.amount;
+        Err(format!("The result is wrong: {}'s transfer of {amount} returns {wrong}.", call.client))
     }
 }

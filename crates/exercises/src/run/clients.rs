@@ -1,16 +1,21 @@
 //! Starts the clients, calls the student's function, and handles what the code does.
 
-use coracle_lessons::exercise::{EventKind, Failure};
+use std::collections::BTreeMap;
 
-use super::{Checked, Due, PATIENCE, Run, broken};
+use coracle_lessons::exercise::Failure;
+
+use super::{Checked, Due, HeldWrite, PATIENCE, Run, broken};
 use crate::checkers::{Call, Calls};
 use crate::cluster::NODES;
+use crate::event::{Course, Kind, Lane, Words};
 use crate::sandbox::{Client, Input, Limit, Output, Tool};
 use crate::schedule::{Aim, Effect};
-use crate::{Millis, describe};
+use crate::{Millis, describe, label};
 
 /// The least time of a message between a client and a node. A client may need twice as long.
 const DELAY: Millis = 10;
+/// The time between the starts of clients in a script. It is enough for two requests.
+const STAGGER: Millis = 100;
 const DISK_TIME: Millis = 40;
 const WORK_TIME: Millis = 200;
 /// The outputs of all clients in a run. Each timer causes one.
@@ -28,13 +33,30 @@ pub(super) enum Stage {
 pub(super) struct Process {
     pub(super) stage: Stage,
     pub(super) round: usize,
+    /// The number of its calls in this run.
+    pub(super) rounds: usize,
+    pub(super) writes: usize,
     pub(super) delay: Millis,
     pub(super) is_up: bool,
+    pub(super) has_crashed: bool,
     pub(super) is_cut: bool,
+    /// The calls of tools whose answers are not recorded yet, by their IDs.
+    pub(super) tools: BTreeMap<u32, Pending>,
     pub(super) has_used_tool: bool,
     /// During a pause, the inputs that wait for its end.
     pub(super) held: Option<Vec<Input>>,
     timer: Option<Millis>,
+}
+
+pub(super) struct ToolCall {
+    id: u32,
+    tool: Tool,
+    line: Option<u32>,
+}
+
+pub(super) struct Pending {
+    answer: Words,
+    line: Option<u32>,
 }
 
 impl Process {
@@ -51,15 +73,21 @@ impl Run {
     pub(super) fn add_clients(&mut self) {
         for client in (0..self.schedule.clients).map(Client) {
             let delay = DELAY + self.random_below(DELAY);
-            self.processes.push(Process { delay, ..Process::default() });
-            let wait = client.0 as Millis * self.random_below(DELAY);
-            self.after(wait, Due::Start(client));
+            let rounds = match self.plan.calls {
+                Calls::Repeated | Calls::Abandoned => self.own_rounds(client),
+                Calls::Worker | Calls::Service => 1,
+            };
+            self.processes.push(Process { delay, rounds, ..Process::default() });
+            let gap = if self.schedule.is_staggered { STAGGER } else { self.random_below(DELAY) };
+            self.after(client.0 as Millis * gap, Due::Start(client));
         }
     }
 
     pub(super) fn start(&mut self, client: Client) -> Checked {
         self.processes[client.0].is_up = true;
-        self.show_state(client.number(), "", 0);
+        if self.processes[client.0].has_crashed {
+            self.tell(client, Kind::Recovery, "starts again");
+        }
         let start = Input::Start {
             code: self.code.clone(),
             seed: self.random_below(u32::MAX),
@@ -75,20 +103,17 @@ impl Run {
         Call { client, round: self.processes[client.0].round }
     }
 
-    fn call_next(&mut self, client: Client) {
+    pub(super) fn call_next(&mut self, client: Client) {
         let call = self.call_of(client);
-        let rounds = match self.plan.calls {
-            Calls::Repeated | Calls::Abandoned => self.schedule.rounds,
-            Calls::Worker | Calls::Service => 1,
-        };
-        if call.round >= rounds {
+        if call.round >= self.processes[client.0].rounds {
             self.processes[client.0].stage = Stage::Finished;
             return;
         }
         self.processes[client.0].stage = Stage::Calling;
         let name = self.plan.function;
         let given = self.checker.begin(call);
-        self.note(&format!("{client} calls {}", describe::call(name, &given)));
+        let words = describe::call(client, name, &given, self.plan.subject);
+        self.record_of(client, Kind::Call, words, None);
         self.after(0, Due::Input(client, Input::Call { name, given }));
     }
 
@@ -101,8 +126,11 @@ impl Run {
             return Ok(());
         }
         process.timer = None;
-        if matches!(input, Input::ToolResult { .. }) {
+        self.acting = Some(client);
+        if let Input::ToolResult { id, .. } = input {
+            self.record_tool_answer(client, id);
             self.checker.tool_ended(client);
+            self.record_resource();
         }
         let outputs = self.sandboxes.deliver(client, self.now, &input).ok_or_else(|| {
             broken("The code has replaced a built-in function that the client needs.".to_owned())
@@ -111,35 +139,43 @@ impl Run {
         for output in outputs {
             self.take_output(client, output)?;
         }
-        match self.counts.outputs > OUTPUTS_MAX {
-            true => Err(stopped(Limit::Outputs, self.journal.last_line(client))),
-            false => Ok(()),
+        if self.counts.outputs > OUTPUTS_MAX {
+            return Err(stopped(Limit::Outputs, self.journal.last_line(client)));
         }
+        self.acting = None;
+        Ok(())
     }
 
-    pub(super) fn take_output(&mut self, client: Client, output: Output) -> Checked {
+    fn take_output(&mut self, client: Client, output: Output) -> Checked {
         match output {
-            Output::Request(request) => {
-                let line = request.line;
-                self.request(client, request).map_err(|sentence| Failure { sentence, line })?;
-            }
+            Output::Request(request) => self.request(client, &request)?,
             Output::Cancel { id } => self.cancel(client, id),
-            Output::Tool { id, tool, line } => self.use_tool(client, id, tool, line)?,
+            Output::Tool { id, tool, line } => {
+                let call = ToolCall { id, tool, line };
+                let aim = Aim::BeforeDiskWriteOf(client);
+                match matches!(call.tool, Tool::Write { .. }) && self.pauses_before(client, aim) {
+                    true => {
+                        self.after(self.beyond_leases(), Due::Write(client, HeldWrite::Disk(call)))
+                    }
+                    false => self.use_tool(client, call)?,
+                }
+            }
             Output::Cache { change, line } => {
-                let text = format!("{client}: {}", describe::cache_change(&change));
-                self.journal.add(self.now, EventKind::Request, &text, line);
+                let words = describe::cache_change(&change, self.plan.subject).sent_by(client);
+                self.record_of(client, Kind::Cache, words, line);
                 self.checker.cached(client, change);
             }
             Output::Log { text, line } => {
-                self.journal.add(self.now, EventKind::Log, &format!("{client} logs: {text}"), line);
+                let words = Words::about(client, &format!("logs: {text}"));
+                self.record_of(client, Kind::Log, words, line);
             }
             Output::Rejected { text, line } => {
-                self.journal.add(
-                    self.now,
-                    EventKind::Request,
-                    &format!("{client} gets {text}"),
-                    line,
-                );
+                let words = Words::new(&format!("{client} gets {text}"), &text);
+                self.record_of(client, Kind::Error, words, line);
+            }
+            Output::Locked { token, line } => {
+                let words = Words::about(client, &format!("has the lock, token {token}"));
+                self.record_of(client, Kind::Note, words, line);
             }
             Output::Returned { value } => self.take_return(client, value)?,
             Output::Threw { text, line } => {
@@ -159,45 +195,72 @@ impl Run {
             return Ok(());
         }
         let shown = value.map(|value| format!(" {value}")).unwrap_or_default();
-        self.note(&format!("{client}'s call returns{shown}"));
-        self.checker.returned(self.call_of(client), value, &self.store).map_err(broken)?;
+        let text = format!("{client}'s call returns{shown}");
+        let words = Words::new(&text, &format!("the call returns{shown}"));
+        self.record_of(client, Kind::Return, words, None);
+        if let Err(sentence) = self.checker.returned(self.call_of(client), value, &self.store) {
+            if let [only] = self.plan.shown {
+                self.journal.suspect(only);
+            }
+            return Err(broken(sentence));
+        }
         self.processes[client.0].round += 1;
+        self.note_return(client);
         self.call_next(client);
         Ok(())
     }
 
-    fn use_tool(&mut self, client: Client, id: u32, tool: Tool, line: Option<u32>) -> Checked {
-        if matches!(tool, Tool::Write { .. }) && self.pauses_before_write(client) {
-            self.after(self.beyond_leases(), Due::Output(client, Output::Tool { id, tool, line }));
-            return Ok(());
-        }
+    pub(super) fn use_tool(&mut self, client: Client, call: ToolCall) -> Checked {
+        let ToolCall { id, tool, line } = call;
         self.processes[client.0].has_used_tool = true;
         self.counts.tools += 1;
-        let duration = match tool {
-            Tool::Read { .. } | Tool::Write { .. } => DISK_TIME,
-            _ if self.schedule.has_long_work && self.counts.tools == 1 => {
-                // Code without leases may have a timeout of its own.
-                let long = if self.longest_lease == 0 { PATIENCE } else { self.beyond_leases() };
-                self.calm_from = self.calm_from.max(self.now + long);
-                self.note(&format!("This time, {client} needs {long} ms"));
-                long
-            }
-            _ => WORK_TIME,
-        };
-        let row = self.journal.begin(self.now, client, &describe::tool(&tool), line);
+        let effect = self.schedule.take(&[Aim::Tool(self.counts.tools)]);
+        let is_disk = matches!(tool, Tool::Read { .. } | Tool::Write { .. });
+        let duration = if is_disk { DISK_TIME } else { self.work_time(client, effect) };
+        let is_write = matches!(tool, Tool::Write { .. });
+        let text = describe::tool(&tool);
+        let kind = Kind::Request { to: Lane::Resource, course: Course::Direct };
+        self.record_of(client, kind, Words::new(&text, &label::tool(&tool)).sent_by(client), line);
         let result = self.checker.tool(self.call_of(client), tool);
-        let outcome = match &result {
-            Ok(Ok(value)) => describe::quoted(value),
-            Ok(Err(refusal)) => format!("refused: {refusal}"),
-            Err(_) => "breaks the rule".to_owned(),
-        };
-        self.journal.end(Some(row), self.now + duration, &outcome);
+        self.record_resource();
+        let result = result.inspect_err(|_| self.journal.blame_last());
         let result = result.map_err(|sentence| Failure { sentence, line })?;
+        let answer = Words::same(&match &result {
+            Ok(_) if is_write => "OK".to_owned(),
+            Ok(value) => describe::quoted(value),
+            Err(refusal) => format!("refused: {refusal}"),
+        });
+        let answer = answer.answering(client, &text);
+        self.processes[client.0].tools.insert(id, Pending { answer, line });
+        // The disk acts at once, and its answer must not stand below a later state of it.
+        if is_disk {
+            self.record_tool_answer(client, id);
+        }
         self.after(duration, Due::Input(client, Input::ToolResult { id, result }));
-        if let Some(Effect::Outage(outage)) = self.schedule.take(&[Aim::Tool(self.counts.tools)]) {
+        if let Some(Effect::Outage(outage)) = effect {
             self.strike(client, outage);
         }
         Ok(())
+    }
+
+    fn work_time(&mut self, client: Client, effect: Option<Effect>) -> Millis {
+        let long = match effect {
+            Some(Effect::Lasts(time)) => time,
+            _ if !self.schedule.has_long_work || self.counts.tools > 1 => return WORK_TIME,
+            // Code without leases may have a timeout of its own.
+            _ if self.longest_lease == 0 => PATIENCE,
+            _ => self.beyond_leases(),
+        };
+        self.calm_from = self.calm_from.max(self.now + long);
+        self.tell(client, Kind::Note, &format!("needs {} s this time", long / 1000));
+        long
+    }
+
+    fn record_tool_answer(&mut self, client: Client, id: u32) {
+        if let Some(Pending { answer, line }) = self.processes[client.0].tools.remove(&id) {
+            let kind = Kind::Answer { from: Lane::Resource, is_lost: false };
+            self.record_of(client, kind, answer, line);
+        }
     }
 }
 

@@ -5,24 +5,27 @@
 
 mod clients;
 mod outages;
+mod record;
 mod requests;
+mod rival;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use coracle_core::platform::SplitMix64;
-use coracle_lab::protocol::NodeNumber;
-use coracle_lessons::exercise::{CODE_BYTES_MAX, EventKind, Exercise, Failure, Verdict};
+use coracle_lessons::exercise::{CODE_BYTES_MAX, Exercise, Failure, Verdict};
 
-use self::clients::{Process, Stage};
+use self::clients::{Process, Stage, ToolCall};
 use self::outages::Change;
 use self::requests::Connection;
+use self::rival::Contest;
 use crate::Millis;
-use crate::checkers::{self, Calls, Checker, Occasion, Plan};
+use crate::checkers::{self, Calls, Checker, Flaw, Occasion, Plan};
 use crate::cluster::{Cluster, Seen};
 use crate::describe::clipped;
 use crate::diagram::diagram;
-use crate::journal::{Journal, LETTERS_MAX, State};
-use crate::sandbox::{Client, Input, Output, Sandboxes};
+use crate::event::LETTERS_MAX;
+use crate::journal::Journal;
+use crate::sandbox::{Client, Input, Sandboxes};
 use crate::schedule::Schedule;
 use crate::store::Store;
 
@@ -49,9 +52,14 @@ fn broken(sentence: String) -> Failure {
 enum Due {
     Start(Client),
     Input(Client, Input),
-    /// A write that a pause has held back.
-    Output(Client, Output),
+    /// A write that was held back goes on its way.
+    Write(Client, HeldWrite),
     Change(Change),
+}
+
+enum HeldWrite {
+    Request(Connection),
+    Disk(ToolCall),
 }
 
 /// What the clients have done so far, for aims and limits.
@@ -78,10 +86,19 @@ pub(crate) struct Run {
     processes: Vec<Process>,
     /// By the number of their call at the node.
     connections: BTreeMap<u64, Connection>,
+    /// The requests whose connections have ended, and which a node may still carry out.
+    abandoned: BTreeMap<u64, Connection>,
+    contest: Contest,
     counts: Counts,
     longest_lease: Millis,
     /// When the last fault so far ends.
     calm_from: Millis,
+    /// When the clients start. The student sees times from then on.
+    start: Millis,
+    /// The client whose code is running, or has broken a property.
+    acting: Option<Client>,
+    /// The state of the resource that the journal has.
+    resource: Vec<String>,
     journal: Journal,
 }
 
@@ -93,12 +110,14 @@ impl Run {
         number: u32,
         sandboxes: Sandboxes,
     ) -> Result<Run, &'static str> {
-        let checker = checkers::new(exercise.checker, number);
+        let mut checker = checkers::new(exercise);
         let plan = checker.plan();
+        let schedule = Schedule::new(number, exercise, plan.aims);
+        checker.prepare(&schedule);
         let mut run = Run {
             code: code.to_owned(),
             sandboxes,
-            schedule: Schedule::new(number, &exercise.faults, plan.aims),
+            schedule,
             checker,
             plan,
             random: SplitMix64(number.into()),
@@ -108,9 +127,14 @@ impl Run {
             store: Store::default(),
             processes: Vec::new(),
             connections: BTreeMap::new(),
+            abandoned: BTreeMap::new(),
+            contest: Contest::default(),
             counts: Counts::default(),
             longest_lease: 0,
             calm_from: 0,
+            start: 0,
+            acting: None,
+            resource: Vec::new(),
             journal: Journal::default(),
         };
         while run.cluster.leader().is_none() {
@@ -122,7 +146,12 @@ impl Run {
         run.let_nodes_answer();
         run.write(Occasion::Start);
         run.let_nodes_answer();
-        run.journal.start = run.now;
+        // The picture shows all first keys in one revision.
+        run.journal = Journal::default();
+        let first = std::mem::take(&mut run.store);
+        run.record_revision(first);
+        run.record_resource();
+        run.start = run.now;
         run.calm_from = run.now;
         Ok(run)
     }
@@ -131,30 +160,24 @@ impl Run {
         let mut failure = self.play().err();
         if let Some(Failure { sentence, line }) = &mut failure {
             *sentence = clipped(sentence, LETTERS_MAX);
-            self.journal.add(self.now, EventKind::Fault, "The check fails", *line);
+            self.record_failure(*line);
             self.let_nodes_answer();
         }
         self.journal.shorten();
         Verdict {
             runs: self.schedule.number + 1,
             failure,
-            events: self.journal.events(),
-            diagram: diagram(&self.journal, self.schedule.clients),
+            diagram: diagram(&self.journal, &self.plan, self.schedule.clients, self.start),
         }
     }
 
-    /// Runs the nodes without clients and checks, and records the results of open requests.
+    /// Runs the nodes without clients and checks, and records what open requests do.
     fn let_nodes_answer(&mut self) {
         let end = self.now + ANSWER_TIME;
         while self.cluster.due() <= end {
             self.now = self.cluster.due();
             for seen in self.cluster.advance(self.now) {
-                match seen {
-                    Seen::Revision(store) => self.store = store,
-                    Seen::Role { node, role, term } => self.show_state(node, role.name(), term),
-                    Seen::Reply { call, data } => self.record_reply(call, &data),
-                    Seen::Error { .. } => {}
-                }
+                self.record_seen(seen);
             }
         }
         self.now = end;
@@ -174,6 +197,7 @@ impl Run {
                 self.plan.function,
                 PATIENCE / 1000
             );
+            self.acting = Some(client);
             return Err(Failure { sentence, line: self.journal.last_line(client) });
         }
         self.schedule.strikes.clear();
@@ -185,7 +209,11 @@ impl Run {
         while self.now < end {
             self.step(end)?;
         }
-        self.checker.finish(&self.store).map_err(broken)
+        self.checker.finish(&self.store).map_err(|Flaw { sentence, client, key }| {
+            self.acting = client;
+            key.inspect(|key| self.journal.suspect(key));
+            broken(sentence)
+        })
     }
 
     fn unfinished(&self) -> Option<Client> {
@@ -206,10 +234,15 @@ impl Run {
         let timers = self.processes.iter().filter_map(Process::due);
         let times = timers.chain(self.agenda.keys().next().copied());
         self.now = times.fold(limit.min(self.cluster.due()), Millis::min).max(self.now);
-        for seen in self.cluster.advance(self.now) {
+        let mut all = self.cluster.advance(self.now).into_iter();
+        while let Some(seen) = all.next() {
             match seen {
-                Seen::Revision(store) => self.take_revision(store).map_err(broken)?,
-                Seen::Role { node, role, term } => self.show_state(node, role.name(), term),
+                Seen::Revision(store) => {
+                    if let Err(sentence) = self.take_revision(store) {
+                        all.for_each(|seen| self.record_seen(seen));
+                        return Err(broken(sentence));
+                    }
+                }
                 Seen::Reply { call, data } => self.take_reply(call, &data),
                 Seen::Error { call, code, message } => self.take_error(call, code, &message),
             }
@@ -218,7 +251,7 @@ impl Run {
             match due {
                 Due::Start(client) => self.start(client)?,
                 Due::Input(client, input) => self.deliver(client, input)?,
-                Due::Output(client, output) => self.take_output(client, output)?,
+                Due::Write(client, write) => self.release(client, write)?,
                 Due::Change(change) => self.change(change),
             }
         }
@@ -232,14 +265,22 @@ impl Run {
     }
 
     fn take_revision(&mut self, store: Store) -> Result<(), String> {
-        self.note(&format!("Revision {}: {}", store.revision, store.changes(&self.store)));
-        self.store = store;
-        if self.store.entries.len() > KEYS_MAX || self.store.bytes() > STORE_BYTES_MAX {
-            return Err(format!(
-                "The store may have {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes in an exercise."
-            ));
+        self.record_revision(store);
+        let checked =
+            match self.store.entries.len() > KEYS_MAX || self.store.bytes() > STORE_BYTES_MAX {
+                true => Err(format!(
+                    "The store may have {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes in an exercise."
+                )),
+                false => self.checker.changed(&self.store),
+            };
+        checked.inspect_err(|_| self.journal.blame_last())
+    }
+
+    fn release(&mut self, client: Client, write: HeldWrite) -> Checked {
+        match write {
+            HeldWrite::Request(connection) => self.submit(connection),
+            HeldWrite::Disk(call) => self.use_tool(client, call),
         }
-        self.checker.changed(&self.store)
     }
 
     fn write(&mut self, occasion: Occasion) {
@@ -252,13 +293,5 @@ impl Run {
 
     fn random_below(&mut self, bound: u32) -> u32 {
         self.random.below(bound.into()) as u32
-    }
-
-    fn note(&mut self, text: &str) {
-        self.journal.add(self.now, EventKind::Note, text, None);
-    }
-
-    fn show_state(&mut self, id: NodeNumber, name: &'static str, term: u64) {
-        self.journal.states.push(State { time: self.now, id, name, term });
     }
 }

@@ -1,16 +1,20 @@
 //! Crashes, pauses and cuts, and their ends.
 
 use coracle_lab::protocol::NodeNumber;
-use coracle_lessons::exercise::EventKind;
 
 use super::clients::Stage;
 use super::{Due, Run};
 use crate::Millis;
 use crate::checkers::{Calls, Occasion};
+use crate::event::Kind;
 use crate::sandbox::Client;
-use crate::schedule::{Aim, Effect, Outage, Strike};
+use crate::schedule::{Aim, Effect, Outage, Rival, Strike};
 
 const CLIENT_RESTART: Millis = 1_000;
+/// It is much shorter than the shortest lease.
+const SERVICE_RESTART: Millis = 300;
+/// The time in which a restarted service can make its first requests.
+const SETTLING: Millis = 500;
 /// It is long enough for the other nodes to elect a leader.
 const NODE_OUTAGE: Millis = 3_000;
 /// The time in which the leader notices an expired lease, and other clients act on that.
@@ -22,6 +26,9 @@ pub(super) enum Change {
     Begin(Client, Outage),
     Resume(Client),
     Reconnect(Client),
+    Settle(Client),
+    /// Contains the number of the hold.
+    EndHold(usize),
     Compact,
     RestartNode(NodeNumber),
     ReconnectNode(NodeNumber),
@@ -33,9 +40,8 @@ impl Run {
         self.longest_lease + AFTER_EXPIRY
     }
 
-    /// Records a fault. Without a client, it affects all of them.
-    pub(super) fn fault(&mut self, client: Option<Client>, text: &str, duration: Millis) {
-        self.journal.add(self.now, EventKind::Fault, text, None);
+    /// Notes that a fault lasts this long. Without a client, it affects all of them.
+    pub(super) fn disturb(&mut self, client: Option<Client>, duration: Millis) {
         self.calm_from = self.calm_from.max(self.now + duration);
         for each in (0..self.processes.len()).map(Client) {
             if client.is_none_or(|client| client == each) {
@@ -48,21 +54,27 @@ impl Run {
     /// the client can act on the answer, and the others hit its next request.
     pub(super) fn strike(&mut self, client: Client, outage: Outage) {
         let delay = match outage {
-            Outage::ClientCrash | Outage::Pause => self.processes[client.0].delay - 1,
+            Outage::ClientCrash | Outage::Restart | Outage::Pause => {
+                self.processes[client.0].delay - 1
+            }
             _ => 2 * self.processes[client.0].delay + 5,
         };
         self.calm_from = self.calm_from.max(self.now + delay);
         self.after(delay, Due::Change(Change::Begin(client, outage)));
     }
 
-    /// Begins a pause that is aimed at [`Aim::WriteAfterTool`]. The caller holds the write back.
-    pub(super) fn pauses_before_write(&mut self, client: Client) -> bool {
+    /// Begins a pause that is aimed at this write, or at [`Aim::WriteAfterTool`]. The caller holds
+    /// the write back.
+    pub(super) fn pauses_before(&mut self, client: Client, aim: Aim) -> bool {
         let process = &self.processes[client.0];
-        let pause = Strike { aim: Aim::WriteAfterTool, effect: Effect::Outage(Outage::Pause) };
-        let is_possible = process.has_used_tool && process.runs() && !process.is_cut;
-        let is_planned = is_possible && self.schedule.remove(pause);
+        let mut aims =
+            [aim].into_iter().chain(process.has_used_tool.then_some(Aim::WriteAfterTool));
+        let effect = Effect::Outage(Outage::Pause);
+        let is_possible = process.runs() && !process.is_cut;
+        let is_planned =
+            is_possible && aims.any(|aim| self.schedule.remove(Strike { aim, effect }));
         if is_planned {
-            self.note(&format!("{client} is about to write"));
+            self.tell(client, Kind::Note, "is about to write");
             self.begin(client, Outage::Pause);
         }
         is_planned
@@ -72,28 +84,30 @@ impl Run {
         match change {
             Change::Begin(client, outage) => self.begin(client, outage),
             Change::Resume(client) => {
-                self.note(&format!("{client} continues"));
-                self.show_state(client.number(), "", 0);
+                self.tell(client, Kind::Recovery, "continues");
                 for input in self.processes[client.0].held.take().unwrap_or_default() {
                     self.after(0, Due::Input(client, input));
                 }
             }
             Change::Reconnect(client) => {
-                self.note(&format!("{client} reaches the nodes again"));
-                self.show_state(client.number(), "", 0);
+                self.tell(client, Kind::Recovery, "reaches the nodes again");
                 self.processes[client.0].is_cut = false;
             }
+            Change::Settle(client) => self.checker.settled(client),
+            Change::EndHold(nth) => self.end_hold(nth),
             Change::Compact => {
-                let text = format!("Compaction up to revision {}", self.store.revision);
-                self.journal.add(self.now, EventKind::Fault, &text, None);
+                self.record(
+                    Kind::Fault,
+                    &format!("Compaction up to revision {}", self.store.revision),
+                );
                 self.cluster.compact(self.now);
             }
             Change::RestartNode(node) => {
-                self.note(&format!("Node {node} starts again"));
+                self.record(Kind::Note, &format!("Node {node} starts again"));
                 self.cluster.start(node, self.now);
             }
             Change::ReconnectNode(node) => {
-                self.note(&format!("Node {node} reaches the other nodes again"));
+                self.record(Kind::Note, &format!("Node {node} reaches the other nodes again"));
                 self.cluster.isolate(node, false);
             }
         }
@@ -106,20 +120,31 @@ impl Run {
         match (outage, leader) {
             (Outage::LeaderCrash, Some(leader)) => self.crash_node(leader),
             (Outage::LeaderCut, Some(leader)) => {
-                self.fault(
-                    None,
-                    &format!("Leader {leader} is cut from its followers"),
-                    NODE_OUTAGE,
-                );
+                self.record(Kind::Fault, &format!("Leader {leader} is cut from its followers"));
+                self.disturb(None, NODE_OUTAGE);
                 self.cluster.isolate(leader, true);
                 self.after(NODE_OUTAGE, Due::Change(Change::ReconnectNode(leader)));
             }
             (Outage::LeaderCrash | Outage::LeaderCut, None) => {}
             _ if !process.runs() || process.is_cut => {}
-            (Outage::ClientCrash, _) => self.crash_client(client),
+            (Outage::ClientCrash, _) => {
+                self.crash_client(client, CLIENT_RESTART);
+                if self.plan.calls != Calls::Service {
+                    self.after(CLIENT_RESTART, Due::Start(client));
+                }
+            }
+            (Outage::Restart, _) => {
+                self.crash_client(client, SERVICE_RESTART);
+                self.processes[client.0].round = 0;
+                self.after(SERVICE_RESTART, Due::Start(client));
+                self.after(SERVICE_RESTART + SETTLING, Due::Change(Change::Settle(client)));
+            }
             (Outage::Pause, _) => {
                 self.processes[client.0].held = Some(Vec::new());
                 self.keep_away(client, "paused", Change::Resume(client));
+                if self.schedule.rival == Some(Rival::InPauses) {
+                    self.call_rival();
+                }
             }
             (Outage::ClientCut | Outage::Compaction, _) => {
                 self.processes[client.0].is_cut = true;
@@ -134,9 +159,8 @@ impl Run {
 
     fn keep_away(&mut self, client: Client, state: &'static str, end: Change) {
         let duration = self.beyond_leases();
-        let text = format!("{client} is {state} for {} s", duration / 1000);
-        self.fault(Some(client), &text, duration);
-        self.show_state(client.number(), state, 0);
+        self.tell(client, Kind::Absence, &format!("is {state} for {} s", duration / 1000));
+        self.disturb(Some(client), duration);
         self.write(Occasion::Absence);
         self.after(duration, Due::Change(end));
     }
@@ -147,28 +171,31 @@ impl Run {
         }
     }
 
-    fn crash_client(&mut self, client: Client) {
-        self.fault(Some(client), &format!("{client} crashes"), CLIENT_RESTART);
-        self.show_state(client.number(), "down", 0);
-        self.journal.interrupt(client, self.now);
+    fn crash_client(&mut self, client: Client, duration: Millis) {
+        self.tell(client, Kind::Crash, "crashes");
+        self.calm_from = self.calm_from.max(self.now + duration);
         self.checker.crashed(client);
+        self.record_resource();
         self.disconnect(client);
+        self.journal.interrupt(client, self.now);
         // The next process must not receive the answers to this one.
         for dues in self.agenda.values_mut() {
-            dues.retain(|due| !matches!(due, Due::Input(to, _) if *to == client));
+            dues.retain(|due| match due {
+                Due::Input(to, _) | Due::Change(Change::Settle(to)) => *to != client,
+                _ => true,
+            });
         }
         let process = &mut self.processes[client.0];
         process.is_up = false;
+        process.has_crashed = true;
+        process.tools.clear();
         process.stage = Stage::Starting;
         process.round += usize::from(self.plan.calls == Calls::Abandoned);
-        if self.plan.calls != Calls::Service {
-            self.after(CLIENT_RESTART, Due::Start(client));
-        }
     }
 
     fn crash_node(&mut self, node: NodeNumber) {
-        self.fault(None, &format!("Leader {node} crashes"), NODE_OUTAGE);
-        self.show_state(node, "down", 0);
+        self.record(Kind::Fault, &format!("Leader {node} crashes"));
+        self.disturb(None, NODE_OUTAGE);
         self.cluster.crash(node);
         for call in self.calls_where(|it| it.node == node) {
             self.break_connection(call);

@@ -2,18 +2,22 @@
 
 use coracle_core::api::etcdserverpb::request_op::Request::RequestRange;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
-use coracle_core::api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest, WatchRequest};
+use coracle_core::api::etcdserverpb::{
+    LeaseGrantRequest, RangeRequest, TxnRequest, TxnResponse, WatchRequest,
+};
 use coracle_gateway::{ErrorForm, error_line, http_status};
 use coracle_lab::protocol::{Body, Method, NodeNumber};
-use coracle_lessons::exercise::EventKind;
+use coracle_lessons::exercise::Failure;
 
-use super::{Due, Run};
+use super::{Checked, Due, HeldWrite, Run};
 use crate::Millis;
 use crate::checkers::Occasion;
 use crate::cluster::NODES;
 use crate::describe::{self, decoded};
-use crate::journal::Flight;
-use crate::sandbox::{Client, Input, Output, Request};
+use crate::event::{Course, Kind, Lane, Words};
+use crate::journal::Exchange;
+use crate::label;
+use crate::sandbox::{Client, Input, Request};
 use crate::schedule::{Aim, Effect, Loss};
 
 const METHODS: [Method; 8] = [
@@ -44,17 +48,19 @@ pub(super) struct Connection {
     /// The fault that is aimed at it, until that happens.
     pub(super) effect: Option<Effect>,
     id: u32,
-    method: Method,
+    line: Option<u32>,
+    pub(super) is_of_lock: bool,
+    pub(super) method: Method,
     gateway: &'static coracle_gateway::Method,
-    data: Vec<u8>,
+    pub(super) data: Vec<u8>,
     /// Its row in the journal. Requests that the client library makes by itself have none.
-    row: Option<usize>,
+    pub(super) row: Option<usize>,
 }
 
 impl Connection {
     /// An error is a sentence.
     fn new(client: Client, request: &Request) -> Result<Connection, String> {
-        let Request { id, node, ref path, .. } = *request;
+        let Request { id, node, ref path, line, is_of_lock, .. } = *request;
         let refusal = || format!("Exercises have keys, leases and watches, but not {path}.");
         let gateway = coracle_gateway::find(path).filter(|_| NODES.contains(&node));
         let gateway = gateway.ok_or_else(refusal)?;
@@ -62,7 +68,18 @@ impl Connection {
         let method = method.ok_or_else(refusal)?;
         let data = gateway.request(request.body.as_bytes());
         let data = data.map_err(|error| format!("etcd cannot read this request: {error}."))?;
-        Ok(Connection { client, node, effect: None, id, method, gateway, data, row: None })
+        Ok(Connection {
+            client,
+            node,
+            effect: None,
+            id,
+            line,
+            is_of_lock,
+            method,
+            gateway,
+            data,
+            row: None,
+        })
     }
 
     fn is_write(&self) -> bool {
@@ -83,37 +100,65 @@ impl Connection {
 }
 
 impl Run {
-    /// An error is a sentence.
-    pub(super) fn request(&mut self, client: Client, request: Request) -> Result<(), String> {
-        let mut connection = Connection::new(client, &request)?;
-        if connection.is_write() && self.pauses_before_write(client) {
-            self.after(self.beyond_leases(), Due::Output(client, Output::Request(request)));
-            return Ok(());
+    pub(super) fn request(&mut self, client: Client, request: &Request) -> Checked {
+        let connection = Connection::new(client, request);
+        let connection = connection.map_err(|sentence| Failure { sentence, line: request.line })?;
+        let aim = Aim::BeforeWriteOf { client, nth: self.processes[client.0].writes + 1 };
+        if connection.is_write() && self.pauses_before(client, aim) {
+            self.after(self.beyond_leases(), Due::Write(client, HeldWrite::Request(connection)));
+        } else if connection.is_write() && self.waits_for_rival(client) {
+            self.hold_for_rival(HeldWrite::Request(connection));
+        } else {
+            self.submit(connection)?;
         }
-        self.admit(&connection)?;
-        if !self.is_background(&connection, request.line) {
-            let text = describe::request(connection.method, &connection.data);
-            connection.row = Some(self.journal.begin(self.now, client, &text, request.line));
+        Ok(())
+    }
+
+    pub(super) fn submit(&mut self, mut connection: Connection) -> Checked {
+        let Connection { client, id, line, method, .. } = connection;
+        self.admit(&connection).map_err(|sentence| Failure { sentence, line })?;
+        if !self.is_background(&connection) {
+            let request = describe::request(method, &connection.data);
+            let label = match connection.is_of_lock && connection.is_write() {
+                true => "ask for the lock".to_owned(),
+                false => label::request(method, &connection.data, self.plan.subject),
+            };
+            let is_detail = connection.is_of_lock && !connection.is_write();
+            let kind = Kind::Request { to: Lane::Store, course: Course::Open };
+            let row =
+                self.record_of(client, kind, Words::new(&request, &label).sent_by(client), line);
+            row.exchange = Some(Exchange { request, is_detail, ..Exchange::default() });
+            connection.row = Some(row.number);
         }
         if self.processes[client.0].is_cut || !self.cluster.is_up(connection.node) {
             let delay = 2 * self.processes[client.0].delay;
-            self.journal.end(connection.row, self.now + delay, "no connection");
-            let refusal = Input::Broken { id: request.id, is_refused: true };
-            self.after(delay, Due::Input(client, refusal));
+            self.journal.fail(connection.row, self.now + delay, "no connection");
+            self.after(delay, Due::Input(client, Input::Broken { id, is_refused: true }));
             return Ok(());
         }
         if connection.row.is_some() {
-            self.counts.requests += 1;
-            let mut aims = vec![Aim::Request(self.counts.requests)];
-            if connection.is_write() {
-                self.counts.writes += 1;
-                aims.push(Aim::Write(self.counts.writes));
-                aims.extend(self.processes[client.0].has_used_tool.then_some(Aim::WriteAfterTool));
-            }
+            let aims = self.count(&connection);
             connection.effect = self.schedule.take(&aims);
         }
         self.send(connection);
         Ok(())
+    }
+
+    /// Counts a request, and returns the aims that hit it.
+    fn count(&mut self, connection: &Connection) -> Vec<Aim> {
+        let client = connection.client;
+        let process = &mut self.processes[client.0];
+        self.counts.requests += 1;
+        let mut aims = vec![Aim::Request(self.counts.requests)];
+        aims.extend((connection.method == Method::Range).then_some(Aim::ReadOf(client)));
+        if connection.is_write() {
+            self.counts.writes += 1;
+            process.writes += 1;
+            aims.push(Aim::Write(self.counts.writes));
+            aims.push(Aim::WriteOf { client, nth: process.writes });
+            aims.extend(process.has_used_tool.then_some(Aim::WriteAfterTool));
+        }
+        aims
     }
 
     fn admit(&mut self, connection: &Connection) -> Result<(), String> {
@@ -136,10 +181,10 @@ impl Run {
     }
 
     /// Whether it renews a lease or revokes a lost one, probes a node, or tests an open watch.
-    fn is_background(&self, new: &Connection, line: Option<u32>) -> bool {
+    fn is_background(&self, new: &Connection) -> bool {
         match new.method {
             Method::LeaseKeepAlive => true,
-            Method::LeaseRevoke => line.is_none(),
+            Method::LeaseRevoke => new.line.is_none(),
             Method::Range => decoded::<RangeRequest>(&new.data).count_only,
             Method::Watch => {
                 let mut own = self.connections.values().filter(|it| it.client == new.client);
@@ -160,17 +205,18 @@ impl Run {
             true => connection.is_write() && self.counts.writes == 2,
             false => method == Method::Watch && self.schedule.number == 0,
         };
-        if is_slow && row.is_some() && self.checker.has_slow_requests() {
-            self.note(&format!("{client}'s request needs {SLOW_TIME} ms to reach its node"));
+        let is_slow = is_slow && row.is_some() && self.checker.has_slow_requests()
+            || effect == Some(Effect::Slow);
+        if is_slow {
             arrives += SLOW_TIME;
         }
         if is_late {
             // The client has time to read once more, but its second request comes later.
             arrives += BREAK_TIME + delay + JITTER;
         }
-        if let Some(exchange) = self.journal.open(row) {
-            exchange.node = Some(node);
-            exchange.request = Some(Flight { sent: self.now, arrives, is_lost });
+        if let Some(exchange) = self.journal.exchange(row) {
+            exchange.is_slow = is_slow;
+            exchange.loss = is_lost.then_some(Loss::Request).or(is_late.then_some(Loss::Delay));
         }
         if !is_lost {
             let body = Body::Rpc { call, method, data: connection.data.clone() };
@@ -179,15 +225,14 @@ impl Run {
         }
         self.connections.insert(call, connection);
         if is_lost || is_late {
-            let fate = if is_lost { "is lost" } else { "arrives only after the error" };
-            self.fault(Some(client), &format!("{client}'s request {fate}"), arrives - self.now);
+            self.disturb(Some(client), arrives - self.now);
             self.break_connection(call);
         }
     }
 
     pub(super) fn cancel(&mut self, client: Client, id: u32) {
         for call in self.calls_where(|it| it.client == client && it.id == id) {
-            self.journal.end(self.connections[&call].row, self.now, "no answer");
+            self.journal.fail(self.connections[&call].row, self.now, "no answer");
             self.close(call);
         }
     }
@@ -197,55 +242,39 @@ impl Run {
     }
 
     /// Ends a watch at its node. Other requests may still take effect.
-    fn close(&mut self, call: u64) -> Option<Connection> {
-        let connection = self.connections.remove(&call)?;
+    fn close(&mut self, call: u64) {
+        let Some(connection) = self.connections.remove(&call) else { return };
         let Connection { client, node, method, .. } = connection;
         if method == Method::Watch {
             let arrives = self.now + self.processes[client.0].delay + JITTER;
             self.cluster.send(arrives, client.number(), node, Body::RpcCancel { call });
         }
-        Some(connection)
+        self.abandoned.insert(call, connection);
     }
 
     pub(super) fn break_connection(&mut self, call: u64) {
-        let Some(connection) = self.close(call) else { return };
-        let Connection { client, id, row, .. } = connection;
+        let Some(connection) = self.connections.get(&call) else { return };
+        let Connection { client, id, row, .. } = *connection;
         let text = if connection.is_write() { "error: outcome unknown" } else { "no answer" };
-        self.journal.end(row, self.now + BREAK_TIME, text);
+        self.close(call);
+        self.journal.fail(row, self.now + BREAK_TIME, text);
         self.after(BREAK_TIME, Due::Input(client, Input::Broken { id, is_refused: false }));
-    }
-
-    pub(super) fn record_reply(&mut self, call: u64, data: &[u8]) {
-        if let Some(connection) = self.connections.get(&call) {
-            self.record_answer(call, &describe::reply(connection.method, &connection.data, data));
-        }
-    }
-
-    fn record_answer(&mut self, call: u64, text: &str) {
-        let Connection { client, row, effect, .. } = self.connections[&call];
-        let arrives = self.now + self.processes[client.0].delay;
-        let is_lost = effect == Some(Effect::Connection(Loss::Answer));
-        if let Some(exchange) = self.journal.open(row) {
-            exchange.answer = Some(Flight { sent: self.now, arrives, is_lost });
-        }
-        if !is_lost {
-            self.journal.end(row, arrives, text);
-        }
     }
 
     pub(super) fn take_reply(&mut self, call: u64, data: &[u8]) {
         self.record_reply(call, data);
         let Some(connection) = self.connections.get(&call) else { return };
-        let Connection { client, id, method, gateway, row, .. } = *connection;
+        let Connection { client, id, method, gateway, row, is_of_lock, .. } = *connection;
         match (method, row) {
             (Method::Range, Some(_)) => self.write(Occasion::Read),
             (Method::Watch, Some(row)) => {
                 self.checker.watches(client);
-                if let Some(events) = describe::events(data) {
-                    let text = format!("{client}'s watch reports {events}");
-                    let line = self.journal.rows[row].line;
-                    self.journal.add(self.now, EventKind::Request, &text, line);
+                if !is_of_lock {
+                    self.record_report(client, row, data);
                 }
+            }
+            (Method::Txn, _) if !decoded::<TxnResponse>(data).succeeded => {
+                self.note_conflict(client)
             }
             _ => {}
         }
@@ -258,8 +287,8 @@ impl Run {
     }
 
     pub(super) fn take_error(&mut self, call: u64, code: u32, message: &str) {
+        self.record_error(call, message);
         let Some(&Connection { id, .. }) = self.connections.get(&call) else { return };
-        self.record_answer(call, &format!("error: {message}"));
         let body = error_line(code, message, ErrorForm::Current);
         self.answer(call, Input::Answer { id, status: http_status(code), body, is_last: true });
     }
@@ -269,11 +298,11 @@ impl Run {
         let client = connection.client;
         match connection.effect.take() {
             Some(Effect::Connection(_)) => {
-                self.fault(Some(client), &format!("The answer to {client} is lost"), BREAK_TIME);
+                self.disturb(Some(client), BREAK_TIME);
                 return self.break_connection(call);
             }
             Some(Effect::Outage(outage)) => self.strike(client, outage),
-            None => {}
+            Some(Effect::Slow | Effect::Lasts(_)) | None => {}
         }
         if matches!(answer, Input::Answer { is_last: true, .. }) {
             self.connections.remove(&call);

@@ -9,6 +9,9 @@ use crate::exercise::{CODE_BYTES_MAX, Checker, Exercise, Fault};
 const EXAMPLE: &str = "{checker: counter, faults: [lost_answers]}";
 const LOCK_FAULTS: &str = "only the faults client_crashes and lost_answers with the checker \
                            `lock`: others can end a living holder's lease, so use `fencing`";
+const CONFLICTS: &str = "the fault conflicts only with the checkers `counter` and `transfer`, or \
+                         with `fencing` and the fault pauses";
+const RESTARTS: &str = "the fault restarts only with the checker `registration`";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -23,6 +26,14 @@ pub(super) fn read(value: Value) -> Result<Exercise, String> {
     let keeps_leases = |fault: &Fault| matches!(fault, Fault::ClientCrashes | Fault::LostAnswers);
     if checker == Checker::Lock && !faults.iter().all(keeps_leases) {
         return Err(LOCK_FAULTS.to_owned());
+    }
+    let can_conflict = matches!(checker, Checker::Counter | Checker::Transfer)
+        || checker == Checker::Fencing && faults.contains(&Fault::Pauses);
+    if faults.contains(&Fault::Conflicts) && !can_conflict {
+        return Err(CONFLICTS.to_owned());
+    }
+    if faults.contains(&Fault::Restarts) && checker != Checker::Registration {
+        return Err(RESTARTS.to_owned());
     }
     Ok(Exercise { checker, faults, code: String::new() })
 }

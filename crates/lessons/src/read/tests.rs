@@ -172,6 +172,9 @@ fn an_exercise_needs_its_code_and_faults_that_fit_its_checker() {
     let with = |old, new| problems(|lesson| lesson + &step.replace(old, new)).join("\n");
     assert!(with("js start", "js").contains("an exercise has one block"));
     assert!(with("client_crashes", "pauses").contains("use `fencing`"));
+    let cache_with = |fault| with("lock, faults: [client_crashes]", fault);
+    assert!(cache_with("cache, faults: [conflicts]").contains("conflicts only with"));
+    assert!(cache_with("cache, faults: [restarts]").contains("restarts only with"));
     assert!(with("checker: lock", "checker: mutex").contains("`registration`"));
     assert!(with("step: lock", "step: lock\n#| setup: {}").contains("no option `setup`"));
     assert!(with("#| exercise", "#| #").contains("needs the option `exercise"));

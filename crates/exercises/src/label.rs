@@ -1,0 +1,102 @@
+//! Requests in the few words that fit on an arrow. The event's sentence has the rest.
+//!
+//! `subject` is the key or the prefix that heads the store's lane, so a label can leave it out.
+
+use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
+use coracle_core::api::etcdserverpb::request_op::Request;
+use coracle_core::api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
+use coracle_lab::protocol::Method;
+
+use crate::describe::{self, clipped, decoded, joined, quoted, text};
+use crate::sandbox::Tool;
+
+/// The beginning of the label for a change of the cache.
+pub(crate) const CACHE: &str = "cache: ";
+const KEY_LETTERS_MAX: usize = 24;
+/// A longer part of a key is usually the ID of a lease, of which four digits are enough.
+const PART_LETTERS_MAX: usize = 14;
+
+pub(crate) fn key(key: &[u8], subject: &str) -> String {
+    let key = text(key);
+    let is_prefix = subject.ends_with('/');
+    let rest = key.strip_prefix(subject).filter(|rest| is_prefix != rest.is_empty());
+    let short = |part: &str| {
+        let is_id = part.len() > PART_LETTERS_MAX && part.bytes().all(|it| it.is_ascii_hexdigit());
+        if is_id { clipped(part, 4) } else { part.to_owned() }
+    };
+    let parts: Vec<String> = rest.unwrap_or(&key).split('/').map(short).collect();
+    clipped(&parts.join("/"), KEY_LETTERS_MAX)
+}
+
+/// A number needs no quotes.
+pub(crate) fn value(value: &[u8]) -> String {
+    let value = text(value);
+    if value.parse::<i32>().is_ok() { value } else { quoted(&value) }
+}
+
+/// The words that are not empty.
+fn phrase(words: &[&str]) -> String {
+    words.iter().filter(|word| !word.is_empty()).copied().collect::<Vec<_>>().join(" ")
+}
+
+pub(crate) fn request(method: Method, data: &[u8], subject: &str) -> String {
+    match method {
+        Method::Put => put(&decoded(data), subject),
+        Method::Txn => txn(&decoded(data), subject),
+        _ => describe::request(method, data),
+    }
+}
+
+pub(crate) fn tool(tool: &Tool) -> String {
+    let (words, token) = match tool {
+        Tool::Read { token } => ("read".to_owned(), token),
+        Tool::Write { text, token } => (format!("write {}", quoted(text)), token),
+        Tool::Work | Tool::Run { .. } => return describe::tool(tool),
+    };
+    phrase(&[&words, &token.map(|token| format!("with token {token}")).unwrap_or_default()])
+}
+
+/// The revision in the store's lane shows a long value.
+fn put(request: &PutRequest, subject: &str) -> String {
+    let key = key(&request.key, subject);
+    let value = Some(value(&request.value)).filter(|it| key.is_empty() || !it.starts_with('"'));
+    let lease = if request.lease == 0 { "" } else { "with lease" };
+    phrase(&["put", &key, &value.unwrap_or_default(), lease])
+}
+
+fn txn(request: &TxnRequest, subject: &str) -> String {
+    let operation = |operation: &&RequestOp| match &operation.request {
+        Some(Request::RequestRange(it)) => describe::range(it),
+        Some(Request::RequestPut(it)) => put(it, subject),
+        Some(Request::RequestDeleteRange(it)) => phrase(&["delete", &key(&it.key, subject)]),
+        _ => "txn".to_owned(),
+    };
+    let writes_subject = |operation: &&RequestOp| match &operation.request {
+        Some(Request::RequestPut(it)) => it.key.starts_with(subject.as_bytes()),
+        _ => false,
+    };
+    let mut shown: Vec<&RequestOp> = request.success.iter().collect();
+    if !subject.is_empty() && shown.iter().any(writes_subject) {
+        shown.retain(writes_subject);
+    }
+    let conditions = joined(&request.compare, " and ", |it| comparison(it, subject));
+    let joint = if conditions.is_empty() { "" } else { "if" };
+    phrase(&["txn:", &joined(&shown, ", ", operation), joint, &conditions])
+}
+
+fn comparison(compare: &Compare, subject: &str) -> String {
+    let key = key(&compare.key, subject);
+    let is_equal = compare.result() == CompareResult::Equal;
+    let sign = if is_equal { "" } else { describe::sign(compare) };
+    let numbered = |name, number: &i64| match number {
+        0 if is_equal => phrase(&[&key, "absent"]),
+        _ => phrase(&[&key, name, sign, &number.to_string()]),
+    };
+    match &compare.target_union {
+        Some(TargetUnion::Value(it)) => phrase(&[&key, "value", sign, &value(it)]),
+        Some(TargetUnion::Version(it)) => numbered("version", it),
+        Some(TargetUnion::CreateRevision(it)) => numbered("created at", it),
+        Some(TargetUnion::ModRevision(it)) => numbered("revision", it),
+        Some(TargetUnion::Lease(_)) | None => phrase(&[&key, "lease"]),
+    }
+}
