@@ -5,8 +5,12 @@
 //! in a [`FairQueue`], with the duration of their last poll as the cost. The thread looks at its
 //! sockets, and then runs them from the queue. This covers all work on the thread: handshakes,
 //! decoding, ranges and events.
+//!
+//! Queueing adds a tenth to a short poll, and gains little among the short polls of one caller. So
+//! these skip the queue while no other caller has a connection on the thread.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
@@ -29,6 +33,8 @@ const ROUND: Duration = Duration::from_millis(2);
 const COST_GROWTH: u64 = 4;
 /// The lowest cost of a poll, in microseconds.
 const LEAST_COST: u64 = 5;
+/// The highest cost of a short poll, such as that for one small request.
+const SHORT_COST: u64 = 80;
 
 thread_local! {
     static ROUNDS: RefCell<Rounds> = RefCell::default();
@@ -63,6 +69,8 @@ pub(crate) fn caller_id(names: impl Hash) -> u64 {
 #[derive(Default)]
 struct Rounds {
     spent: Duration,
+    /// The number of connections of each caller.
+    callers: BTreeMap<u64, usize>,
     waiting: FairQueue<Waker>,
     /// The connection that has left the queue, and has not been polled yet.
     next: Option<u64>,
@@ -111,12 +119,18 @@ pub(super) async fn begin_rounds() {
 pub(super) async fn in_rounds(control: &Control, mut work: Pin<&mut impl Future>) {
     let mut is_queued = false;
     let mut cost = LEAST_COST;
+    let mut present = Present::of(control.caller.load(Relaxed));
     poll_fn(|cx| {
+        let caller = control.caller.load(Relaxed);
+        if caller != present.caller {
+            present = Present::of(caller);
+        }
         ROUNDS.with_borrow_mut(|rounds| {
             if is_queued {
                 is_queued = rounds.next.take_if(|next| *next == control.id).is_none();
-            } else if rounds.spent >= ROUND || rounds.next.is_some() {
-                let caller = control.caller.load(Relaxed);
+            } else if (rounds.spent >= ROUND || rounds.next.is_some())
+                && (cost > SHORT_COST || rounds.callers.len() > 1)
+            {
                 let position = Position { caller, connection: control.id, number: 0 };
                 rounds.waiting.push(Queued { position, cost, item: cx.waker().clone() });
                 is_queued = true;
@@ -129,6 +143,28 @@ pub(super) async fn in_rounds(control: &Control, mut work: Pin<&mut impl Future>
         work.as_mut().poll(cx).map(drop)
     })
     .await
+}
+
+/// Counts a connection for its caller until it is dropped.
+struct Present {
+    caller: u64,
+}
+
+impl Present {
+    fn of(caller: u64) -> Present {
+        ROUNDS.with_borrow_mut(|rounds| *rounds.callers.entry(caller).or_default() += 1);
+        Present { caller }
+    }
+}
+
+impl Drop for Present {
+    fn drop(&mut self) {
+        ROUNDS.with_borrow_mut(|Rounds { callers, .. }| {
+            if let Some(connections) = callers.remove(&self.caller).filter(|count| *count > 1) {
+                callers.insert(self.caller, connections - 1);
+            }
+        });
+    }
 }
 
 /// Passes the turn on after a poll, also if that panics.
