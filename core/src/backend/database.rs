@@ -265,6 +265,12 @@ impl Database {
         self.find(bucket, key)?.map(|stored| self.file.values.read(stored)).transpose()
     }
 
+    /// As [`Database::get`] for a revision, which is not added to the cache.
+    pub(super) fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
+        let stored = self.find_in_table(Bucket::Key, key)?;
+        stored.map(|stored| self.file.values.read(stored)).transpose()
+    }
+
     /// As [`Database::get`], without reading a large value.
     pub(super) fn find(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored>, Fatal> {
         let read = || self.find_in_table(bucket, key);

@@ -22,6 +22,12 @@ impl Backend {
         database.get(bucket, key)
     }
 
+    /// As [`Backend::get`], for one of so many revisions that they would only fill the cache.
+    pub fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
+        let (mut found, database) = self.in_memory(Bucket::Key, &[key]);
+        found.pop().flatten().map_or_else(|| database.get_uncached(key), Ok)
+    }
+
     /// The values at the first of `keys`, in their order, until they have `bytes`. Cheaper than
     /// calling [`Backend::get`] for each.
     pub fn get_all<K: AsRef<[u8]>>(

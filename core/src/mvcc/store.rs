@@ -200,13 +200,15 @@ impl Store {
         Ok(view.get(key)?.ok().flatten())
     }
 
-    /// As [`Store::value_at`], down to [`Store::removed_revision`].
+    /// As [`Store::value_at`], down to [`Store::removed_revision`], and without the cache.
     pub fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
         let visible = self.index().get(key).and_then(|changes| changes.at(revision));
-        let Some((change, generation)) = visible else { return Ok(None) };
-        let values = self.values(&[Found { key: Bytes::new(), change, generation }], revision)?;
-        let value = values.ok().and_then(|mut values| values.pop());
-        Ok(value.filter(|_| revision >= self.removed_revision()))
+        let Some((change, _)) = visible else { return Ok(None) };
+        match self.backend.get_uncached(change.stored_key().as_ref())? {
+            _ if revision < self.removed_revision() => Ok(None),
+            Some(stored) => decode(change, stored).map(Some),
+            None => Ok(self.missing(change, revision)?.ok()),
+        }
     }
 
     /// Tells `visit` whether each key in `range` lives, until it returns false. This includes

@@ -97,10 +97,10 @@ impl PreviousValues {
         }
         let place = match source {
             Source::Batch(place) => place,
-            Source::History => return hub.history.value_at(&kv.key, kv.mod_revision - 1),
-            Source::Unremoved => {
-                return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1);
+            Source::History if kv.mod_revision <= hub.history.compact_revision() => {
+                return Ok(None);
             }
+            _ => return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1),
         };
         if let Some(known) = self.values.get(&place) {
             return Ok(known.clone());
