@@ -153,7 +153,7 @@ test("a member's console says only what it knows, and recovers from its own cras
   await shows(page, "situation", /^Writes through ada can fail.* cannot tell .* answer ada\.$/);
   await shows(page, "member-2", "no answer");
   await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob and cy/);
-  await shows(page, "totals", "At least 0 watchers");
+  await shows(page, "totals", "0 watchers on 1 of 3 members");
   // Both critical findings are visible without a click, and the members stay on the screen.
   await shows(page, "warning-leader", /^ada reaches no majority.*endpoint status/);
   await page.getByTestId("warning-silent").getByText("bob and cy").first().waitFor();

@@ -71,12 +71,16 @@ impl Texts {
             (Labels::Brief, _) => {
                 html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } }
             }
+            (Labels::Full, _) if ring.plan.is_live => {
+                html! { <>{ self.line(Point { x, y }) }{ for note(y) }</> }
+            }
             (Labels::Full, Side::Above) => {
                 let last = area.bottom() - ROLE_LINE / 2.0;
-                html! { <>{ self.line(last) }{ for note(first - 3.0) }</> }
+                html! { <>{ self.line(Point { x, y: last }) }{ for note(first - 3.0) }</> }
             }
             (Labels::Full, Side::Below) => {
-                html! { <>{ self.line(first) }{ for note(area.bottom() - 6.0) }</> }
+                let line = self.line(Point { x, y: first });
+                html! { <>{ line }{ for note(area.bottom() - 6.0) }</> }
             }
             (Labels::Full, Side::Left | Side::Right) => {
                 // Without a term, the role is level with the node.
@@ -95,11 +99,11 @@ impl Texts {
     }
 
     /// The role and the term side by side.
-    fn line(&self, y: f64) -> Html {
-        let centre = Point { x: 0.0, y };
+    fn line(&self, centre: Point) -> Html {
+        let Point { x, y } = centre;
         match (&self.name, &self.term) {
             (Some(role), Some(text)) => {
-                let end = (role.chars().count() as f64 * 6.5 - GAP - term_width(text)) / 2.0;
+                let end = x + (role.chars().count() as f64 * 6.5 - GAP - term_width(text)) / 2.0;
                 let badge = Point { x: end + GAP + term_width(text) / 2.0, y };
                 html! { <>{ name(role, Point { x: end, y }, "end") }{ term(text, badge) }</> }
             }

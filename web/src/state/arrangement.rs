@@ -114,6 +114,7 @@ impl Geometry {
         let largest = match self.plan.nodes.len() {
             // The ring of real members is small, and their labels are above and below the nodes.
             ..=3 if self.plan.is_live => 3,
+            4 | 5 if self.plan.is_live => 4,
             _ if self.plan.is_live => 6,
             ..=4 => 0,
             5 | 6 => 2,
@@ -142,6 +143,7 @@ impl Geometry {
         let radii = match (count <= 3 && !self.plan.is_live, self.radius > SMALL) {
             (true, true) => 6.0,
             (true, false) | (false, true) => 4.6,
+            (false, false) if self.plan.is_live && count > 3 && self.labels == Labels::Full => 3.9,
             (false, false) => 3.3,
         };
         // Without labels above and below, a large ring would touch its neighbours on the page.
@@ -163,7 +165,7 @@ impl Geometry {
     fn side(&self, direction: Point, sides: Sides) -> Side {
         let count = self.plan.nodes.len();
         let is_upright = match sides {
-            _ if self.plan.is_live => true,
+            _ if self.plan.is_live => count != 5 || direction.y.abs() > 0.7,
             Sides::Around => self.labels != Labels::Full || count <= 3 || direction.y.abs() > 0.7,
             // In a large ring, the links of these nodes are nearly level.
             Sides::Beside => count > 5 && direction.y.abs() > 0.95,

@@ -12,6 +12,8 @@ pub(crate) const ROLE_LINE: f64 = 20.0;
 pub(crate) const NOTE_LINE: f64 = 15.0;
 /// Nodes up to this radius have less room around them.
 pub(super) const SMALL: f64 = 20.0;
+/// How far the label of a real member leans outwards, away from the link to the top node.
+const LEAN: f64 = 14.0;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Point {
@@ -187,6 +189,7 @@ impl Geometry {
         let is_beside = matches!(side, Side::Left | Side::Right);
         let (width, height) = match self.labels {
             // A real member has one line, because the table beside the ring has the rest.
+            Labels::Full if self.plan.is_live && self.plan.nodes.len() > 3 => (66.0, ROLE_LINE),
             Labels::Full if self.plan.is_live => (80.0, ROLE_LINE),
             Labels::Full if is_beside => (70.0, 2.0 * ROLE_LINE + NOTE_LINE),
             Labels::Full => (98.0, ROLE_LINE + NOTE_LINE),
@@ -203,6 +206,8 @@ impl Geometry {
         let centre = match side {
             Side::Above => Point { x: 0.0, y: -gap - height / 2.0 },
             Side::Below => Point { x: 0.0, y: gap + height / 2.0 },
+            Side::Left if self.plan.is_live => Point { x: -LEAN, y: -gap - height / 2.0 },
+            Side::Right if self.plan.is_live => Point { x: LEAN, y: -gap - height / 2.0 },
             Side::Left => Point { x: -gap - width / 2.0, y },
             Side::Right => Point { x: gap + width / 2.0, y },
         };

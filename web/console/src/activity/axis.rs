@@ -6,11 +6,11 @@ use crate::browser;
 
 /// The possible minutes between two labels, and the most such gaps on the axis.
 const GAPS: [u64; 9] = [1, 2, 5, 10, 15, 30, 60, 120, 240];
-const GAPS_MAX: u64 = 6;
+const GAPS_MAX: u64 = 8;
 /// Members add to the current step once a second, so a step of this age has the figures of all.
 const SETTLED_MS: u64 = 2_000;
-/// The label of the chosen time hides those within this percentage of the width.
-const CHOSEN_PERCENT: f64 = 6.0;
+/// The labels of the chosen time and of the start hide those within this percentage of the width.
+const NEAR_PERCENT: f64 = 6.0;
 
 /// In milliseconds. Neither its length nor its step is 0.
 #[derive(Clone, Copy)]
@@ -51,18 +51,21 @@ impl Axis {
         self.percent(time + self.step / 2)
     }
 
-    /// The labels of round times, except those near the `chosen` step.
+    /// Ticks at round times. They and the start have labels, except near the `chosen` step.
     pub(super) fn labels(self, chosen: u64) -> Html {
         let length = self.until - self.from;
         let mut gaps = GAPS.into_iter().map(|minutes| minutes * 60_000);
         let gap = gaps.find(|gap| gap * GAPS_MAX >= length).unwrap_or(length);
         let times = (self.from.next_multiple_of(gap)..=self.until).step_by(gap as usize);
         let is_clear =
-            |time: &u64| (self.percent(*time) - self.middle(chosen)).abs() > CHOSEN_PERCENT;
+            |time: &u64| (self.percent(*time) - self.middle(chosen)).abs() > NEAR_PERCENT;
         let label = |time| {
             html! { <time style={left(self.percent(time))}>{ browser::local_minute(time) }</time> }
         };
-        times.filter(is_clear).map(label).collect()
+        let tick = |time| html! { <i style={left(self.percent(time))} /> };
+        let later = times.clone().filter(|time| self.percent(*time) > NEAR_PERCENT);
+        let labels = [self.from].into_iter().chain(later).filter(is_clear).map(label);
+        times.map(tick).chain(labels).collect()
     }
 }
 

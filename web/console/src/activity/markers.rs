@@ -10,8 +10,8 @@ use crate::words::charts as text;
 
 /// Events within this percentage of the axis share a marker.
 const NEAR_PERCENT: f64 = 4.0;
-/// The first and the last marker may stand out from the axis by this percentage.
-const OVERHANG_PERCENT: f64 = 3.0;
+/// The first and the last marker may stand out from the axis by these percentages.
+const OVERHANG_PERCENT: (f64, f64) = (10.0, 3.0);
 
 struct Marker<'a> {
     /// The most important of its events.
@@ -55,8 +55,8 @@ pub(super) fn draw(axis: Axis, events: &[&Occurrence]) -> Html {
     let one = |(place, marker): (usize, &Marker)| {
         let Marker { event, others, percent } = *marker;
         let halfway = |other: &Marker| percent.midpoint(other.percent);
-        let start = markers[..place].last().map_or(-OVERHANG_PERCENT, halfway);
-        let end = markers.get(place + 1).map_or(100.0 + OVERHANG_PERCENT, halfway);
+        let start = markers[..place].last().map_or(-OVERHANG_PERCENT.0, halfway);
+        let end = markers.get(place + 1).map_or(100.0 + OVERHANG_PERCENT.1, halfway);
         let width = end - start;
         let part = (percent - start) / width;
         let style = format!("{};width:{width:.2}%;--part:{part:.3}", left(start));

@@ -19,7 +19,7 @@ const NAME_PERCENT: f64 = 11.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Size {
-    /// Below a figure of the first screen.
+    /// Below a figure of the first screen. It has no room for the names of lines.
     Small,
     Large,
 }
@@ -142,19 +142,10 @@ impl Chart {
             Some(End { name: line.name.clone(), percent })
         };
         // The names of lines that are always zero would push the others away from their lines.
-        let lines = self.plot.lines.iter().filter(|line| line.most() > 0.0);
+        let lines = self.plot.lines.iter().filter(|line| size == Size::Large && line.most() > 0.0);
         let mut ends: Vec<_> = lines.filter_map(end).collect();
         ends.sort_by(|one, other| one.percent.total_cmp(&other.percent));
-        match size {
-            // There is room only for the name of a line that ends well above the others.
-            Size::Small => match &ends[..] {
-                [first, next, ..] if next.percent - first.percent > NAME_PERCENT => {
-                    ends.truncate(1)
-                }
-                _ => ends.clear(),
-            },
-            Size::Large => separate(&mut ends),
-        }
+        separate(&mut ends);
         html! {
             <>
                 <>{ for self.scale.ticks.iter().map(tick) }</>

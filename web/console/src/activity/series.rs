@@ -82,7 +82,7 @@ pub(crate) enum Absence {
 }
 
 impl Series {
-    pub(super) fn most(&self) -> f64 {
+    pub(crate) fn most(&self) -> f64 {
         self.values.values().copied().fold(0.0, f64::max)
     }
 }

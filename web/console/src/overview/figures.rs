@@ -49,10 +49,15 @@ fn unrecorded(seen: &Observation) -> &'static str {
     if seen.reports().count() > 0 { text::NOT_RECORDED } else { text::NO_REPORTS }
 }
 
+/// The member with the longest p99, and that time.
+pub(super) fn slowest(seen: &Observation) -> Option<(&Member, f64)> {
+    let times = samples(seen).filter_map(|(member, sample)| Some((member, sample.p99_ms()?)));
+    times.max_by(|one, other| one.1.total_cmp(&other.1))
+}
+
 pub(crate) fn request_time(seen: &Observation) -> Figure {
     let counted = samples(seen).filter(|(_, sample)| !lacks_p99(sample)).count();
-    let times = samples(seen).filter_map(|(member, sample)| Some((member, sample.p99_ms()?)));
-    let Some((slowest, millis)) = times.max_by(|one, other| one.1.total_cmp(&other.1)) else {
+    let Some((slowest, millis)) = slowest(seen) else {
         let is_idle = counted > 0 && counted == samples(seen).count();
         return absent(if is_idle { text::NO_REQUESTS } else { unrecorded(seen) });
     };

@@ -106,7 +106,7 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
         html! {
             <details class={severity_class(finding)} data-testid={test_id(finding)}>
                 <summary>{ &finding.title }{ icon(Icon::Down) }</summary>
-                <p>{ advice(&finding.advice) }</p>
+                { advice(&finding.advice) }
                 { commands(visitor, finding) }
                 { details(finding, "onward") }
             </details>
@@ -120,7 +120,7 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
                     { &first.title }
                     if first.severity == Severity::Critical { <small>{ text::CRITICAL }</small> }
                 </h2>
-                <p>{ advice(&first.advice) }</p>
+                { advice(&first.advice) }
                 { commands(visitor, first) }
             </div>
             { details(first, if is_worst { "button primary" } else { "button" }) }
@@ -131,8 +131,20 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
     }
 }
 
-/// Sets flags as code.
+/// An error that it quotes begins a line of its own.
 fn advice(sentences: &str) -> Html {
+    html! {
+        if let Some([before, whose, error, after]) = text::quoted_error(sentences) {
+            <p>{ with_flags(before) }</p>
+            <p>{ whose }<samp>{ error }</samp>{ " " }{ with_flags(after) }</p>
+        } else {
+            <p>{ with_flags(&text::brief(sentences)) }</p>
+        }
+    }
+}
+
+/// Sets flags as code.
+fn with_flags(sentences: &str) -> Html {
     let mut parts = Vec::new();
     let mut rest = sentences;
     while let Some(space) = rest.find(" --") {
@@ -187,5 +199,11 @@ fn command(visitor: &Visitor, line: &str) -> Html {
             visitor.notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
         });
     };
-    html! { <li><pre>{ line }</pre>{ parts::button("copy", text::COPY, copy) }</li> }
+    html! {
+        <li>
+            if line.contains(" member remove ") { <strong>{ text::IRREVERSIBLE }</strong> }
+            <pre>{ line }</pre>
+            { parts::button("copy", text::COPY, copy) }
+        </li>
+    }
 }

@@ -124,7 +124,8 @@ fn totals(seen: &Observation) -> Html {
     alarms.dedup();
     let expires = reports().flat_map(|it| &it.certificates).map(|it| it.expires).min();
     let left = expires.map(|expires| expires.saturating_sub((seen.cluster.now_ms / 1_000) as i64));
-    let is_partial = seen.members().any(|(it, _)| it.report.is_none() && !words::is_removed(it));
+    let all = seen.members().filter(|(member, _)| !words::is_removed(member)).count();
+    let reporting = reports().count();
     let counted = |number: u64, noun: &str| {
         let ending = if number == 1 { "" } else { "s" };
         html! { <><b>{ words::count(number) }</b>{ format!(" {noun}{ending}") }</> }
@@ -135,8 +136,8 @@ fn totals(seen: &Observation) -> Html {
             <span>{ text::REVISION }<b>{ words::count(newest.revision.unsigned_abs()) }</b></span>
             <span>{ counted(newest.leases, text::LEASE) }</span>
             <span>
-                if is_partial { { text::AT_LEAST } }
                 { counted(reports().map(|report| report.watchers).sum(), text::WATCHER) }
+                if reporting < all { { text::on_some(reporting, all) } }
             </span>
             <span>{ marked(text::alarms(&alarms), !alarms.is_empty()) }</span>
             <span>{ marked(text::expiry(left), left.is_some_and(|left| left <= 0)) }</span>

@@ -58,7 +58,8 @@ pub(super) struct Props {
 #[component]
 pub(super) fn Overview(Props { seen, health, lags, is_old, session }: &Props) -> Html {
     let visitor = use_visitor();
-    let recorded = use_recorded(quota(seen));
+    let slowest = figures::slowest(seen).map(|(member, _)| words::name(member));
+    let recorded = use_recorded(quota(seen), slowest);
     use_popover();
     let content = {
         let seen = seen.clone();
@@ -113,15 +114,16 @@ impl PartialEq for Fetched {
 }
 
 #[hook]
-fn use_recorded(quota: Option<u64>) -> Rc<Recorded> {
+fn use_recorded(quota: Option<u64>, slowest: Option<String>) -> Rc<Recorded> {
     let last = |seconds| GetTimeline { seconds, until_ms: None };
     let hour = use_poll(last(trends::SECONDS), 0, |_, _| Some(HOUR_PAUSE_MS));
     let day =
         use_poll(last(DAY), 0, |_, found| Some(found.map_or(HOUR_PAUSE_MS, |_| DAY_PAUSE_MS)));
-    let inputs = (Fetched(hour.value), Fetched(day.value), hour.error, quota);
-    use_memo(inputs, |(Fetched(hour), Fetched(day), error, quota)| match hour {
+    let inputs = (Fetched(hour.value), Fetched(day.value), hour.error, quota, slowest);
+    use_memo(inputs, |(Fetched(hour), Fetched(day), error, quota, slowest)| match hour {
         Some(hour) => {
-            Recorded { past: Past::new(hour, *quota), events: recent::list(hour, day.as_deref()) }
+            let past = Past::new(hour, *quota, slowest.as_deref());
+            Recorded { past, events: recent::list(hour, day.as_deref()) }
         }
         None => {
             let instead = error.as_ref().map_or_else(|| words::LOADING.to_owned(), Error::sentence);

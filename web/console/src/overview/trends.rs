@@ -20,10 +20,12 @@ use crate::words::warnings::newest_backup;
 
 /// The period of the charts. It is shorter for a cluster that has recorded less.
 pub(super) const SECONDS: u64 = 3_600;
-const SHORTEST_MS: u64 = 60_000;
+const SHORTEST_MS: u64 = 120_000;
 /// The step and the longest period of the backup's chart.
 const LAG_STEP_MS: u64 = 3_000;
 const LAGS_MS: u64 = 900_000;
+/// A line joins two reports of the lag that are at most this far apart.
+const JOINED_MS: u64 = 30_000;
 
 /// The backup's lag since the page was opened. Members do not record it.
 #[derive(Clone, Default, PartialEq)]
@@ -41,8 +43,21 @@ impl Lags {
         if self.opened_ms == 0 {
             self.opened_ms = step;
         }
+        self.add(step, backup.lag_ms as f64);
+    }
+
+    /// A busy page misses steps, which would break the line into dots.
+    fn add(&mut self, step: u64, lag: f64) {
+        if let Some((&last, &before)) = self.values.last_key_value()
+            && (last..=last + JOINED_MS).contains(&step)
+        {
+            for time in (last + LAG_STEP_MS..step).step_by(LAG_STEP_MS as usize) {
+                let part = (time - last) as f64 / (step - last) as f64;
+                self.values.insert(time, before + (lag - before) * part);
+            }
+        }
         let largest = self.values.entry(step).or_default();
-        *largest = largest.max(backup.lag_ms as f64);
+        *largest = largest.max(lag);
     }
 
     fn chart(&self, seen: &Observation) -> Html {
@@ -59,7 +74,12 @@ impl Lags {
         };
         let start =
             local_minute(from) + if from == self.opened_ms { text::PAGE_OPENED } else { "" };
-        chart(plot, Axis { from, until, step: LAG_STEP_MS }, &[start, local_minute(until)])
+        let end = match until - from {
+            length @ ..60_000 => text::later(length / 1_000),
+            _ => local_minute(until),
+        };
+        let axis = Axis { from: from + LAG_STEP_MS / 2, until, step: LAG_STEP_MS };
+        chart(plot, axis, &[start, end])
     }
 }
 
@@ -77,7 +97,7 @@ impl Past {
         Past { requests: chart.clone(), time: chart.clone(), size: chart }
     }
 
-    pub(super) fn new(all: &Gathered<Timeline>, quota: Option<u64>) -> Past {
+    pub(super) fn new(all: &Gathered<Timeline>, quota: Option<u64>, slowest: Option<&str>) -> Past {
         let Some(step) = answers(all).map(|it| it.step_ms).max().filter(|step| *step > 0) else {
             return Past::absent(text::NO_HISTORY);
         };
@@ -85,13 +105,30 @@ impl Past {
         let first = all.members.iter().flat_map(series::samples).map(|it| it.at_ms).min();
         let from = first.unwrap_or(until).clamp(until - SECONDS * 1_000, until - SHORTEST_MS);
         let times = [from, from.midpoint(until), until].map(local_minute);
-        let draw = |measure| {
-            chart(series::plot(measure, &all.members, quota), Axis { from, until, step }, &times)
-        };
+        let plot = |measure| series::plot(measure, &all.members, quota);
+        let draw = |plot| chart(plot, Axis { from, until, step }, &times);
+        let mut time = plot(Measure::P99);
+        let legend = single_out(&mut time.lines, slowest);
         Past {
-            requests: draw(Measure::AllRequests),
-            time: draw(Measure::P99),
-            size: draw(Measure::LargestSize),
+            requests: draw(plot(Measure::AllRequests)),
+            time: html! { <>{ legend }{ draw(time) }</> },
+            size: draw(plot(Measure::LargestSize)),
+        }
+    }
+}
+
+/// Moves the line of the `slowest` member, or else the highest one, to the end, where the style
+/// sheet draws it strongly. Returns the legend.
+fn single_out(lines: &mut Vec<Series>, slowest: Option<&str>) -> Html {
+    lines.retain(|line| !line.values.is_empty());
+    lines.sort_by(|one, other| one.most().total_cmp(&other.most()));
+    lines.sort_by_key(|line| Some(line.name.as_str()) == slowest);
+    html! {
+        if let Some((strong, others)) = lines.split_last() {
+            <p class="figure-legend" aria-hidden="true">
+                <b>{ &strong.name }</b>
+                if !others.is_empty() { <span>{ text::OTHERS }</span> }
+            </p>
         }
     }
 }
@@ -139,5 +176,20 @@ fn card(id: &str, title: Html, Figure { value, note, is_bad }: Figure, chart: &H
             </p>
             { chart.clone() }
         </div>
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn close_reports_of_the_lag_are_joined_and_a_long_pause_is_a_gap() {
+        let mut lags = Lags::default();
+        for (step, lag) in [(0, 2.0), (6_000, 4.0), (60_000, 1.0)] {
+            lags.add(step, lag);
+        }
+        let wanted = [(0, 2.0), (3_000, 3.0), (6_000, 4.0), (60_000, 1.0)];
+        assert_eq!(lags.values, BTreeMap::from(wanted));
     }
 }

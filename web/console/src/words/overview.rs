@@ -11,11 +11,13 @@ pub(crate) const CRITICAL: &str = "critical";
 pub(crate) const SEE_CHARTS: &str = "Show the charts";
 pub(crate) const SEE_CLIENTS: &str = "Show the clients";
 pub(crate) const SEE_UNDO: &str = "Bring them back…";
+pub(crate) const IRREVERSIBLE: &str = "Irreversible";
 pub(crate) const COPY: &str = "Copy";
 pub(crate) const COPIED: &str = "Copied.";
 pub(crate) const NOT_COPIED: &str = "The browser does not permit copying. Select the text instead.";
 pub(crate) const REQUESTS: &str = "Requests a second";
 pub(crate) const REQUEST_TIME: &str = "Request time, p99";
+pub(crate) const OTHERS: &str = "others";
 pub(crate) const SIZE: &str = "Database size";
 pub(crate) const BACKUP: &str = "Oldest write not backed up";
 pub(crate) const NOT_YET: &str = "Not measured yet";
@@ -44,7 +46,6 @@ pub(crate) const NO_FIGURES: &str = "Its figures are unknown.";
 pub(crate) const KEY: &str = "key";
 pub(crate) const REVISION: &str = "Revision ";
 pub(crate) const LEASE: &str = "lease";
-pub(crate) const AT_LEAST: &str = "At least ";
 pub(crate) const WATCHER: &str = "watcher";
 pub(crate) const LOGS: &str = "The ends of the logs";
 pub(crate) const SELF_HEALING: &str = "Self-healing";
@@ -91,6 +92,31 @@ pub(crate) fn folded(warnings: usize, notes: usize) -> String {
 
 pub(crate) fn partial(counted: usize, all: usize) -> String {
     format!("only {counted} of {all} members")
+}
+
+/// Follows a sum that lacks some members.
+pub(crate) fn on_some(counted: usize, all: usize) -> String {
+    format!(" on {counted} of {all} members")
+}
+
+pub(crate) fn later(seconds: u64) -> String {
+    format!("{seconds} s later")
+}
+
+/// Leaves out how a slow sync was measured, so that the remedy fits on one line.
+pub(crate) fn brief(advice: &str) -> String {
+    match advice.split_once(" syncs; one ") {
+        Some((_, remedy)) => format!("One {remedy}"),
+        None => advice.to_owned(),
+    }
+}
+
+/// Splits advice that quotes an error: the sentences before it, whose it is, the error, the rest.
+pub(crate) fn quoted_error(advice: &str) -> Option<[&str; 4]> {
+    let (before, rest) = advice.split_at(advice.find("The error for ")?);
+    let (whose, rest) = rest.split_at(rest.find(": ")? + 2);
+    let (error, after) = rest.split_once(". ").unwrap_or((rest.trim_end_matches('.'), ""));
+    Some([before, whose, error, after])
 }
 
 pub(crate) fn failed(requests: u64) -> String {
