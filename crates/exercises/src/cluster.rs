@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coracle_core::api::etcdserverpb::request_op::Request::RequestPut;
 use coracle_core::api::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse,
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp,
+    TxnRequest,
 };
 use coracle_core::platform::MemoryDisk;
 use coracle_core::trace::Role;
@@ -142,12 +144,21 @@ impl Cluster {
     }
 
     pub(crate) fn write(&mut self, now: Millis, writes: Vec<Write>) {
+        let put = |key: String, value: String| PutRequest {
+            key: key.into(),
+            value: value.into(),
+            ..Default::default()
+        };
         for write in writes {
             match write {
                 Write::Put { key, value } => {
-                    let put =
-                        PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-                    self.operate(now, Method::Put, put.encode_to_vec());
+                    self.operate(now, Method::Put, put(key, value).encode_to_vec());
+                }
+                Write::PutTogether { keys, value } => {
+                    let puts = keys.into_iter().map(|key| RequestPut(put(key, value.clone())));
+                    let success = puts.map(|put| RequestOp { request: Some(put) }).collect();
+                    let txn = TxnRequest { success, ..Default::default() };
+                    self.operate(now, Method::Txn, txn.encode_to_vec());
                 }
                 Write::Delete { key } => {
                     let delete = DeleteRangeRequest { key: key.into(), ..Default::default() };

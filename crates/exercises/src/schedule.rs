@@ -71,6 +71,8 @@ pub(crate) enum Aim {
 pub(crate) enum Effect {
     Connection(Loss),
     Outage(Outage),
+    /// A pause that ends before the tool answers, so the code has noticed the end of its lease.
+    NoticedPause,
     /// The request needs long to reach its node. This is no fault.
     Slow,
     /// The work or the job takes this long. This is no fault.

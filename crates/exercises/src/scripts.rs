@@ -94,6 +94,8 @@ fn registration() -> Vec<Script> {
         script(&[Fault::Restarts, Fault::Pauses], [restart, at_write(FIRST, 2, PAUSE)]),
         // It registers again after every loss.
         script(&[Fault::Pauses], at_first_writes(5, PAUSE)),
+        // It keeps its key also if that is not the first thing that it writes.
+        script(&[Fault::Restarts], [at_write(FIRST, 2, RESTART)]),
     ]
 }
 
@@ -114,11 +116,16 @@ fn lock() -> Vec<Script> {
     ]
 }
 
-/// A call does not give up after the disk has refused it.
 fn fencing() -> Vec<Script> {
     let pauses = [Strike { aim: Aim::BeforeDiskWriteOf(FIRST), effect: PAUSE }; CONFLICTS];
     let needs = &[Fault::Conflicts, Fault::Pauses];
-    vec![Script { rival: Some(Rival::InPauses), ..script(needs, pauses) }]
+    let after_write = Strike { aim: Aim::Tool(2), effect: Effect::NoticedPause };
+    vec![
+        // A call does not give up after the disk has refused it.
+        Script { rival: Some(Rival::InPauses), ..script(needs, pauses) },
+        // It does not repeat a write that the disk has accepted, although its lock is lost.
+        script(&[Fault::Pauses], [after_write]),
+    ]
 }
 
 /// The cache recovers from every compaction.

@@ -56,6 +56,7 @@ impl Change {
 pub(crate) enum Write {
     Put { key: String, value: String },
     Delete { key: String },
+    PutTogether { keys: Vec<String>, value: String },
 }
 
 impl Write {

@@ -24,7 +24,7 @@ pub(super) struct Caches {
     watching: BTreeSet<Client>,
     gaps: usize,
     version: usize,
-    /// Whether this run has a key beside the prefix, and an empty value.
+    /// Whether this run has a key beside the prefix, an empty value, and a revision with two keys.
     has_odd_keys: bool,
 }
 
@@ -61,6 +61,8 @@ impl Checker for Caches {
         if self.has_odd_keys {
             writes.push(Write::put(format!("/configurator-{}", self.version), "other"));
             writes.push(Write::put(format!("{PREFIX}note-{}", self.version), ""));
+            let keys = ["min", "max"].map(|name| format!("{PREFIX}{name}")).into();
+            writes.push(Write::PutTogether { keys, value: self.version.to_string() });
         }
         writes
     }

@@ -146,7 +146,7 @@ pub(crate) trait Checker {
 
     fn crashed(&mut self, _client: Client) {}
 
-    /// A restarted service has had the time for a few requests.
+    /// A restarted service has had the time for a few requests, or a client asks for a deletion.
     fn settled(&mut self, _client: Client) {}
 
     /// Is called when all faults have ended, and the clients have had time to recover.

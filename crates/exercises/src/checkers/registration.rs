@@ -18,6 +18,7 @@ struct Service {
     is_dead: bool,
     has_crashed: bool,
     /// From a crash until shortly after the restart, the former lease may take the key with it.
+    /// That does not excuse a service that deletes the key itself.
     is_starting: bool,
 }
 

@@ -9,7 +9,7 @@ use crate::checkers::{Call, Calls};
 use crate::cluster::NODES;
 use crate::event::{Course, Kind, Lane, Words};
 use crate::sandbox::{Client, Input, Limit, Output, Tool};
-use crate::schedule::{Aim, Effect};
+use crate::schedule::{Aim, Effect, Outage};
 use crate::{Millis, describe, label};
 
 /// The least time of a message between a client and a node. A client may need twice as long.
@@ -236,8 +236,13 @@ impl Run {
         if is_disk {
             self.record_tool_answer(client, id);
         }
+        let (duration, outage) = match effect {
+            Some(Effect::Outage(outage)) => (duration, Some(outage)),
+            Some(Effect::NoticedPause) => (duration + self.beyond_leases(), Some(Outage::Pause)),
+            _ => (duration, None),
+        };
         self.after(duration, Due::Input(client, Input::ToolResult { id, result }));
-        if let Some(Effect::Outage(outage)) = effect {
+        if let Some(outage) = outage {
             self.strike(client, outage);
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Carries the clients' requests to the nodes and the answers back, as etcd's JSON gateway does.
 
-use coracle_core::api::etcdserverpb::request_op::Request::RequestRange;
+use coracle_core::api::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestRange};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
     LeaseGrantRequest, RangeRequest, TxnRequest, TxnResponse, WatchRequest,
@@ -90,6 +90,14 @@ impl Connection {
         success.iter().chain(&failure).any(|it| !matches!(it.request, Some(RequestRange(_))))
     }
 
+    fn may_delete(&self) -> bool {
+        if self.method != Method::Txn {
+            return matches!(self.method, Method::DeleteRange | Method::LeaseRevoke);
+        }
+        let TxnRequest { success, failure, .. } = decoded(&self.data);
+        success.iter().chain(&failure).any(|it| matches!(it.request, Some(RequestDeleteRange(_))))
+    }
+
     fn watched_key(&self) -> Option<Vec<u8>> {
         let request: WatchRequest = (self.method == Method::Watch).then(|| decoded(&self.data))?;
         match request.request_union? {
@@ -137,6 +145,9 @@ impl Run {
             return Ok(());
         }
         if connection.row.is_some() {
+            if connection.may_delete() {
+                self.checker.settled(client);
+            }
             let aims = self.count(&connection);
             connection.effect = self.schedule.take(&aims);
         }
@@ -302,7 +313,7 @@ impl Run {
                 return self.break_connection(call);
             }
             Some(Effect::Outage(outage)) => self.strike(client, outage),
-            Some(Effect::Slow | Effect::Lasts(_)) | None => {}
+            Some(Effect::Slow | Effect::Lasts(_) | Effect::NoticedPause) | None => {}
         }
         if matches!(answer, Input::Answer { is_last: true, .. }) {
             self.connections.remove(&call);
