@@ -254,6 +254,9 @@ test("a task's page says for whom it records, or how to have the work recorded",
   await says("not recorded as homework, because this address comes from another browser");
   await visit(address);
   await says("not recorded for “Week 3”");
+  const colour = () => id(page, "recording").evaluate((it) => getComputedStyle(it).backgroundColor);
+  const warning = await colour();
+  assert.deepEqual(await violations(page), []);
   await page.getByRole("link", { name: "Enter your name first" }).click();
   await enter(page, "Your name", "Bea");
   await page.getByText("Bea: 0 of 1 solved").waitFor();
@@ -265,6 +268,7 @@ test("a task's page says for whom it records, or how to have the work recorded",
   await says("recorded for Bea");
   await visit(address.replace("#", "&fbclid=1#"));
   await says("recorded for Bea");
+  assert.notEqual(await colour(), warning);
   await ready(page);
   await prepared(page, "first-key");
   await solveAlone(page, stepAt(STEP));

@@ -159,9 +159,9 @@ pub(crate) fn Recording() -> Html {
         (Origin::Unknown, None) => words::UNKNOWN_ADDRESS.into(),
         (Origin::None, None) => return html! {},
     };
+    let tone = if is_recorded { "is-good" } else { "is-warning" };
     html! {
-        <div class={classes!("banner", is_recorded.then_some("is-good"))} role="status"
-            data-testid="recording">
+        <div class={classes!("banner", tone)} role="status" data-testid="recording">
             <p>{ text }</p>
         </div>
     }
