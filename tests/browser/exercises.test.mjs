@@ -123,6 +123,12 @@ test("no labels overlap in a run with a resource and a crash", async (t) => {
   for (const key of ["Home", "End"]) {
     await page.getByRole("listbox").press(key);
     assert.deepEqual(await clarity(page, `queue-${key}`), []);
+    const hint = await page.locator(".run-area")
+      .evaluate((it) => getComputedStyle(it, "::after").content);
+    assert.equal(hint.includes("the check fails"), key === "Home", hint);
+    const first = page.locator(".run-event.is-request > .run-face").first();
+    const opacity = await first.evaluate((it) => getComputedStyle(it).opacity);
+    assert.equal(opacity, key === "Home" ? "1" : "0");
   }
 });
 

@@ -19,7 +19,8 @@ const FIRST_LANE = 92;
 const LAST_MARGIN = 30;
 const LANE_DISTANCE = 36;
 const RESOURCE_WIDTH = 84;
-const BLOCK_GAP = 6;
+/** The tip of an arrow fits between the store and the resource. */
+const BLOCK_GAP = 14;
 /** The part of an arrow that a label leaves free, at its end and beside a lane. */
 const TIP_ROOM = 16;
 const LANE_ROOM = 14;

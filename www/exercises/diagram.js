@@ -8,6 +8,8 @@ import { tiePath } from "./tie.js";
 const KEYS = { ArrowUp: -1, ArrowDown: 1, PageUp: -10, PageDown: 10, Home: -Infinity, End: Infinity };
 /** The pixels that stay visible around the selected event. */
 const MARGIN = 48;
+/** The pixels at an edge of the list in which a label would be too faint to read. */
+const FADE = 22;
 
 /** @type {(run: ExerciseRun) => import("./picture.js").Parts} */
 function createParts(run) {
@@ -43,7 +45,17 @@ export function draw(area, json, onSelect) {
     const { scrollTop, clientHeight } = list;
     const count = (/** @type {(label: HTMLElement) => boolean} */ isHidden) => String(labels.filter(isHidden).length);
     area.dataset.earlier = count(({ offsetTop }) => offsetTop < scrollTop - 1);
-    area.dataset.later = count(({ offsetTop }) => offsetTop + MARGIN / 4 > scrollTop + clientHeight);
+    /** @type {(label: HTMLElement) => boolean} */
+    const isLater = ({ offsetTop }) => offsetTop + MARGIN / 4 > scrollTop + clientHeight;
+    area.dataset.later = count(isLater);
+    const failsLater = labels.some((it) => it.dataset.blame === "fails" && isLater(it));
+    area.classList.toggle("fails-later", failsLater);
+    const top = area.dataset.earlier === "0" ? 0 : scrollTop + FADE;
+    const bottom = area.dataset.later === "0" ? Infinity : scrollTop + clientHeight - FADE;
+    const cuts = labels.map((it) => it.offsetTop < top || it.offsetTop + it.offsetHeight > bottom);
+    labels.forEach((element, index) => {
+      element.classList.toggle("is-cut", cuts[index]);
+    });
   }
 
   function mark() {

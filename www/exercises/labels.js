@@ -43,11 +43,20 @@ function revisionParts(run, { revision, changes, values, is_requested }) {
   return parts;
 }
 
+/**
+ * Keeps a line from breaking at the hyphen of a key.
+ * @type {(text: string) => (HTMLElement | string)[]}
+ */
+const withWholeKeys = (text) =>
+  text.split(/(\b\w{1,10}-\w{1,4}\b)/)
+    .map((part, index) => (index % 2 ? html("span", "run-key", part) : part));
+
 /** @type {(run: ExerciseRun, event: RunEvent) => (HTMLElement | string)[]} */
 function parts(run, event) {
   const failure = event.blame ? [html("b", "", BLAMES[event.blame])] : [];
   if (event.kind === "revision") return [...revisionParts(run, event), ...failure];
   if (event.kind === "log") return [event.label];
+  if (event.kind === "cache") return withWholeKeys(event.label);
   if (event.kind !== "resource") return [(event.is_lost ? "lost: " : "") + withShortIds(event.label)];
   const lines = event.lines.map((line) => html("div", "", html("code", "", line)));
   return [...(lines.length > 0 ? lines : ["idle"]), ...failure];

@@ -24,6 +24,11 @@ const cross = ({ x, y }) =>
   svg("g", { class: "run-cross", transform: `translate(${x} ${y})` },
     svg("circle", { r: 9 }), svg("path", { d: "M-3 -3L3 3M3 -3L-3 3" }));
 
+/** A client that is paused or cut off will return. @type {(at: Point) => SVGElement} */
+const pause = ({ x, y }) =>
+  svg("g", { class: "run-pause", transform: `translate(${x} ${y})` },
+    svg("circle", { r: 8 }), svg("path", { d: "M-2 -3V3M2 -3V3" }));
+
 /** The last, straight part of an arrow, after `before`. @type {(from: Point, to: Point, before?: string) => SVGElement[]} */
 function arrow(from, to, before = `M${from.x} ${from.y}`) {
   const angle = Math.atan2(to.y - from.y, to.x - from.x);
@@ -71,7 +76,8 @@ function marks(plan, index) {
     return isLine ? [path("run-rule", `M${Math.min(...plan.columns.clients) - 12} ${y}H${plan.width - 16}`)] : [];
   }
   const x = plan.columns.clients[client];
-  if (["error", "crash", "absence", "failure"].includes(kind)) return [cross({ x, y })];
+  if (kind === "absence") return [pause({ x, y })];
+  if (["error", "crash", "failure"].includes(kind)) return [cross({ x, y })];
   return kind === "arrival" ? [] : [svg("circle", { class: "run-dot", cx: x, cy: y, r: 3 })];
 }
 
