@@ -104,7 +104,7 @@ impl<Q> Turns<Q> {
 }
 
 impl<Q: Queue> Turns<Q> {
-    /// Charges `cost` to the flow `id`, which is not in `order`, and puts it back unless it is empty.
+    /// Charges `cost` to the flow `id`, which is not in `order`, and puts it back or removes it.
     fn charge(&mut self, id: u64, cost: u64) {
         let Some(flow) = self.flows.get_mut(&id) else { return };
         flow.served += cost;

@@ -243,9 +243,7 @@ impl Server {
         let dial = security.to_peers;
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
-        let threads = config.front_threads;
         let served = Served::of(&config);
-        let reflection = config.grpc_reflection;
         let (http, gates) = (config.http.clone(), config.gates.clone());
         let traces = config.tracing.as_ref().map(Traces::start).transpose();
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
@@ -262,7 +260,7 @@ impl Server {
             outlook,
             is_serving,
             reporter.slow.clone(),
-            reflection,
+            config.grpc_reflection,
             traces.clone(),
         ));
         reporter.slow.recorder.iter().for_each(|recorder| recorder.follow(&router));
@@ -283,7 +281,7 @@ impl Server {
         node.handle.spawn(crate::own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
-        let clients = Front::start(clients, threads, &services)?;
+        let clients = Front::start(clients, config.front_threads, &services)?;
         if let Some(join) = &config.join {
             join::keep_checking(join, member.clone(), services.reporter.clone())?;
         }
