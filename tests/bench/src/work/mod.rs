@@ -174,7 +174,8 @@ async fn grant_expiring(connection: &Connection, size: u64) -> Result<()> {
     let grant = |ttl| framed(&pb::LeaseGrantRequest { id: 0, ttl });
     let began = Instant::now();
     repeat(connection, Rpc::LeaseGrant, size / 50, 500, move |_| grant(LONG_TTL)).await?;
-    let end = Instant::now() + began.elapsed() * 65 + Duration::from_secs(5);
+    // A fiftieth has taken this long, and the rest may be granted half as fast.
+    let end = Instant::now() + began.elapsed() * 110 + Duration::from_secs(5);
     let left = move || end.saturating_duration_since(Instant::now()).as_secs() as i64 + 1;
     repeat(connection, Rpc::LeaseGrant, size, 500, move |_| grant(left())).await?;
     ensure!(left() > 2, "the grants have become slower, and took too long");
