@@ -171,13 +171,17 @@ fn puts(part: u64, size: u64, lease: i64) -> Bytes {
 /// Grants leases that end within the same two seconds, and returns at their beginning. The key
 /// `last` has a lease that ends after them.
 async fn grant_expiring(connection: &Connection, size: u64) -> Result<()> {
-    let grant = |ttl| framed(&pb::LeaseGrantRequest { id: 0, ttl });
+    // Random IDs would make the grants slower as the store grows.
+    let grant = |number, ttl| framed(&pb::LeaseGrantRequest { id: number as i64 + 2, ttl });
     let began = Instant::now();
-    repeat(connection, Rpc::LeaseGrant, size / 50, 500, move |_| grant(LONG_TTL)).await?;
+    repeat(connection, Rpc::LeaseGrant, size / 50, 500, move |number| {
+        grant(size + number, LONG_TTL)
+    })
+    .await?;
     // A fiftieth has taken this long, and the rest may be granted half as fast.
     let end = Instant::now() + began.elapsed() * 110 + Duration::from_secs(5);
     let left = move || end.saturating_duration_since(Instant::now()).as_secs() as i64 + 1;
-    repeat(connection, Rpc::LeaseGrant, size, 500, move |_| grant(left())).await?;
+    repeat(connection, Rpc::LeaseGrant, size, 500, move |number| grant(number, left())).await?;
     ensure!(left() > 2, "the grants have become slower, and took too long");
     let last = pb::LeaseGrantRequest { id: 1, ttl: left() + 2 };
     connection.ask::<()>(Rpc::LeaseGrant, &last).await?;
