@@ -35,7 +35,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::platform::memory::return_free_pages;
 
-/// A turn announces its wakes after so many, so that the other thread can begin to work.
+/// A turn announces its wakes after so many, so that the other thread can begin to work. This and
+/// [`MOST_POLLS`] take effect only once [`SPACING`] has passed.
 const MOST_WAKES: usize = 64;
 /// A thread sleeps at most this long. If a task sets a timer that ends earlier than the thread's
 /// last sleep was planned to, tokio interrupts the next sleep at once. Each request has a timeout

@@ -59,8 +59,8 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Proposes revocations and checkpoints until none is due. While one batch is revoked, the
-    /// leadership is confirmed for the next. A batch grows by the grants since the one before, so
-    /// that clients cannot grant leases faster than they are revoked.
+    /// leadership is confirmed for the next. A batch grows by the grants since the one before, up
+    /// to a limit, so that revocations keep up with them.
     async fn revoke_and_checkpoint(self: &Arc<Self>, term: u64) {
         let mut grants = self.state.lessor.grants();
         let mut expired = self.find_expired(term, limits::REVOKE_BATCH).await;
