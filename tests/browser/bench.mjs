@@ -18,6 +18,13 @@ const PARTS = 4;
 
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
+/// Two runs seldom agree in the third digit.
+const twoDigits = new Intl.NumberFormat("en", {
+  minimumSignificantDigits: 2,
+  maximumSignificantDigits: 2,
+  useGrouping: false,
+}).format;
+
 function quantiles(values) {
   const sorted = [...values].sort((a, b) => a - b);
   const at = (share) => sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))];
@@ -96,13 +103,13 @@ function costs(before, after, count) {
     ...thread,
     micros: (thread.micros - (former.get(thread.tid) ?? 0)) / count,
   }));
-  const sum = (threads) => Math.round(threads.reduce((total, { micros }) => total + micros, 0));
+  const sum = (threads) => twoDigits(threads.reduce((total, { micros }) => total + micros, 0));
   // The conductor's worker is started first.
   const workers = spent.filter(({ name }) => name === "DedicatedWorker");
   const [conductor, ...nodes] = workers.sort((one, other) => one.tid - other.tid);
   const pages = spent.filter(({ name }) => name === "page");
   const rest = spent.filter((thread) => ![...workers, ...pages].includes(thread));
-  const each = nodes.map((node) => sum([node])).filter((micros) => micros > 0).join(" + ");
+  const each = nodes.map((node) => sum([node])).filter((micros) => Number(micros) >= 1).join(" + ");
   return `${sum(pages)}, ${sum([conductor])}, ${each}, ${sum(rest)} µs`;
 }
 
@@ -241,8 +248,8 @@ async function lookingBack(site) {
   });
 }
 
-const ms = ({ median, p95 }, digits = 1) => `${median.toFixed(digits)} / ${p95.toFixed(digits)} ms`;
-const kilobytes = (bytes) => `${(bytes / 1000).toFixed(0)} kB`;
+const ms = ({ median, p95 }) => `${twoDigits(median)} / ${twoDigits(p95)} ms`;
+const megabytes = (bytes) => `${twoDigits(bytes / 1e6)} MB`;
 
 const sites = await Promise.all(JSON.parse(CORACLE_SITES).map(serveSite));
 const table = [];
@@ -268,7 +275,7 @@ async function visitRow(what, visit) {
   const rounds = [];
   while (rounds.length < VISITS) rounds.push(await each(visit));
   const times = rounds[0].map((first, site) => first && rounds.map((round) => round[site].millis));
-  row(`${what}, median / worst of ${VISITS}`, times, (millis) => ms(quantiles(millis), 0));
+  row(`${what}, median / worst of ${VISITS}`, times, (millis) => ms(quantiles(millis)));
   return rounds[0];
 }
 
@@ -283,21 +290,21 @@ const visits = await visitRow("first live leader, emulated line", (site) =>
   emulatedVisit(site, "", "leader"));
 await visitRow("first step of a lesson, emulated line", (site) =>
   emulatedVisit(site, "#lesson=keys&step=first-key", "step"));
-row("download until the first leader", visits, ({ bytes }) => kilobytes(bytes));
+row("download until the first leader", visits, ({ bytes }) => megabytes(bytes));
 row("the program, compressed / uncompressed", sites.map(({ files }) => files.get("coracle.wasm")),
-  ({ body, raw }) => `${kilobytes(body.length)} / ${kilobytes(raw)}`);
+  ({ body, raw }) => `${megabytes(body.length)} / ${megabytes(raw)}`);
 row("download with the offline copy", sites, ({ files }) =>
-  kilobytes([...files.values()].reduce((sum, { body }) => sum + body.length, 0)));
+  megabytes([...files.values()].reduce((sum, { body }) => sum + body.length, 0)));
 
 const changes = await each((site) =>
   hasStory(site) && fresh(async (context) => stopChanges(await newTab(context), site.address)));
 row("slowest change to another stop of the story, Back / jump", changes, ({ back, jumps }) =>
-  `${Math.max(...back).toFixed(0)} / ${Math.max(...jumps).toFixed(0)} ms`);
+  `${twoDigits(Math.max(...back))} / ${twoDigits(Math.max(...jumps))} ms`);
 
 for (const [storage, place] of [["browser", "OPFS"], ["memory", "memory"]]) {
   const results = await each((site) => puts(site, storage));
   const what = `committed puts of ${VALUE.length} B, ${IN_FLIGHT} in flight, disks in ${place}`;
-  row(what, results, ({ rate }) => `${rate.toFixed(0)} /s`);
+  row(what, results, ({ rate }) => `${twoDigits(rate)} /s`);
   row("processor time of one: page, conductor, nodes, drawing and files", results, ({ cost }) => cost);
 }
 for (const nodes of [5, 9]) {
@@ -308,13 +315,13 @@ for (const nodes of [5, 9]) {
 const pasts = await each(lookingBack);
 row("a step back in a run of 10 minutes, median / p95", pasts, ({ back }) => ms(back));
 row("a step forward there", pasts, ({ forward }) => ms(forward));
-row("going on from minute 5 of it", pasts, ({ seconds }) => `${seconds.toFixed(1)} s`);
+row("going on from minute 5 of it", pasts, ({ seconds }) => `${twoDigits(seconds)} s`);
 
 const empty = await emptyMemory();
-const mib = (samples) => `${samples.map((bytes) => ((bytes - empty) / 2 ** 20).toFixed(0)).join(", ")} MiB`;
+const mib = (samples) => `${samples.map((bytes) => twoDigits((bytes - empty) / 2 ** 20)).join(", ")} MiB`;
 const hours = await each(hour);
 row("memory with 3 nodes, after 10 s", hours, ({ samples }) => mib(samples.slice(0, 1)));
-row(`${MINUTES} virtual minutes of 3 nodes`, hours, ({ seconds }) => `${seconds.toFixed(0)} s`);
+row(`${MINUTES} virtual minutes of 3 nodes`, hours, ({ seconds }) => `${twoDigits(seconds)} s`);
 row("memory at each quarter of them", hours, ({ samples }) => mib(samples.slice(1)));
 
 const report = [

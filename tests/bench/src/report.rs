@@ -94,7 +94,7 @@ impl Figures {
     }
 
     fn latencies(&self) -> String {
-        [0.5, 0.99].map(|share| milliseconds(self.quantile(share))).join(" / ")
+        [0.5, 0.99].map(|share| two_digits(self.quantile(share))).join(" / ")
     }
 }
 
@@ -115,19 +115,11 @@ pub(crate) enum Unit {
 impl Unit {
     pub(crate) fn show(self, value: f64) -> String {
         match self {
-            Unit::Bytes => format!("{:.0} MiB", value / f64::from(1 << 20)),
-            Unit::Time if value < 1e-3 => format!("{} µs", milliseconds(value * 1e6)),
-            Unit::Time if value < 1.0 => format!("{} ms", milliseconds(value * 1e3)),
-            Unit::Time => format!("{} s", milliseconds(value)),
+            Unit::Bytes => format!("{} MiB", two_digits(value / f64::from(1 << 20))),
+            Unit::Time if rounded(value) < 1e-3 => format!("{} µs", two_digits(value * 1e6)),
+            Unit::Time if rounded(value) < 1.0 => format!("{} ms", two_digits(value * 1e3)),
+            Unit::Time => format!("{} s", two_digits(value)),
         }
-    }
-}
-
-impl Comparison {
-    /// How many times smaller Coracle's figure is.
-    fn ratio(&self) -> f64 {
-        let [etcd, coracle] = self.figures;
-        etcd / coracle
     }
 }
 
@@ -135,7 +127,7 @@ impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [etcd, coracle] = self.figures.map(|figure| self.unit.show(figure));
         let name = &self.name;
-        let ratio = marked(format!("{:.1}", self.ratio()), self.ratio() < 1.0);
+        let ratio = times_better(self.figures);
         write!(f, "| {name} | {etcd} | {coracle} | {ratio} |")
     }
 }
@@ -167,8 +159,8 @@ pub(crate) fn markdown(context: &Context, sections: &[Section]) -> String {
         format!("Load average before: {load_before}; after: {load_after}."),
         format!(
             "Disk: an append of 2 KiB with its fdatasync takes {} ms (p50), {} ms (p99).",
-            milliseconds(p50),
-            milliseconds(p99)
+            two_digits(p50),
+            two_digits(p99)
         ),
         format!(
             "Each load: {rounds} rounds of {seconds} s per system, by turns; {keys} keys of 8 \
@@ -195,32 +187,46 @@ fn table(section: &Section) -> String {
     text += "|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
     for Row { name, figures } in &section.rows {
         let [etcd, coracle] = figures.as_slice() else { continue };
-        let rate = coracle.per_second() / etcd.per_second();
-        let cpu = etcd.cpu() / coracle.cpu();
-        let _ = writeln!(
-            text,
-            "| {name} | {:.0} | {:.0} | {} | {} | {} | {:.1} | {:.1} | {} |",
-            etcd.per_second(),
-            coracle.per_second(),
-            marked(format!("{rate:.2}"), rate < 1.0),
+        let cells = [
+            two_digits(etcd.per_second()),
+            two_digits(coracle.per_second()),
+            times_better([etcd, coracle].map(|it| it.per_second().recip())),
             etcd.latencies(),
             coracle.latencies(),
-            etcd.cpu(),
-            coracle.cpu(),
-            marked(format!("{cpu:.2}"), cpu < 1.0)
-        );
+            two_digits(etcd.cpu()),
+            two_digits(coracle.cpu()),
+            times_better([etcd.cpu(), coracle.cpu()]),
+        ];
+        let _ = writeln!(text, "| {name} | {} |", cells.join(" | "));
     }
     text
 }
 
-/// With three significant digits.
-pub(crate) fn milliseconds(value: f64) -> String {
-    match value {
-        value if value < 1.0 => format!("{value:.3}"),
-        value if value < 10.0 => format!("{value:.2}"),
-        value if value < 100.0 => format!("{value:.1}"),
-        value => format!("{value:.0}"),
+/// With two significant digits, since two runs seldom agree in the third.
+pub(crate) fn two_digits(value: f64) -> String {
+    let value = rounded(value);
+    if value == 0.0 || !value.is_finite() {
+        return value.to_string();
     }
+    let decimals = (1.0 - value.abs().log10().floor()).max(0.0) as usize;
+    format!("{value:.decimals$}")
+}
+
+fn rounded(value: f64) -> f64 {
+    format!("{value:.1e}").parse().unwrap_or(value)
+}
+
+/// Whether etcd's figure, of which less is better, is still the smaller one after rounding.
+pub(crate) fn is_etcd_better([etcd, coracle]: [f64; SYSTEMS.len()]) -> bool {
+    rounded(etcd / coracle) < 1.0
+}
+
+/// How many times smaller Coracle's figure is.
+pub(crate) fn times_better(figures @ [etcd, coracle]: [f64; SYSTEMS.len()]) -> String {
+    if coracle == 0.0 {
+        return "–".to_owned();
+    }
+    marked(two_digits(etcd / coracle), is_etcd_better(figures))
 }
 
 /// Replaces what is between the part's markers in the document with the measured release and
@@ -269,15 +275,14 @@ mod tests {
     #[test]
     fn a_ratio_is_bold_only_if_etcd_is_better() {
         let row = |figures| Comparison { name: "put".into(), unit: Unit::Time, figures };
-        assert_eq!(row([4.0, 2.0]).to_string(), "| put | 4.00 s | 2.00 s | 2.0 |");
-        assert_eq!(row([2.0, 4.0]).to_string(), "| put | 2.00 s | 4.00 s | **0.5** |");
+        assert_eq!(row([4.0, 2.0]).to_string(), "| put | 4.0 s | 2.0 s | 2.0 |");
+        assert_eq!(row([2.0, 4.0]).to_string(), "| put | 2.0 s | 4.0 s | **0.50** |");
     }
 
     #[test]
-    fn milliseconds_keep_three_digits() {
-        assert_eq!(
-            [0.1234, 1.234, 12.34, 123.4].map(milliseconds),
-            ["0.123", "1.23", "12.3", "123"]
-        );
+    fn figures_have_two_digits() {
+        let shown = [0.0, 0.01234, 0.996, 1.234, 9.96, 12.54, 123.4, 12_345.0].map(two_digits);
+        assert_eq!(shown, ["0", "0.012", "1.0", "1.2", "10", "13", "120", "12000"]);
+        assert_eq!(Unit::Time.show(0.996), "1.0 s");
     }
 }

@@ -12,8 +12,9 @@ use coracle_api::etcdserverpb::LeaseGrantRequest;
 use crate::client::{Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, System};
 use crate::load::{self, Load, Operation, block_on, connect};
+use crate::report::{self, Unit};
 use crate::watch::{self, WatchLoad};
-use crate::{machine, process, report};
+use crate::{machine, process};
 
 const VALUE_SIZE: usize = 256;
 /// The leases outlive the benchmark.
@@ -48,9 +49,10 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     text += "| one member with | CPU per put | CPU per range | CPU per event | memory |\n";
     text += "|---|--:|--:|--:|--:|\n";
     let mut add = |name: String, cells: [Option<f64>; 3], cluster: &Cluster| {
-        let cells = cells.map(|cell| cell.map_or(String::new(), |cost| format!("{cost:.1} µs")));
-        let memory = process::memory(&cluster.processes())? >> 20;
-        let row = format!("| {name} | {} | {memory} MiB |", cells.join(" | "));
+        let cells =
+            cells.map(|cell| cell.map_or(String::new(), |cost| Unit::Time.show(cost / 1e6)));
+        let memory = Unit::Bytes.show(process::memory(&cluster.processes())? as f64);
+        let row = format!("| {name} | {} | {memory} |", cells.join(" | "));
         eprintln!("{row}");
         writeln!(text, "{row}")?;
         anyhow::Ok(())

@@ -122,7 +122,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
          - Disk: an append of 2 KiB with its fdatasync takes {} ms (p50).\n{tables}",
         machine::description(),
         machine::load_average(),
-        report::milliseconds(sync)
+        report::two_digits(sync)
     );
     println!("\n{text}");
     if *plan != Plan::default() {

@@ -14,6 +14,7 @@ use super::{ANSWER_LIMIT, Column, leader, put};
 use crate::client::{Connection, Rpc, framed};
 use crate::cluster::Cluster;
 use crate::load::block_on;
+use crate::report::two_digits;
 
 /// Requests per second of [`Pace::Random`].
 const RATE: f64 = 100.0;
@@ -43,7 +44,7 @@ pub(super) fn measure(cluster: &Cluster, round_trip: Duration, length: Duration)
         ensure!(leader(cluster)? == number, "the leader has changed during {name}");
         waits.sort();
         let figures = [50, 99].map(|percent| {
-            format!("{:.2}", waits[waits.len() * percent / 100].div_duration_f64(round_trip))
+            two_digits(waits[waits.len() * percent / 100].div_duration_f64(round_trip))
         });
         eprintln!("    {name}: {}", figures.join(", p99 "));
         column.push((name, figures));

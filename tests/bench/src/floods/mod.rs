@@ -100,14 +100,15 @@ fn measure(options: &Options, system: System, flood: Flood, way: Way) -> Result<
 }
 
 fn row(name: &str, etcd: &Figures, coracle: &Figures) -> String {
-    let both =
-        |figure: fn(&Figures) -> f64| format!("{:.0} / {:.0}", figure(etcd), figure(coracle));
+    let both = |figure: fn(&Figures) -> f64| {
+        [etcd, coracle].map(figure).map(report::two_digits).join(" / ")
+    };
     let cells = [
         both(|it| it.flood_per_second),
         both(|it| it.quiet.p50_ms),
         both(|it| it.quiet.p99_ms),
-        both(|it| it.quiet.failed as f64),
-        both(|it| it.quiet.lost_leases as f64),
+        format!("{} / {}", etcd.quiet.failed, coracle.quiet.failed),
+        format!("{} / {}", etcd.quiet.lost_leases, coracle.quiet.lost_leases),
     ];
     format!("| {name} | {} |\n", cells.join(" | "))
 }

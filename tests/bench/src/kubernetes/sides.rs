@@ -11,7 +11,7 @@ use super::table::{Figure, Table};
 use crate::cluster::{Programs, SYSTEMS, Setup};
 use crate::meter::{self, Usage};
 use crate::process;
-use crate::report::Unit;
+use crate::report::{Unit, two_digits};
 
 /// A load that can be repeated is repeated until this time has passed.
 const SHORTEST: Duration = Duration::from_millis(300);
@@ -85,7 +85,7 @@ impl<'a> Sides<'a> {
             Ok((usage, written as f64 / (store.bytes_put - put) as f64))
         })?;
         self.table.add_load(name, both.map(|(usage, _)| usage));
-        let figures = both.map(|(_, value)| Figure { value, text: format!("{value:.2}") });
+        let figures = both.map(|(_, value)| Figure { value, text: two_digits(value) });
         self.table.add_figure(format!("bytes written per byte put: {name}"), figures);
         Ok(())
     }

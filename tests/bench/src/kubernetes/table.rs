@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::cluster::SYSTEMS;
 use crate::meter::Usage;
-use crate::report::{Unit, marked};
+use crate::report::{Unit, is_etcd_better, marked, times_better};
 
 /// A figure of which less is better, and how it is shown.
 pub(crate) struct Figure {
@@ -58,7 +58,7 @@ impl Table {
 }
 
 fn is_behind([etcd, coracle]: &[Figure; 2]) -> bool {
-    etcd.value < coracle.value
+    is_etcd_better([etcd.value, coracle.value])
 }
 
 /// Two cells; etcd's is bold if it is visibly better.
@@ -67,13 +67,8 @@ fn pair(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
     format!("{} | {}", marked(etcd.text.clone(), is_visible), coracle.text)
 }
 
-fn ratio(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
-    let ratio = etcd.value / coracle.value;
-    match is_behind(figures) {
-        _ if coracle.value == 0.0 => "–".to_owned(),
-        true => format!("**{ratio:.2}, etcd is better**"),
-        false => format!("{ratio:.2}"),
-    }
+fn ratio([etcd, coracle]: &[Figure; 2]) -> String {
+    times_better([etcd.value, coracle.value])
 }
 
 impl fmt::Display for Table {
@@ -126,7 +121,7 @@ mod tests {
         table.add_load("hash", [usage(1, 1), usage(1, 4)]);
         let text = table.to_string();
         assert!(text.contains("less CPU time in 1 of 2 loads: hash."), "{text}");
-        assert!(text.contains("| get | 4.00 s | 2.00 s | 2.00 | 1 MiB | 1 MiB |"), "{text}");
-        assert!(text.contains("| hash | **1.00 s** | 4.00 s | **0.25, etcd is better** |"));
+        assert!(text.contains("| get | 4.0 s | 2.0 s | 2.0 | 1.0 MiB | 1.0 MiB |"), "{text}");
+        assert!(text.contains("| hash | **1.0 s** | 4.0 s | **0.25** |"));
     }
 }

@@ -17,6 +17,7 @@ use crate::cluster::{Cluster, Cores, Programs, System};
 use crate::kubernetes::puts;
 use crate::kubernetes::table::{Figure, Table};
 use crate::load::block_on;
+use crate::report::two_digits;
 
 const VOLUME_BYTES: u64 = 1 << 30;
 const SECTOR_BYTES: u64 = 512;
@@ -89,7 +90,7 @@ pub(super) fn measure(volumes: &[Volume; 2], table: &mut Table) -> Result<()> {
             let now = volumes[system as usize].written()?;
             let bytes = now - std::mem::replace(&mut before[system as usize], now);
             let value = bytes as f64 / f64::from(writes);
-            Ok(Figure { value, text: format!("{:.1} kB", value / 1e3) })
+            Ok(Figure { value, text: format!("{} kB", two_digits(value / 1e3)) })
         });
         figures.map(|figures| table.add_figure(format!("bytes to the disk {name}"), figures))
     };

@@ -21,8 +21,8 @@ use tokio::time::sleep;
 use crate::client::{Connection, Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, System};
 use crate::load::block_on;
-use crate::meter;
 use crate::report::{self, Unit};
+use crate::{machine, meter};
 
 const PUTS_PER_TXN: u64 = 125;
 const LONG_TTL: i64 = 3_600;
@@ -86,7 +86,10 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     println!("\n{table}");
     match options.only {
         Some(_) => Ok(()),
-        None => report::write(&options.output, report::WORK, &table),
+        None => {
+            let text = format!("- Machine: {}.\n\n{table}", machine::description());
+            report::write(&options.output, report::WORK, &text)
+        }
     }
 }
 

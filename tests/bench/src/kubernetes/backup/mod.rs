@@ -147,13 +147,14 @@ fn cost(options: &Options) -> Result<String> {
     let mut text = "| backup | puts a second | difference | µs of CPU per put | difference |\n\
                     |---|--:|--:|--:|--:|\n"
         .to_owned();
-    text += &format!("| none | {:.0} | | {:.1} | |\n", mean(&none.puts), mean(&none.cpu));
+    let shown = |samples: &[f64]| report::two_digits(mean(samples));
+    text += &format!("| none | {} | | {} | |\n", shown(&none.puts), shown(&none.cpu));
     for (name, Rounds { puts, cpu }) in [("plain", plain), ("compressed and encrypted", encoded)] {
         text += &format!(
-            "| {name} | {:.0} | {} | {:.1} | {} |\n",
-            mean(puts),
+            "| {name} | {} | {} | {} | {} |\n",
+            shown(puts),
             difference(&none.puts, puts),
-            mean(cpu),
+            shown(cpu),
             difference(&none.cpu, cpu)
         );
     }
@@ -164,7 +165,7 @@ fn cost(options: &Options) -> Result<String> {
 fn difference(without: &[f64], with: &[f64]) -> String {
     let base = mean(without);
     let more = Vec::from_iter(without.iter().zip(with).map(|(off, on)| (on - off) / base * 100.0));
-    format!("{:+.1} ± {:.1} %", mean(&more), 2.0 * standard_error(&more))
+    format!("{:+.0} ± {:.0} %", mean(&more), 2.0 * standard_error(&more))
 }
 
 fn mean(samples: &[f64]) -> f64 {

@@ -11,6 +11,7 @@ use coracle_harness::running::{Running, free_address};
 
 use super::{Options, encoded_flags, run, setup, wait_for_backup, wait_until};
 use crate::cluster::{Cluster, Setup, System};
+use crate::report::two_digits;
 
 const MANIFEST: &str = "tests/data/backups/shop.yaml";
 const NAMESPACES: usize = 100;
@@ -27,7 +28,8 @@ pub(super) fn table(options: &Options) -> Result<String> {
         let snapshot = sizes(&history.join("snapshot"))?.pop().context("a snapshot")?;
         let logs: u64 = sizes(&history.join("log"))?.iter().sum();
         let [snapshot, logs] = [snapshot, logs].map(|bytes| bytes as f64 / 1e6);
-        text += &format!("| {name} | {snapshot:.2} MB | {logs:.2} MB |\n");
+        let [snapshot, logs] = [snapshot, logs].map(two_digits);
+        text += &format!("| {name} | {snapshot} MB | {logs} MB |\n");
     }
     Ok(text)
 }
