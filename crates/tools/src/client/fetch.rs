@@ -1,14 +1,21 @@
 //! Reads a page of a member over plain HTTP. `check datascale` uses it to find the member's memory
 //! in its metrics.
 
+use std::error::Error;
+
+use bytes::Bytes;
 use coracle_ctl::environment::Connection;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use futures_util::future::join;
+use http::header::HOST;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::client::conn::http1;
 use tokio::time::timeout;
 
 use super::dial::{Dialer, Dialers};
 
 /// The longest page read, in bytes.
-const LONGEST: u64 = 16 * 1024 * 1024;
+const LONGEST: usize = 16 * 1024 * 1024;
 
 /// The body of `GET path` from the first endpoint of `connection`.
 pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
@@ -22,19 +29,61 @@ pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
     page.map_err(|error| format!("{endpoint}: {error}"))
 }
 
-/// The body of `GET path` over a connection of this dialer's.
-pub(super) async fn read(dialer: Dialer, path: &str) -> Result<String, String> {
-    let failed = |error: std::io::Error| error.to_string();
-    let host = dialer.host().to_owned();
-    let mut stream = dialer.dial().await.map_err(failed)?.into_inner();
-    // HTTP/1.0, because its answers are never chunked.
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    let mut answer = Vec::new();
-    stream.take(LONGEST).read_to_end(&mut answer).await.map_err(failed)?;
-    let answer = String::from_utf8_lossy(&answer);
-    match answer.split_once("\r\n\r\n") {
-        Some((head, body)) if head.contains(" 200 ") => Ok(body.to_owned()),
-        _ => Err(format!("answered {:?}", answer.lines().next().unwrap_or_default())),
+/// The body of `GET path` over a connection of this dialer's. Some proxies keep the connection open
+/// after the page, whatever the request asks for.
+pub(super) async fn read(
+    dialer: Dialer,
+    path: &str,
+) -> Result<String, Box<dyn Error + Send + Sync>> {
+    let request = Request::get(path).header(HOST, dialer.host()).body(Empty::<Bytes>::new())?;
+    let (mut sender, connection) = http1::handshake(dialer.dial().await?).await?;
+    // The connection ends when this drops the sender, and reports its errors through it.
+    let page = async move {
+        let response = sender.send_request(request).await?;
+        if response.status() != StatusCode::OK {
+            return Err(format!("answered {}", response.status()).into());
+        }
+        let body = Limited::new(response.into_body(), LONGEST).collect().await?.to_bytes();
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    };
+    join(page, connection).await.0
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_ctl::environment::Tls;
+    use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Reads a page from a server that sends `response`, and closes only after the client.
+    async fn read_from_server(response: &str) -> Result<String, String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
+        let (_, dialer) = Dialers::for_pages(&Tls::default()).unwrap().endpoint(&endpoint).unwrap();
+        let server = async {
+            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+            stream.read_line(&mut String::new()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
+            _ = stream.read_to_end(&mut Vec::new()).await;
+        };
+        join(read(dialer, "/version"), server).await.0.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn a_page_ends_although_its_connection_stays_open() {
+        for response in [
+            "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\npage",
+            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npage\r\n0\r\n\r\n",
+        ] {
+            assert_eq!(read_from_server(response).await.unwrap(), "page");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_status_tells_whether_there_is_a_page() {
+        let response = "HTTP/1.1 404 Not Found\r\nVia: 200 a\r\nContent-Length: 9\r\n\r\npart";
+        assert_eq!(read_from_server(response).await.unwrap_err(), "answered 404 Not Found");
     }
 }
