@@ -47,7 +47,8 @@
 //!    raise the term before that voter can win. Without pre-votes, that voter stands in a term
 //!    above all in which it has refused its vote: openraft ignores the term of a candidate with a
 //!    shorter log, so two such candidates could stay ahead of it for ever. After three such
-//!    campaigns they ask for pre-votes, because over slow links it may still not catch up.
+//!    campaigns they ask for pre-votes, because over slow links it may still not catch up. So
+//!    does a member whose campaigns have three times been ahead of one that has all its entries.
 //! 3. A voter that is being removed may stand for election until the removal is committed. It may
 //!    have the longest log, and the others may need its vote.
 //!

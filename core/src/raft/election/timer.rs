@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::raft::timeouts::Timeouts;
 
-/// After this many campaigns in which it lacked entries, a member asks for pre-votes (rule 2).
+/// After this many futile campaigns, a member asks for pre-votes (rule 2).
 const FUTILE_CAMPAIGNS: u32 = 3;
 
 /// Times are by the host's clock.
@@ -19,7 +19,8 @@ pub(in crate::raft) struct ElectionTimer {
     pub reset_at: Duration,
     /// The highest term in which this member has refused its vote (rule 2).
     pub refused_term: u64,
-    /// The campaigns since the last leader in which a voter had a longer log.
+    /// How often since the last leader a voter with a longer log has refused this member's
+    /// campaign, or this member has refused a fit candidate only because its campaigns were ahead.
     pub futile_campaigns: u32,
     supported: Supported,
 }

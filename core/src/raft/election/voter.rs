@@ -31,10 +31,24 @@ impl<R: AsyncRuntime> Consensus<R> {
             context.state().timer.note_vote(vote.node_id, begun, context.now());
         } else {
             self.trace_refusal(&asked, false, self.voter().explain(&asked, &answer));
+            self.note_outrun_candidate(&asked, &answer);
             let timer = &mut context.state().timer;
             timer.refused_term = timer.refused_term.max(vote.term);
         }
         Ok(answer)
+    }
+
+    /// Counts a futile campaign if this member's own campaigns have raised its term above that of a
+    /// candidate that has all its entries (rule 2). With a fast clock or a short timeout, it gets
+    /// no answer in time, and learns only here that it keeps others from winning.
+    fn note_outrun_candidate(&self, asked: &pb::VoteRequest, answer: &pb::VoteResponse) {
+        let own = answer.vote.unwrap_or_default();
+        // A request without a log id only asks for the end of this log.
+        let is_outrun = asked.last_log_id.is_some()
+            && own.node_id == self.own_id
+            && own.term > asked.vote.unwrap_or_default().term
+            && asked.last_log_id.map(LogId::from) >= answer.last_log_id.map(LogId::from);
+        self.context.state().timer.futile_campaigns += u32::from(is_outrun);
     }
 
     /// Applies rules 5, 8 and 4 to a request for a vote.
@@ -71,6 +85,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 self.repeat_failover();
             }
             self.trace_refusal(&asked, true, why);
+            self.note_outrun_candidate(&asked, &answer);
             answer.granted = false;
         } else {
             self.context.state().timer.note_pre_vote();
