@@ -60,7 +60,7 @@ mod tests {
     /// Reads a page from a server that sends `response`, and closes only after the client.
     async fn read_from_server(response: &str) -> Result<String, String> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = listener.local_addr().unwrap().to_string();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let (_, dialer) = Dialers::for_pages(&Tls::default()).unwrap().endpoint(&endpoint).unwrap();
         let server = async {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
