@@ -1,8 +1,7 @@
 //! Reads a page of a member over plain HTTP. `check datascale` uses it to find the member's memory
 //! in its metrics.
 
-use std::error::Error;
-
+use anyhow::{anyhow, ensure};
 use bytes::Bytes;
 use coracle_ctl::environment::Connection;
 use futures_util::future::join;
@@ -26,24 +25,20 @@ pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
         .map_err(|error| error.message)?;
     let page = timeout(connection.dial_timeout * 2, read(dialer, path)).await;
     let page = page.map_err(|_| format!("{endpoint} does not answer"))?;
-    page.map_err(|error| format!("{endpoint}: {error}"))
+    page.map_err(|error| format!("{endpoint}: {error:#}"))
 }
 
 /// The body of `GET path` over a connection of this dialer's. Some proxies keep the connection open
 /// after the page, whatever the request asks for.
-pub(super) async fn read(
-    dialer: Dialer,
-    path: &str,
-) -> Result<String, Box<dyn Error + Send + Sync>> {
+pub(super) async fn read(dialer: Dialer, path: &str) -> anyhow::Result<String> {
     let request = Request::get(path).header(HOST, dialer.host()).body(Empty::<Bytes>::new())?;
     let (mut sender, connection) = http1::handshake(dialer.dial().await?).await?;
     // The connection ends when this drops the sender, and reports its errors through it.
     let page = async move {
         let response = sender.send_request(request).await?;
-        if response.status() != StatusCode::OK {
-            return Err(format!("answered {}", response.status()).into());
-        }
-        let body = Limited::new(response.into_body(), LONGEST).collect().await?.to_bytes();
+        ensure!(response.status() == StatusCode::OK, "answered {}", response.status());
+        let body = Limited::new(response.into_body(), LONGEST).collect().await;
+        let body = body.map_err(|error| anyhow!(error))?.to_bytes();
         Ok(String::from_utf8_lossy(&body).into_owned())
     };
     join(page, connection).await.0
