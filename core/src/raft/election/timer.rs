@@ -19,8 +19,8 @@ pub(in crate::raft) struct ElectionTimer {
     pub reset_at: Duration,
     /// The highest term in which this member has refused its vote (rule 2).
     pub refused_term: u64,
-    /// How often since the last leader a voter with a longer log has refused this member's
-    /// campaign, or this member has refused a fit candidate only because its campaigns were ahead.
+    /// How often a voter with a longer log has refused this member's campaign, or this member has
+    /// refused a candidate only because its campaigns were ahead, since it last followed a leader.
     pub futile_campaigns: u32,
     supported: Supported,
 }
