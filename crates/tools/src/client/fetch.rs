@@ -1,19 +1,19 @@
 //! Reads a page of a member over plain HTTP. `check datascale` uses it to find the member's memory
 //! in its metrics.
 
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use bytes::Bytes;
 use coracle_ctl::environment::Connection;
 use futures_util::future::join;
 use http::header::HOST;
 use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http1;
 use tokio::time::timeout;
 
 use super::dial::{Dialer, Dialers};
 
-/// The longest page read, in bytes.
+/// A page is cut after so many bytes. `check takeover` must see the beginning of a longer one.
 const LONGEST: usize = 16 * 1024 * 1024;
 
 /// The body of `GET path` from the first endpoint of `connection`.
@@ -37,9 +37,15 @@ pub(super) async fn read(dialer: Dialer, path: &str) -> anyhow::Result<String> {
     let page = async move {
         let response = sender.send_request(request).await?;
         ensure!(response.status() == StatusCode::OK, "answered {}", response.status());
-        let body = Limited::new(response.into_body(), LONGEST).collect().await;
-        let body = body.map_err(|error| anyhow!(error))?.to_bytes();
-        Ok(String::from_utf8_lossy(&body).into_owned())
+        let mut body = response.into_body();
+        let mut page = Vec::new();
+        while page.len() < LONGEST
+            && let Some(frame) = body.frame().await
+        {
+            page.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+        page.truncate(LONGEST);
+        Ok(String::from_utf8_lossy(&page).into_owned())
     };
     join(page, connection).await.0
 }
@@ -74,6 +80,13 @@ mod tests {
         ] {
             assert_eq!(read_from_server(response).await.unwrap(), "page");
         }
+    }
+
+    #[tokio::test]
+    async fn the_beginning_of_a_long_page_is_read() {
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", 2 * LONGEST);
+        let page = read_from_server(&(head + &"x".repeat(LONGEST))).await.unwrap();
+        assert_eq!(page.len(), LONGEST);
     }
 
     #[tokio::test]
