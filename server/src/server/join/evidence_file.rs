@@ -111,3 +111,25 @@ impl fmt::Display for EvidenceFile {
         self.path().display().fmt(f)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_format_1_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let folder = directory.path().to_owned();
+        let mut file = EvidenceFile { folder, stored: Evidence::default(), has_failed: false };
+        fs::copy("../tests/data/released/former-cluster-format-1.json", file.path()).unwrap();
+        let witness = |id, number: u8| Witness {
+            cluster_id: 0xf017_8196_6419_1323,
+            own_id: 0x3760_a4ec_3b84_f7fa,
+            id,
+            name: format!("n{number}"),
+            peer_urls: vec![format!("http://127.0.0.1:2380{number}")],
+        };
+        let expected = [witness(0x0294_3212_f5e2_cf73, 2), witness(0xbdae_9bbc_11dd_390d, 1)];
+        assert_eq!(file.load().unwrap().witnesses, expected);
+    }
+}
