@@ -11,6 +11,11 @@ const PROMISE: &str = "Writes work";
 /// The faults of one kind and strength, for a cluster with this leader and these followers.
 type Faults = Box<dyn Fn(NodeNumber, &[NodeNumber]) -> Vec<Action>>;
 
+/// By default, a sweep runs one in this number of its cases.
+fn sample_interval() -> u32 {
+    if std::env::var_os("CORACLE_LONG").is_some() { 1 } else { 3 }
+}
+
 /// Each fault with a name, on the whole cluster and on parts of it.
 fn grid() -> Vec<(String, Faults)> {
     let mut grid: Vec<(String, Faults)> = Vec::new();
@@ -98,8 +103,12 @@ fn broken_promises(lab: &mut Laboratory, name: &str, counts: &mut [[u32; 2]; 2])
 #[test]
 fn puts_succeed_if_the_caption_says_so() {
     let (mut broken, mut counts) = (Vec::new(), [[0; 2]; 2]);
+    let interval = sample_interval();
     for (seed, (name, faults)) in (1..).zip(grid()) {
-        for (nodes, heartbeat_ms, election_ms) in [(1, 100, 600), (3, 100, 600), (2, 500, 3_000)] {
+        // In the sample, the faults take these clusters in rotation.
+        let clusters = [(1, 100, 600), (3, 100, 600), (2, 500, 3_000)].into_iter();
+        let first = (seed % u64::from(interval)) as usize;
+        for (nodes, heartbeat_ms, election_ms) in clusters.skip(first).step_by(interval as usize) {
             let usual = settings(nodes, seed);
             let mut lab = Laboratory::new(Settings { heartbeat_ms, election_ms, ..usual });
             let leader = lab.leader();
@@ -113,7 +122,8 @@ fn puts_succeed_if_the_caption_says_so() {
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
-    assert!(counts[0][0] > 100 && counts[1][1] > 1_000, "too few of a kind: {counts:?}");
+    let has_both = counts[0][0] > 100 / interval && counts[1][1] > 1_000 / interval;
+    assert!(has_both, "too few of a kind: {counts:?}");
 }
 
 #[test]
@@ -121,7 +131,8 @@ fn puts_succeed_if_the_caption_says_so_with_several_faults_and_other_timeouts() 
     let (grid, mut random) = (grid(), SplitMix64(1));
     let mut below = |limit: usize| (random.next_u64() % limit as u64) as usize;
     let (mut broken, mut counts) = (Vec::new(), [[0; 2]; 2]);
-    for seed in 0..100 {
+    let interval = sample_interval();
+    for seed in 0..u64::from(100 / interval) {
         let (heartbeat_ms, election_ms) = [(100, 600), (20, 150), (500, 3_000)][below(3)];
         let usual = settings([2, 3, 3, 5][below(4)], seed);
         let mut lab = Laboratory::new(Settings { heartbeat_ms, election_ms, ..usual });
@@ -135,7 +146,8 @@ fn puts_succeed_if_the_caption_says_so_with_several_faults_and_other_timeouts() 
         broken.extend(broken_promises(&mut lab, &names, &mut counts));
     }
     assert!(broken.is_empty(), "{broken:#?}");
-    assert!(counts[0][0] > 40 && counts[1][1] > 40, "too few of a kind: {counts:?}");
+    let has_both = counts[0][0] > 40 / interval && counts[1][1] > 40 / interval;
+    assert!(has_both, "too few of a kind: {counts:?}");
 }
 
 #[test]

@@ -6,6 +6,8 @@
 //! second button in the step's text. Commands are treated like text pasted into the terminal.
 //! `ANSWERS=FOLDER` plays only that folder. With `UNJUDGED=1`, it only reports answers that cannot
 //! be played, so that their author does not learn how they are judged.
+//!
+//! The sample has one right and one wrong answer of each step, and all of the folder `shortcuts`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,9 +25,11 @@ use serde::Deserialize;
 use yaml_serde::Value;
 
 use crate::bench::Bench;
-use crate::{MINUTE_MS, for_each_step, is_verbose};
+use crate::{MINUTE_MS, for_each_step, is_verbose, sample};
 
 const ANSWERS: &str = "tests/answers";
+/// The wrong answers that goals once accepted.
+const SHORTCUTS: &str = "tests/answers/shortcuts";
 /// Each step has at least this number of right answers, and of wrong ones.
 const ANSWERS_MIN: usize = 3;
 /// The pause of a quick learner before each action.
@@ -39,8 +43,14 @@ struct Answers {
 }
 
 fn folders() -> Vec<PathBuf> {
-    let all = || fs::read_dir(ANSWERS).expect("answers").flatten().map(|it| it.path()).collect();
-    env::var_os("ANSWERS").map_or_else(all, |folder| vec![folder.into()])
+    if let Some(folder) = env::var_os("ANSWERS") {
+        return vec![folder.into()];
+    }
+    let mut all =
+        Vec::from_iter(fs::read_dir(ANSWERS).expect("answers").flatten().map(|it| it.path()));
+    // The sample selects answers by their positions.
+    all.sort();
+    all
 }
 
 fn answers(folders: &[PathBuf], file: &str, step: &str) -> Answers {
@@ -169,8 +179,15 @@ fn play_all(pause_ms: u32) {
         if pause_ms == MINUTE_MS {
             wrong.clear();
         }
+        let shortcuts = answers(&[SHORTCUTS.into()], file, &step.id).wrong;
         for (label, answers) in [("right", right), ("wrong", wrong)] {
+            let case = format!("{label} answers of {file}/{}", step.id);
             for (index, lines) in answers.iter().enumerate() {
+                if !sample::has_variant(&case, index, answers.len()) && !shortcuts.contains(lines) {
+                    let fault = instructions(step, lines).err();
+                    faults.extend(fault.map(|it| format!("{label} answer {} {it}", index + 1)));
+                    continue;
+                }
                 if is_verbose() {
                     println!("  {label} answer {}", index + 1);
                 }

@@ -42,9 +42,10 @@ fn has_its_effect(case: &Case) -> bool {
     }
 }
 
-/// `CORACLE_LONG` selects a longer series.
+/// Goes through all rules three times. `CORACLE_LONG` selects a longer series.
 fn agrees_with_the_node(question: Question) {
-    let rounds = if env::var_os("CORACLE_LONG").is_some() { 500 } else { 40 };
+    let sample = 3 * question.rules().len() as u64;
+    let rounds = if env::var_os("CORACLE_LONG").is_some() { 500 } else { sample };
     let mut refusals = 0;
     let mut faults = Vec::new();
     for number in 0..rounds {

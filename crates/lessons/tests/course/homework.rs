@@ -2,6 +2,7 @@
 //! `tests/browser/homework.test.mjs` grades a whole class.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 use std::{env, fs};
 
 use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
@@ -9,7 +10,7 @@ use coracle_lessons::homework::link::{BadLink, Homework};
 use coracle_lessons::homework::replay::{Finding, replay};
 use coracle_lessons::homework::table::{Column, File, Mark, Outcomes, Table};
 use coracle_lessons::homework::{csv, lesson_and_step, tidy, tidy_path};
-use coracle_lessons::lesson::{Task, id};
+use coracle_lessons::lesson::{Lesson, Task, id};
 use coracle_lessons::play::check::play;
 use coracle_lessons::play::{VARIANTS, challenge, moment, with_seed};
 use coracle_lessons::script::Instruction;
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::answers::{QUICK_MS, right_scripts};
 use crate::bench::Bench;
-use crate::{for_each_step, lessons};
+use crate::{for_each_step, lessons, sample};
 
 /// A link and a file of version 1, as the page has written them. They must not change.
 const LINK: &str = "title=Week+3+%26+4&seed=7&task=keys/first-key&task=elections/failover\
@@ -28,8 +29,9 @@ const FILE: &str = "tests/samples/homework-1.json";
 
 fn task(place: &str) -> Task {
     let (lesson, step) = lesson_and_step(place);
-    let (_, lesson) = lessons().into_iter().find(|(file, _)| id(file) == lesson).expect("a lesson");
-    lesson.steps.into_iter().find(|it| it.id == step).expect("a step").task
+    static COURSE: LazyLock<Vec<(String, Lesson)>> = LazyLock::new(lessons);
+    let (_, lesson) = COURSE.iter().find(|(file, _)| id(file) == lesson).expect("a lesson");
+    lesson.steps.iter().find(|it| it.id == step).expect("a step").task.clone()
 }
 
 fn run_of(task: &Task, script: &[Instruction]) -> String {
@@ -48,10 +50,14 @@ fn edited(run: &str, edit: impl FnOnce(&mut Value)) -> Evidence {
     Evidence::Run(moment::to_fragment(&run.to_string()))
 }
 
-/// `CORACLE_LONG` adds the other right answers, and the mistake.
+/// `CORACLE_LONG` adds the other right answers, and the mistake. The stored homework of the newest
+/// release has a replay of each step also outside the sample.
 #[test]
 fn the_replay_of_each_step_agrees_with_the_lesson() {
     for_each_step(|file, step| {
+        if !sample::has(&format!("replay of {file}/{}", step.id), 5) {
+            return Vec::new();
+        }
         let task = &step.task;
         let found = |script: &[Instruction]| match task.challenge {
             Some(_) => finding(task, None, &Evidence::Moves(challenge::names(script))),

@@ -9,9 +9,9 @@ use futures_util::FutureExt;
 
 use crate::answers::{QUICK_MS, right_scripts};
 use crate::bench::Bench;
-use crate::for_each_step;
+use crate::{for_each_step, sample};
 
-/// `CORACLE_LONG` selects all variants.
+/// The sample has one of these for each incident. `CORACLE_LONG` selects all variants.
 const SEEDS: [u64; 2] = [2, 3];
 
 #[test]
@@ -20,7 +20,11 @@ fn each_variant_is_solved_in_several_ways_and_the_mistake_is_explained() {
     let seeds: Vec<u64> = if is_long { (1..=VARIANTS).collect() } else { SEEDS.into() };
     for_each_step(|file, step| {
         let mut faults = Vec::new();
-        for seed in seeds.iter().filter(|_| step.task.incident.is_some()) {
+        let case = format!("variants of {file}/{}", step.id);
+        for (index, seed) in seeds.iter().enumerate() {
+            if step.task.incident.is_none() || !sample::has_variant(&case, index, seeds.len()) {
+                continue;
+            }
             let task = with_seed(&step.task, *seed);
             let verdict = |script| {
                 play(&Bench::new(), &task, script, QUICK_MS).now_or_never().expect("nothing waits")

@@ -1,7 +1,8 @@
 //! Plays every step of every lesson on a real cluster in virtual time.
 //!
 //! `LESSON=leases cargo test -p coracle-lessons --test course -- --nocapture` plays the steps whose
-//! `FILE/STEP` contains this text, and prints the terminal and the page's sentences.
+//! `FILE/STEP` contains this text, and prints the terminal and the page's sentences. Without it or
+//! `--long`, the sweeps beyond each step's solution and mistake play a [`sample`].
 
 mod answers;
 mod bench;
@@ -10,6 +11,7 @@ mod homework;
 mod incidents;
 mod recordings;
 mod released;
+mod sample;
 mod texts;
 
 use std::path::PathBuf;
@@ -22,6 +24,7 @@ use coracle_lessons::play::story;
 use coracle_lessons::{Lesson, read};
 use futures_util::FutureExt;
 
+use self::answers::QUICK_MS;
 use self::bench::Bench;
 
 const LESSONS: &str = "../../www/lessons/en";
@@ -82,10 +85,13 @@ fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
 }
 
+/// Plays every step. The learner is slow in the steps of the sample, and quick in the others.
 #[test]
-fn solutions_reach_the_goals_with_pauses_of_a_minute_and_mistakes_do_not() {
-    for_each_step(|_, step| {
-        check(&Bench::new(), &step.task, MINUTE_MS).now_or_never().expect("nothing here waits")
+fn solutions_reach_the_goals_also_with_pauses_of_a_minute_and_mistakes_do_not() {
+    for_each_step(|file, step| {
+        let is_slow = sample::has(&format!("pauses in {file}/{}", step.id), 8);
+        let pause_ms = if is_slow { MINUTE_MS } else { QUICK_MS };
+        check(&Bench::new(), &step.task, pause_ms).now_or_never().expect("nothing here waits")
     });
 }
 

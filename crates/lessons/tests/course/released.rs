@@ -30,9 +30,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::answers::QUICK_MS;
 use crate::bench::Bench;
-use crate::{LESSONS, MINUTE_MS, lessons};
+use crate::{LESSONS, MINUTE_MS, lessons, sample};
 
-const RELEASES: [&str; 1] = ["../../tests/data/released/57013dc0"];
+/// The newest one comes first.
+const RELEASES: [&str; 2] =
+    ["../../tests/data/released/eca9a973", "../../tests/data/released/57013dc0"];
 
 /// A student who solves every task, and pauses for this long before each action.
 struct Student {
@@ -66,6 +68,11 @@ struct End {
     running: Vec<NodeNumber>,
     /// What `get` prints there.
     keys: String,
+}
+
+/// All links and homework of the newest release are played, and a sample of the others'.
+fn plays(release: &str, case: &str) -> bool {
+    release == RELEASES[0] || sample::has(case, 4)
 }
 
 fn read_stored(release: &str, name: &str) -> String {
@@ -130,7 +137,8 @@ fn expect_checked(student: &Student) {
     for release in RELEASES {
         let files: Vec<String> = read_json(release, &format!("homework-{}.json", student.name));
         assert!(files.len() > 10, "a file for each lesson with goals");
-        let faults: Vec<String> = files.iter().flat_map(|file| unchecked(&course, file)).collect();
+        let played = files.iter().filter(|file| plays(release, file));
+        let faults: Vec<String> = played.flat_map(|file| unchecked(&course, file)).collect();
         assert!(faults.is_empty(), "{release}: {faults:#?}");
     }
 }
@@ -152,7 +160,8 @@ fn links_that_crash_or_cut_off_the_leader_keep_their_leaders_and_keys() {
         let links: Vec<Link> = read_json(release, "links.json");
         assert!(!links.is_empty());
         let mut faults = Vec::new();
-        for Link { name, fragment, end } in links {
+        for Link { name, fragment, end } in links.into_iter().filter(|it| plays(release, &it.name))
+        {
             let experiment = moment::from_fragment(&fragment).expect("a link");
             let mut lab = Laboratory::new(settings(1, 1));
             lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
