@@ -6,10 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 use spdx::{Expression, ParseMode};
 
-use crate::root;
+use crate::{packages, root};
 
 /// Permissive licences. A crate with several may be used if one choice has only these.
 const ALLOWED: [&str; 12] = [
@@ -64,12 +63,8 @@ fn all_dependencies_have_permissive_licenses() -> Result<()> {
 /// Cargo packs only the files below a crate's folder, and follows a link there.
 #[test]
 fn each_published_crate_contains_the_license() -> Result<()> {
-    let mut metadata = Command::new(env!("CARGO"));
-    metadata.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
-    let metadata: Value = serde_json::from_slice(&metadata.output()?.stdout)?;
     let license = fs::read(root().join("LICENSE"))?;
-    let packages = metadata["packages"].as_array().context("cargo lists no packages")?;
-    for package in packages.iter().filter(|package| package["publish"].is_null()) {
+    for package in packages()?.iter().filter(|package| package["publish"].is_null()) {
         let manifest = package["manifest_path"].as_str().context("a package has no manifest")?;
         let link = Path::new(manifest).with_file_name("LICENSE");
         let is_equal = fs::read(&link).is_ok_and(|text| text == license);

@@ -3,14 +3,27 @@
 
 mod bugs;
 mod compatibility;
+mod doctests;
 mod flags_page;
 mod licenses;
 mod provoked;
 mod tidy;
 
 use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
 
 /// The repository's root. Tests run in the folder of their package.
 fn root() -> PathBuf {
     PathBuf::from("..")
+}
+
+/// The workspace's members, as `cargo metadata` describes them.
+fn packages() -> Result<Vec<Value>> {
+    let mut metadata = Command::new(env!("CARGO"));
+    metadata.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
+    let metadata: Value = serde_json::from_slice(&metadata.output()?.stdout)?;
+    metadata["packages"].as_array().cloned().context("cargo lists no packages")
 }
