@@ -365,13 +365,10 @@ impl Plan<'_> {
     fn lint(&mut self) -> Result<()> {
         const CLIPPY: [&str; 4] = ["--all-targets", "--keep-going", "--", "-Dwarnings"];
         // It also sees the code for WebAssembly, which is marked with `cfg(any(…, clippy))`.
-        self.check("clippy-workspace", || {
-            run(cargo().args(["clippy", "--workspace"]).args(CLIPPY))
-        });
-        self.check("clippy-concurrency", || {
+        self.check("clippy", || {
             let mut clippy = cargo();
-            clippy.args(["clippy", "--manifest-path=crates/concurrency/Cargo.toml"]).args(CLIPPY);
-            run(clippy.env("CARGO_TARGET_DIR", paths::target()).env("PROTOC", setup::protoc()?))
+            clippy.args(["clippy", "--workspace", "--features=coracle-concurrency-lint/protoc"]);
+            run(clippy.args(CLIPPY).env("PROTOC", setup::protoc()?))
         });
         self.check("prometheus-rules", || {
             let tests = paths::root().join("xtask/packaging/prometheus/rules.test.yaml");

@@ -5,8 +5,8 @@ use etcd_client::{
     WatchOptions, WatchStream,
 };
 
-use crate::queue::{self, Leaving, Place};
-use crate::session::while_alive;
+use super::queue::{self, Leaving, Place};
+use super::session::while_alive;
 use crate::{Error, Result, Session};
 
 /// One candidate of an election; it takes part as long as its session lives.

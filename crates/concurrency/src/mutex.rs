@@ -2,8 +2,8 @@
 
 use etcd_client::Compare;
 
-use crate::queue::{self, Leaving, Place};
-use crate::session::while_alive;
+use super::queue::{self, Leaving, Place};
+use super::session::while_alive;
 use crate::{Error, Result, Session};
 
 /// A mutex for the owner of a session. Two mutexes with the same session and name count as one
