@@ -19,7 +19,7 @@ use crate::{build, paths, setup, site};
 
 /// The native test that saves an experiment for the browser to repeat, and its file.
 const EXPERIMENT_TEST: &str = "an_experiment_is_saved_for_the_browser_tests";
-const EXPERIMENT: &str = "tmp/native-experiment.json";
+const EXPERIMENT: &str = "native-experiment.json";
 
 /// The served page, and a browser.
 pub(crate) struct Visit {
@@ -56,7 +56,9 @@ impl Visit {
         commands: impl IntoIterator<Item = &'a mut Command>,
         is_long: bool,
     ) -> Result<()> {
-        run(cargo().args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
+        let mut save = cargo();
+        save.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT));
+        run(save.args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
         let firefox = is_long.then(setup::firefox).transpose()?;
         is_long.then(setup::webkit).transpose()?;
         let applications = is_long.then(setup::applications).transpose()?;

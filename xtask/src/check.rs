@@ -478,8 +478,10 @@ impl Plan<'_> {
             }
         }
         let mut of_packages = self.with_programs(self.selected(of_packages))?;
-        // The tests of 0.2.0 renew leases of a few seconds in real time.
-        of_packages.iter_mut().for_each(|test| test.load = Load::Alone);
+        // The tests of 0.2.0, which only `--long` runs, renew short leases in real time.
+        if self.is_long {
+            of_packages.iter_mut().for_each(|test| test.load = Load::Alone);
+        }
         self.queue_with_package(of_packages)
     }
 

@@ -5,14 +5,15 @@
 //! becomes the demo, which serves the page at the same address if it had the usual port.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use crate::run::Beside;
-use crate::wasm::Build;
 use crate::{build, paths, site, www};
 
 /// The port of the page, unless another program uses it.
@@ -35,33 +36,22 @@ pub(crate) struct Options {
 pub(crate) fn demo(options: &Options) -> Result<()> {
     println!("Coracle: a cluster in a browser tab, and then three members on this machine.");
     println!("\n==> Building the page (some minutes the first time)");
+    let compiled = www::compile_laboratory();
+    // The server's build starts here, because writing the site leaves a core idle.
+    let server = ServerBuild::start()?;
     // Without the page, the members still run.
-    let page = page().inspect_err(|error| println!("\nThe page cannot be shown: {error:#}")).ok();
+    let site = compiled.and_then(|compiled| serve_laboratory(&compiled));
+    let site = site.inspect_err(|error| println!("\nThe page cannot be shown: {error:#}")).ok();
 
-    println!("\n==> Building the server meanwhile (some minutes the first time)");
-    // Cargo's output goes to a file, so that the page's address stays in sight.
-    let (mut command, binary) = build::command("coracle");
-    // The generators turn on a parser in `prost-reflect` that the server does not use.
-    command.args(["--exclude", "coracle-generate"]);
-    // The library for S3 would take another minute.
-    command.arg("--no-default-features");
-    let log = paths::target().join("demo-build.log");
-    let build = Beside::start(command, &log)?;
-    println!("    its progress is in {}", paths::shown(&log));
-    build.finish()?;
-    let binary = own_copy(&binary)?;
-    println!("    it is built for a quick start; `cargo build --release` makes the fast one");
-
-    if let Some(page) = &page {
-        println!("\n==> Building the console");
-        if let Err(error) = www::add_console(Build::Quick, page) {
-            println!("\nThe console cannot be shown: {error:#}");
-        }
-        println!("\n==> Building the programming exercises");
-        if let Err(error) = www::add_exercises(Build::Quick, page) {
-            println!("\nThe exercises cannot be shown: {error:#}");
-        }
+    println!("\n==> Building the server and the console meanwhile (some minutes the first time)");
+    println!("    the server's progress is in {}", paths::shown(&server.log));
+    if let Some(site) = &site {
+        complete(&site.directory);
+        site.print_address();
     }
+    let binary = server.finish()?;
+    println!("    this is a debug build of the server; `cargo build --release` makes the fast one");
+    let page = site.map(|site| site.directory);
 
     println!("\n==> Starting three members\n");
     let folder = options.data_dir.clone().unwrap_or_else(|| paths::target().join("demo"));
@@ -70,6 +60,31 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     demo.args(["demo", "--data-dir"]).arg(folder).args(options.fresh.then_some("--fresh"));
     let error = demo.arg("--").args(&options.flags).exec();
     Err(error).with_context(|| format!("{} does not start", binary.display()))
+}
+
+/// The server's build, which runs in the background and writes Cargo's output to `log`.
+struct ServerBuild {
+    cargo: Beside,
+    binary: PathBuf,
+    log: PathBuf,
+}
+
+impl ServerBuild {
+    fn start() -> Result<ServerBuild> {
+        let (mut command, binary) = build::command("coracle");
+        // The generators turn on a parser in `prost-reflect` that the server does not use.
+        command.args(["--exclude", "coracle-generate"]);
+        // The library for S3 would take another minute.
+        command.arg("--no-default-features");
+        let log = paths::target().join("demo-build.log");
+        Ok(ServerBuild { cargo: Beside::start(command, &log)?, binary, log })
+    }
+
+    /// Waits for the build; returns the path of the demo's copy of the binary.
+    fn finish(self) -> Result<PathBuf> {
+        self.cargo.finish()?;
+        own_copy(&self.binary)
+    }
 }
 
 /// Copies the binary to a path that no build writes; returns that path. The demo starts its binary
@@ -85,10 +100,38 @@ fn own_copy(binary: &Path) -> Result<PathBuf> {
     Ok(copy)
 }
 
-/// Builds and serves the laboratory; returns its folder.
-fn page() -> Result<PathBuf> {
-    let page = www::build_laboratory(Build::Quick)?;
-    let address = site::serve(&page, PAGE_PORT).or_else(|_| site::serve(&page, 0))?;
-    println!("\nThe laboratory, with its own cluster in a browser tab: http://{address}/");
-    Ok(page)
+/// The laboratory, which this process serves.
+struct Site {
+    directory: PathBuf,
+    address: SocketAddr,
+}
+
+impl Site {
+    fn print_address(&self) {
+        let address = self.address;
+        println!("\nThe laboratory, with its own cluster in a browser tab: http://{address}/");
+    }
+}
+
+fn serve_laboratory(compiled: &Path) -> Result<Site> {
+    let directory = www::publish_laboratory(compiled)?;
+    let address = site::serve(&directory, PAGE_PORT).or_else(|_| site::serve(&directory, 0))?;
+    let site = Site { directory, address };
+    site.print_address();
+    Ok(site)
+}
+
+/// Adds the console and the exercises to the site. The demo also runs without them.
+fn complete(site: &Path) {
+    // Cargo's output goes to a file, so that the page's address stays in sight. After a failure,
+    // the steps below compile again and report the error.
+    let log = paths::target().join("demo-console.log");
+    _ = www::remaining_programs()
+        .and_then(|it| Beside::start(it, &log)?.finish_within(Duration::MAX));
+    if let Err(error) = www::add_console(site) {
+        println!("\nThe console cannot be shown: {error:#}");
+    }
+    if let Err(error) = www::add_exercises(site) {
+        println!("\nThe exercises cannot be shown: {error:#}");
+    }
 }

@@ -2,11 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::build::{self, bindgen};
+use crate::build::{bindgen, lesson_reader};
 use crate::paths;
 use crate::run::run;
 
@@ -25,13 +24,7 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
     if read.exists() {
         fs::remove_dir_all(&read)?;
     }
-    let (mut command, program) = build::command(PACKAGE);
-    // The page turns on the feature `play`, with which this program would need a native core.
-    for package in ["coracle-web", "coracle-laboratory", "coracle-class", "coracle-console"] {
-        command.args(["--exclude", package]);
-    }
-    run(&mut command)?;
-    run(Command::new(program).arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
+    run(lesson_reader()?.arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
     let mut files = Vec::new();
     for language in fs::read_dir(&read)? {
         let language = language?;

@@ -33,6 +33,16 @@ pub(crate) fn target() -> PathBuf {
         .map_or_else(|| root().join("target"), |folder| root().join(folder))
 }
 
+/// The directory for Cargo's intermediate files: [`target`], unless `CARGO_BUILD_BUILD_DIR` is set.
+pub(crate) fn build() -> PathBuf {
+    match env::var_os("CARGO_BUILD_BUILD_DIR") {
+        None => target(),
+        // Cargo expands templates such as `{cargo-cache-home}` to absolute paths.
+        Some(template) if template.as_encoded_bytes().starts_with(b"{") => template.into(),
+        Some(directory) => root().join(directory),
+    }
+}
+
 /// The path relative to the repository's root.
 pub(crate) fn shown(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string()

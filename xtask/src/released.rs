@@ -8,11 +8,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::run::{capture, cargo, run};
+use crate::run::{capture, cargo_in_copy, run};
 use crate::{build, paths};
 
 /// The commits of the released versions, the newest first.
-pub(crate) const COMMITS: [&str; 5] = ["57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
+pub(crate) const COMMITS: [&str; 6] =
+    ["eca9a973", "57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
 
 /// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
 pub(crate) const BEFORE_THE_CHART: &str = "4d8cd792";
@@ -37,8 +38,12 @@ pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
     unpack(paths::root(), commit, &source)?;
     adapt_manifest(&source.join("Cargo.toml"), commit)?;
     let (mut build, _) = build::command("coracle");
+    // Older releases have other versions of the optimised dependencies, and cannot share them.
+    if commit == COMMITS[0] {
+        build.args(build::AS_TESTED);
+    }
     build.current_dir(&source).env("CARGO_TARGET_DIR", folder.join("target"));
-    run(build.env("CARGO_BUILD_BUILD_DIR", paths::target()).env("CARGO_INCREMENTAL", "0"))?;
+    run(build.env("CARGO_BUILD_BUILD_DIR", paths::build()).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
 }
 
@@ -57,7 +62,7 @@ pub(crate) fn site(commit: &str) -> Result<PathBuf> {
         fs::create_dir_all(paths::cache())?;
         symlink(paths::cache(), downloads)?;
     }
-    run(cargo().current_dir(&source).env_remove("CARGO_TARGET_DIR").args(["xtask", "www"]))?;
+    run(cargo_in_copy(&source, &source.join("target")).args(["xtask", "www"]))?;
     fs::rename(source.join("www/dist"), &site)?;
     fs::remove_dir_all(source)?;
     Ok(site)

@@ -22,6 +22,15 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
+/// A cargo command in `source`, another version of the workspace, that writes only to `target`. In
+/// a shared build directory, Cargo would reuse the crates of one version for the other.
+pub(crate) fn cargo_in_copy(source: &Path, target: &Path) -> Command {
+    let mut command = cargo();
+    command.current_dir(source).env("CARGO_TARGET_DIR", target);
+    command.env("CARGO_BUILD_BUILD_DIR", target);
+    command
+}
+
 /// Prints the command and runs it with this program's output; fails unless it succeeds.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     println!("    $ {}", line(command));
@@ -133,10 +142,27 @@ impl Beside {
 
 impl Drop for Beside {
     fn drop(&mut self) {
-        // Both fail if it has ended.
-        _ = self.child.kill();
-        _ = self.child.wait();
+        if matches!(self.child.try_wait(), Ok(None)) {
+            // While it is stopped, it cannot start a process that the search would miss.
+            let process = self.child.id().to_string();
+            _ = capture(Command::new("kill").args(["-STOP", &process]));
+            kill_descendants(&process);
+            _ = self.child.kill();
+            _ = self.child.wait();
+        }
     }
+}
+
+/// Runs `work`, and meanwhile `command` with the CPU time that `work` leaves idle. The command is
+/// killed when `work` returns, because on a busy machine it would starve. It must therefore be
+/// resumable, like a Cargo build, and the caller runs it again for its result and its errors.
+pub(crate) fn with_idle_time<T>(command: &Command, log: &Path, work: impl FnOnce() -> T) -> T {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    nice.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    nice.current_dir(command.get_current_dir().unwrap_or(Path::new(".")));
+    let _background = Beside::start(nice, log);
+    work()
 }
 
 fn finished(command: &Command, status: ExitStatus) -> Result<()> {
@@ -197,6 +223,8 @@ impl Steps {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
+
     use super::*;
 
     #[test]
@@ -218,6 +246,22 @@ mod tests {
         sleep.arg("1000");
         drop(Beside::start(sleep, &log).unwrap());
         fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn a_command_in_idle_time_has_a_low_priority_and_ends_with_its_children() {
+        let directory = tempfile::tempdir().unwrap();
+        let pipe = directory.path().join("pipe");
+        capture(Command::new("mkfifo").arg(&pipe)).unwrap();
+        let mut command = Command::new("sh");
+        command.current_dir(directory.path()).env("PIPE", "pipe");
+        command.args(["-c", "(nice; exec sleep 100000) > $PIPE; exit"]);
+        let mut lines = with_idle_time(&command, &directory.path().join("log"), || {
+            let mut lines = BufReader::new(File::open(&pipe).unwrap()).lines();
+            assert_eq!(lines.next().unwrap().unwrap(), "19");
+            lines
+        });
+        assert!(lines.next().is_none(), "the pipe closes when `sleep` exits");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::build::{bindgen, tested};
+use crate::build::{bindgen, simulator};
 use crate::run::{capture, cargo, run};
 use crate::runner::{Format, Load, Test};
 use crate::{paths, wasm};
@@ -69,7 +69,7 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     }
     let mut command = match &options.bug {
         Some(name) => bugs::simulator_with(name)?,
-        None => Command::new(build(paths::root(), &paths::target())?),
+        None => Command::new(build(&mut cargo(), &paths::target())?),
     };
     command.current_dir(paths::root());
     let mut add = |name: &str, value: Option<String>| {
@@ -101,7 +101,7 @@ pub(crate) fn find_bugs() -> Result<()> {
 /// The seeds 1 to 30. A long run has 200 others, which follow from the content of the last commit:
 /// each change is tested with new seeds, and a failure repeats.
 pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
-    let simulator = tested("coracle-sim")?;
+    let simulator = simulator()?;
     let (first, count) = if is_long { (first_seed(), 200) } else { (1, 30) };
     let test = |seed: u64| {
         let mut command = Command::new(&simulator);
@@ -139,7 +139,7 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     as_wasm.arg(paths::root().join("tests/sim/js/traces.mjs"));
     as_wasm.arg(work.join("simulator.mjs")).arg(work.join("simulator_bg.wasm"));
     let as_wasm = capture(as_wasm.args([FIRST, SEEDS, MINUTES]))?;
-    let mut natively = Command::new(tested("coracle-sim")?);
+    let mut natively = Command::new(simulator()?);
     natively.args(["--traces", "--jobs", "1", "--no-shrink", "--seed", FIRST, "--seeds", SEEDS]);
     let natively = capture(natively.args(["--minutes", MINUTES]))?;
     let traces = |text: &str| -> Vec<String> {
@@ -151,10 +151,9 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     Ok(())
 }
 
-/// Builds the simulator of the workspace in `source`, and returns the program's path.
-fn build(source: &Path, target: &Path) -> Result<PathBuf> {
-    let mut command = cargo();
-    command.current_dir(source).args(["build", "--package", "coracle-sim", "--profile", PROFILE]);
-    run(command.arg("--target-dir").arg(target))?;
+/// Builds the simulator with the command `cargo`, and returns the program's path.
+fn build(cargo: &mut Command, target: &Path) -> Result<PathBuf> {
+    cargo.args(["build", "--package", "coracle-sim", "--profile", PROFILE]);
+    run(cargo.arg("--target-dir").arg(target))?;
     Ok(target.join(PROFILE).join("coracle-sim"))
 }

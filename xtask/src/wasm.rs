@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 
-use crate::{paths, run, setup};
+use crate::{build, paths, run, setup};
 
 /// The target of all commands in this module.
 const TARGET: &str = "wasm32-unknown-unknown";
@@ -26,7 +26,10 @@ const DEBIAN_PACKAGES: [&str; 4] = ["rustc-web", "cargo-web", "rust-web-src", "l
 const DEBIAN_CARGO: &str = "/usr/bin/cargo";
 const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 const DEBIAN_LINKER: &str = "wasm-ld-19";
+/// The subdirectory of the target and build directories that Debian's Cargo uses.
+const DEBIAN_DIRECTORY: &str = "wasm";
 
+const QUICK_PROFILE: &str = "wasm-dev";
 /// Quick builds select all packages with WebAssembly, so that cargo gives their dependencies the
 /// same features and compiles them once.
 const PACKAGES: [&str; 8] = [
@@ -50,15 +53,20 @@ pub(crate) enum Build {
 
 /// Compiles `targets` (cargo's flags) for [`Build::Quick`]; returns the folder with the modules.
 pub(crate) fn compile_quickly(targets: &[&str]) -> Result<PathBuf> {
-    compile("wasm-dev", &PACKAGES, targets)
+    compile(QUICK_PROFILE, &PACKAGES, targets)
+}
+
+/// The command that [`compile_quickly`] runs.
+pub(crate) fn quick_command(targets: &[&str]) -> Result<Command> {
+    Ok(ensure()?.build(QUICK_PROFILE, &PACKAGES, targets))
 }
 
 /// Compiles `targets` (cargo's flags) of the packages; returns the folder with the modules.
 pub(crate) fn compile(profile: &str, packages: &[&str], targets: &[&str]) -> Result<PathBuf> {
     let toolchain = ensure()?;
-    let mut command = toolchain.cargo("build");
-    command.args(["--profile", profile]).args(packages.iter().flat_map(|name| ["-p", name]));
-    run::run(command.args(targets))?;
+    let mut command = toolchain.build(profile, packages, targets);
+    // Each module needs the tools next. While the chain of our own crates compiles, a core is idle.
+    build::page_tools_during(|| run::run(&mut command))?;
     Ok(toolchain.target().join(TARGET).join(profile))
 }
 
@@ -124,8 +132,15 @@ impl Toolchain {
     fn target(self) -> PathBuf {
         match self {
             Toolchain::Rustup => paths::target(),
-            Toolchain::Debian => paths::target().join("wasm"),
+            Toolchain::Debian => paths::target().join(DEBIAN_DIRECTORY),
         }
+    }
+
+    fn build(self, profile: &str, packages: &[&str], targets: &[&str]) -> Command {
+        let mut command = self.cargo("build");
+        command.args(["--profile", profile]).args(packages.iter().flat_map(|name| ["-p", name]));
+        command.args(targets);
+        command
     }
 
     /// The command `cargo SUBCOMMAND --target wasm32-unknown-unknown`, to which arguments can be
@@ -157,6 +172,7 @@ impl Toolchain {
                     .env("RUSTC_BOOTSTRAP", "1")
                     .env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", DEBIAN_LINKER)
                     .env("CARGO_TARGET_DIR", self.target())
+                    .env("CARGO_BUILD_BUILD_DIR", paths::build().join(DEBIAN_DIRECTORY))
                     .args([subcommand, "--target", TARGET])
                     .args(BUILD_STD);
                 command

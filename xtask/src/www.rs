@@ -5,9 +5,9 @@
 //! `wasm-opt` makes it smaller and faster. The static files of `www` are copied. Files that are
 //! newer than their sources are not built again. `--dev` omits the slow steps.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 
@@ -105,7 +105,7 @@ pub(crate) fn www(options: &Options) -> Result<()> {
         let address = site::serve(&dist, port)?;
         println!("\nhttp://{address}/ until Ctrl-C");
         loop {
-            std::thread::park();
+            thread::park();
         }
     }
     Ok(())
@@ -114,6 +114,12 @@ pub(crate) fn www(options: &Options) -> Result<()> {
 /// Builds the parts of the site that are older than their sources. Returns the site's folder.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &PACKAGES)?;
+    // wasm-bindgen uses one core most of the time. The steps below find these results.
+    thread::scope(|scope| {
+        let (compiled, programs) = (&compiled, [LABORATORY, CONSOLE, CLASS]);
+        let threads = programs.map(|it| scope.spawn(move || bind(compiled, build, it.package)));
+        threads.into_iter().try_for_each(|it| it.join().expect("`bind` does not panic").map(drop))
+    })?;
     publish(
         &[
             laboratory_files(build, &compiled, fonts::files()?)?,
@@ -124,24 +130,34 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     )
 }
 
-/// Builds the site without the console and the exercises. Returns the site's folder.
-pub(crate) fn build_laboratory(build: Build) -> Result<PathBuf> {
-    let compiled = compile(build, &[LABORATORY.package, lessons::PACKAGE])?;
+/// Compiles the programs for [`publish_laboratory`]. Returns the directory with their modules.
+pub(crate) fn compile_laboratory() -> Result<PathBuf> {
+    compile(Build::Quick, &[LABORATORY.package, lessons::PACKAGE])
+}
+
+/// Writes the site without the console and the exercises. Returns the site's directory.
+pub(crate) fn publish_laboratory(compiled: &Path) -> Result<PathBuf> {
     // Another demo may be serving its console from this folder, so no file is removed.
     let dist = paths::root().join("www").join(DIST);
-    copy(&laboratory_files(build, &compiled, fonts::files_if_available())?, &dist)?;
+    copy(&laboratory_files(Build::Quick, compiled, fonts::files_if_available())?, &dist)?;
     Ok(dist)
 }
 
-/// Completes the site of [`build_laboratory`]. It changes no file that an open laboratory uses.
-pub(crate) fn add_console(build: Build, dist: &Path) -> Result<()> {
-    let compiled = compile(build, &[CONSOLE.package, YAML.package])?;
-    copy(&console_files(build, &compiled)?, dist)
+/// The command that compiles the programs for [`add_console`] and [`add_exercises`].
+pub(crate) fn remaining_programs() -> Result<Command> {
+    wasm::quick_command(&targets(&[CONSOLE.package, YAML.package, CHECKER.package, CLASS.package]))
 }
 
-/// Adds the exercises to the site of [`build_laboratory`], in place of those of earlier builds.
-pub(crate) fn add_exercises(build: Build, dist: &Path) -> Result<()> {
-    let files = exercise_files(build, &compile(build, &[CHECKER.package, CLASS.package])?)?;
+/// Completes the site of [`publish_laboratory`]. It changes no file that an open laboratory uses.
+pub(crate) fn add_console(dist: &Path) -> Result<()> {
+    let compiled = compile(Build::Quick, &[CONSOLE.package, YAML.package])?;
+    copy(&console_files(Build::Quick, &compiled)?, dist)
+}
+
+/// Adds the exercises to the site of [`publish_laboratory`], in place of those of earlier builds.
+pub(crate) fn add_exercises(dist: &Path) -> Result<()> {
+    let compiled = compile(Build::Quick, &[CHECKER.package, CLASS.package])?;
+    let files = exercise_files(Build::Quick, &compiled)?;
     let earlier = dist.join(exercises::FOLDER);
     if earlier.exists() {
         fs::remove_dir_all(earlier)?;
@@ -149,9 +165,14 @@ pub(crate) fn add_exercises(build: Build, dist: &Path) -> Result<()> {
     copy(&files, dist)
 }
 
+/// Cargo's flags that select these programs.
+fn targets<'a>(programs: &[&'a str]) -> Vec<&'a str> {
+    programs.iter().flat_map(|name| ["--bin", name]).collect()
+}
+
 /// Returns the folder with the programs' modules.
 fn compile(build: Build, programs: &[&str]) -> Result<PathBuf> {
-    let targets: Vec<_> = programs.iter().flat_map(|name| ["--bin", name]).collect();
+    let targets = targets(programs);
     match build {
         Build::Quick => wasm::compile_quickly(&targets),
         Build::Published => wasm::compile("web", &PACKAGES, &targets),
@@ -205,8 +226,7 @@ impl Program {
     /// Its script and its module, each with its path in the site.
     fn files(&self, build: Build, compiled: &Path) -> Result<[(PathBuf, PathBuf); 2]> {
         let Program { package, place } = self;
-        let input = compiled.join(format!("{package}.wasm"));
-        let (glue, mut module) = bind(&input, build, package)?;
+        let (glue, mut module) = bind(compiled, build, package)?;
         if build == Build::Published {
             module = optimize(&module)?;
             let bytes = fs::metadata(&module)?.len();
@@ -220,11 +240,11 @@ impl Program {
 }
 
 /// Generates the script that loads the program. Returns its path and that of the program.
-fn bind(input: &Path, build: Build, name: &str) -> Result<(PathBuf, PathBuf)> {
-    let work = work_folder(build)?;
+fn bind(compiled: &Path, build: Build, name: &str) -> Result<(PathBuf, PathBuf)> {
+    let (input, work) = (compiled.join(format!("{name}.wasm")), work_folder(build)?);
     let glue = work.join(format!("{name}.js"));
     let module = work.join(format!("{name}_bg.wasm"));
-    if !is_newer(&module, input)? {
+    if !is_newer(&module, &input)? {
         // `wasm-opt` sorts the functions by their names, and then removes the names.
         let names = (build == Build::Published).then_some("--names");
         run(bindgen()?.arg(input).arg(work).arg(name).args(names))?;

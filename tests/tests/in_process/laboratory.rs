@@ -419,12 +419,14 @@ fn two_processes_give_the_same_trace() {
 }
 
 /// The browser's tests load this experiment: there the nodes are wasm, and the hash is the same.
+/// xtask passes the file's path in `CORACLE_EXPERIMENT`.
 #[test]
 fn an_experiment_is_saved_for_the_browser_tests() {
     let mut lab = eventful();
     let saved = lab.text(|id| Request::Save { id });
-    let folder = coracle_tests::programs::scratch().expect("a folder for tests");
-    std::fs::write(folder.join("native-experiment.json"), &saved).expect("a writable folder");
+    if let Some(path) = std::env::var_os("CORACLE_EXPERIMENT") {
+        std::fs::write(path, &saved).expect("a writable file");
+    }
     let mut replayed = Laboratory::new(settings(1, 1));
     let loaded = replayed.ask(|id| Request::Load { id, experiment: saved });
     assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));

@@ -23,7 +23,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::Options;
 use crate::paths;
-use crate::run::capture;
+use crate::run::{capture, cargo_in_copy};
 
 /// The patch that adds the switch. It is not a bug.
 const BASE: &str = "base";
@@ -284,7 +284,7 @@ fn build(bugs: &Bugs) -> Result<PathBuf> {
     // Cargo compares the times of files, so it builds a second copy in which only changes are new.
     mirror(&fresh, &source)?;
     fs::remove_dir_all(&fresh)?;
-    super::build(&source, &target)
+    super::build(&mut cargo_in_copy(&source, &target), &target)
 }
 
 /// Gives the folder `to` the files of `from`, except builds and downloads. Files that are already
