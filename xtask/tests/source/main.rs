@@ -2,6 +2,7 @@
 //! crate of the workspace, so they fail within seconds, before the long builds.
 
 mod bugs;
+mod ci_cache;
 mod compatibility;
 mod doctests;
 mod flags_page;

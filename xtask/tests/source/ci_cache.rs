@@ -1,0 +1,147 @@
+//! Tests `.ci/with-cache` with real Cargo, on a project with one dependency from the registry.
+#![cfg(target_os = "linux")]
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use tempfile::TempDir;
+
+use crate::root;
+
+/// xtask depends on `itoa`, so it is downloaded. The path package `old` has the same name.
+const MANIFEST: &str = r#"
+[package]
+name = "my-app"
+edition = "2024"
+
+[dependencies]
+itoa = "1"
+old = { path = "old", package = "itoa" }
+"#;
+const OLD_MANIFEST: &str = "[package]\nname = \"itoa\"\nedition = \"2024\"\n";
+const SOURCE: &str = "pub use itoa::Buffer;";
+
+/// A project, and the directory in which the script keeps its cache.
+struct Project {
+    directory: TempDir,
+}
+
+struct Run {
+    has_passed: bool,
+    output: String,
+}
+
+impl Project {
+    fn new() -> Project {
+        let project = Project { directory: tempfile::tempdir().unwrap() };
+        project.write("Cargo.toml", MANIFEST);
+        project.write("src/lib.rs", SOURCE);
+        project.write("old/Cargo.toml", OLD_MANIFEST);
+        project.write("old/src/lib.rs", "");
+        project
+    }
+
+    /// Writes a file with a modification time that is older than any build.
+    fn write(&self, name: &str, text: &str) {
+        let path = self.directory.path().join(name);
+        fs::create_dir_all(path.with_file_name("")).unwrap();
+        fs::write(&path, text).unwrap();
+        let long_ago = SystemTime::UNIX_EPOCH + Duration::from_hours(24);
+        File::options().write(true).open(path).unwrap().set_modified(long_ago).unwrap();
+    }
+
+    fn cache(&self) -> PathBuf {
+        self.directory.path().join("a cache/coracle-ci")
+    }
+
+    /// The script, to which a command must be added.
+    fn script(&self) -> Command {
+        let mut command = Command::new("bash");
+        command.arg(root().join(".ci/with-cache").canonicalize().unwrap());
+        command.current_dir(&self.directory).env("XDG_CACHE_HOME", self.cache().with_file_name(""));
+        command.env_remove("CARGO_TARGET_DIR").env_remove("CORACLE_CI_CACHE_MIB");
+        command.env("CARGO_TERM_COLOR", "never").env("CARGO_TERM_QUIET", "false");
+        command
+    }
+
+    fn check(&self) -> Run {
+        Run::of(self.script().args([env!("CARGO"), "check", "--offline"]))
+    }
+}
+
+impl Run {
+    fn of(command: &mut Command) -> Run {
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        Run { has_passed: output.status.success(), output: text }
+    }
+
+    #[track_caller]
+    fn expect(&self, has_passed: bool, texts: &[&str]) {
+        let has_texts = texts.iter().all(|text| self.output.contains(text));
+        assert!(self.has_passed == has_passed && has_texts, "{}", self.output);
+    }
+}
+
+fn libraries(cache: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(cache.join("build/debug/deps")).unwrap().map(|it| it.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|it| it == "rmeta")).collect()
+}
+
+#[test]
+fn dependencies_are_reused_and_a_broken_file_with_an_old_time_fails() {
+    let project = Project::new();
+    project.check().expect(true, &["cold (there is none yet)", "Checking itoa v1", "saved"]);
+    assert_eq!(libraries(&project.cache()).len(), 1, "only the dependency is kept");
+    for (file, original) in [("src/lib.rs", SOURCE), ("old/src/lib.rs", "")] {
+        project.write(file, "compile_error!(\"broken\");");
+        let run = project.check();
+        run.expect(false, &["warm", "error: broken"]);
+        assert!(!run.output.contains("Checking itoa v1"), "{}", run.output);
+        project.write(file, original);
+    }
+}
+
+#[test]
+fn a_corrupt_or_unfinished_cache_is_discarded() {
+    let project = Project::new();
+    project.check().expect(true, &["saved"]);
+    let library = libraries(&project.cache()).remove(0);
+    let length = fs::read(&library).unwrap().len();
+    fs::write(library, vec![0; length]).unwrap();
+    project.check().expect(true, &["cold (it was corrupt)", "saved"]);
+
+    let killed = format!("'{}' check --offline && kill -KILL $PPID", env!("CARGO"));
+    Run::of(project.script().args(["sh", "-c", &killed])).expect(false, &["warm"]);
+    project.write("src/lib.rs", "compile_error!(\"broken\");");
+    project.check().expect(false, &["cold (the previous run did not finish)", "error: broken"]);
+}
+
+#[test]
+fn a_cache_above_its_limit_is_discarded() {
+    let project = Project::new();
+    let mut script = project.script();
+    script.env("CORACLE_CI_CACHE_MIB", "0").args([env!("CARGO"), "check", "--offline"]);
+    Run::of(&mut script).expect(true, &["exceed the limit of 0 MiB"]);
+    assert!(!project.cache().join("build").exists());
+}
+
+#[test]
+fn a_cache_that_is_locked_or_not_a_directory_is_not_used() {
+    let project = Project::new();
+    let run = || {
+        let mut script = project.script();
+        script.env("CARGO_BUILD_BUILD_DIR", "of another clone");
+        Run::of(script.args(["sh", "-c", "test -z \"$CARGO_BUILD_BUILD_DIR\""]))
+    };
+    project.write("a cache/coracle-ci", "a file");
+    run().expect(true, &["is not a writable directory"]);
+
+    fs::remove_file(project.cache()).unwrap();
+    project.write("a cache/coracle-ci/lock", "");
+    let lock = File::open(project.cache().join("lock")).unwrap();
+    lock.lock().unwrap();
+    run().expect(true, &["another run has locked"]);
+}
