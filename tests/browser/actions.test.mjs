@@ -1,10 +1,12 @@
 // Tests the actions beside nodes, links, clients and messages, in each layout.
 import { test } from "node:test";
-import { assert, browser, lab, leader, open, violations } from "./harness.mjs";
+import { assert, lab, leader, violations } from "./harness.mjs";
 import { LATER, LAYOUTS, arrange, hidden } from "./layouts.mjs";
 import { begin } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { openSite, visitor } from "./tabs.mjs";
 import { comes, eventually, sees, settled, tick, withoutEngine } from "./time.mjs";
-import { id, node, visitor } from "./visitor.mjs";
+import { id, node } from "./visitor.mjs";
 
 /// The maximum distance between an element and its actions, in pixels.
 const NEAR = 60;
@@ -37,7 +39,7 @@ async function uncover(page, link) {
 /// Clicks an element, and returns the button with this label from the actions beside it.
 async function action(page, element, label) {
   const box = await clickMiddle(page, element);
-  assert.deepEqual(await hidden(page, [[".popover"], [".popover button", label]]), []);
+  assert.deepEqual(await hidden(page, [[css.POPOVER], [`${css.POPOVER} button`, label]]), []);
   const popover = await id(page, "popover").boundingBox();
   const gap = (start, size) =>
     Math.max(popover[start] - box[start] - box[size], box[start] - popover[start] - popover[size]);
@@ -45,17 +47,17 @@ async function action(page, element, label) {
   return id(page, "popover").getByRole("button", { name: new RegExp(`^${label}`) });
 }
 
-const body = (page, number) => node(page, number).locator(".node-body");
+const body = (page, number) => node(page, number).locator(css.NODE_BODY);
 
 test("in each layout, actions open beside nodes, links, clients and messages", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   const coracle = lab(page);
   const [restart, promote, stop] = LATER;
   for (const [name, layout] of Object.entries(LAYOUTS)) {
     await arrange(page, layout);
     await begin(page, "operations", "learner");
     await (await action(page, body(page, 1), "Crash")).click();
-    await sees(node(page, 1).and(page.locator("[data-condition=down]")));
+    await sees(node(page, 1).and(page.locator(css.condition("down"))));
     await (await action(page, body(page, 1), restart)).click();
     await uncover(page, id(page, "link-2-3"));
     await (await action(page, id(page, "link-2-3"), "Cut")).first().click();
@@ -64,14 +66,14 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await coracle.run(2_000);
     await coracle.act({ add_learner: true });
     await coracle.until({ state: { nodes: [{ role: "learner", revision: "3" }] } });
-    await sees(node(page, 4).and(page.locator("[data-role=learner]")));
+    await sees(node(page, 4).and(page.locator(css.role("learner"))));
     await action(page, body(page, 4), promote);
     await page.keyboard.press("Escape");
 
     await id(page, "hint").focus();
     await page.keyboard.type("put a 1\n");
     await coracle.run(5);
-    await (await action(page, page.locator(".tag", { hasText: "put a=1" }), "Drop it")).click();
+    await (await action(page, page.locator(css.MESSAGE_LABEL, { hasText: "put a=1" }), "Drop it")).click();
     await sees(id(page, "message-panel").getByText("no longer on the way"));
 
     await begin(page, "locks", "paused-holder");
@@ -88,7 +90,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
 });
 
 test("the keyboard opens the actions of a node, and returns to it", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await begin(page, "elections", "failover", { pause: false });
   const first = leader(await lab(page).state()).id;
   await node(page, first).focus();
@@ -123,7 +125,7 @@ test("a command that is typed after a click on a node goes to the terminal", asy
   assert.equal(await id(page, "terminal-input").inputValue(), "del /a");
 });
 
-const phone = (t) => browser(t, { viewport: LAYOUTS.phone, hasTouch: true, isMobile: true });
+const PHONE = { viewport: LAYOUTS.phone, hasTouch: true, isMobile: true };
 
 async function tapMiddle(page, element) {
   const box = await boxOf(page, element);
@@ -132,10 +134,10 @@ async function tapMiddle(page, element) {
 }
 
 test("while time runs, a tap on a leader's link opens the link and no heartbeat", async (t) => {
-  const page = await open(await phone(t), "#course");
+  const page = await openSite(t, "#course", PHONE);
   await begin(page, "raft-changes", "deaf-leader", { pause: false });
   const first = leader(await lab(page).state()).id;
-  const link = id(page, `link-${first === 1 ? "1-2" : `1-${first}`}`).locator(".link-hit");
+  const link = id(page, `link-${first === 1 ? "1-2" : `1-${first}`}`).locator(css.LINK_TARGET);
   for (let turn = 0; turn < 10; turn += 1) {
     await tick(page);
     await tapMiddle(page, link);
@@ -145,7 +147,7 @@ test("while time runs, a tap on a leader's link opens the link and no heartbeat"
 });
 
 test("in a lesson, time continues after the card of a message that has paused it", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await begin(page, "operations", "learner", { pause: false });
   // A message then stays under the pointer until the click.
   await lab(page).act({ network: { delay_ms: 200 } });
@@ -153,7 +155,7 @@ test("in a lesson, time continues after the card of a message that has paused it
   await sees(id(page, "speed-1").and(page.locator("[aria-pressed=false]")));
   await id(page, "hint").focus();
   await page.keyboard.type("put a 1\n");
-  const tag = page.locator(".tag", { hasText: "put a=1" });
+  const tag = page.locator(css.MESSAGE_LABEL, { hasText: "put a=1" });
   await comes(tag);
   const pauses = async () => {
     await clickMiddle(page, tag);
@@ -181,7 +183,7 @@ test("in a lesson, time continues after the card of a message that has paused it
 });
 
 test("a late report of a pause does not undo the click that has ended it", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await begin(page, "operations", "learner", { pause: false });
   await eventually(page, "time", ({ paused }) => !paused);
   await page.evaluate(async () => {
@@ -205,7 +207,7 @@ test("a late report of a pause does not undo the click that has ended it", async
 });
 
 test("above a phone's keyboard, a tap opens the actions of a node or a client", async (t) => {
-  const page = await open(await phone(t), "#course");
+  const page = await openSite(t, "#course", PHONE);
   await page.setViewportSize({ width: 390, height: 500 });
   for (const [lesson, step, name] of [
     ["transactions", "compare-and-swap", "node-3"],
@@ -218,12 +220,12 @@ test("above a phone's keyboard, a tap opens the actions of a node or a client", 
     await sees(id(page, "next"), "hidden");
     await tapMiddle(page, id(page, name));
     await sees(id(page, "next"));
-    assert.deepEqual(await hidden(page, [[".popover"], [".popover button", "Crash"]]), [], name);
+    assert.deepEqual(await hidden(page, [[css.POPOVER], [`${css.POPOVER} button`, "Crash"]]), [], name);
   }
 });
 
 test("a click on the terminal in the picture gives it the focus", async (t) => {
-  const page = await open(await browser(t, { isNewcomer: true }), "#laboratory");
+  const page = await openSite(t, "#laboratory", { isNewcomer: true });
   await clickMiddle(page, id(page, "you").locator("rect"));
   await sees(page.locator("#terminal-input:focus"));
 });

@@ -2,9 +2,10 @@
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 
-import { DEADLINE_MS, LONG, assert, browser, newTab, until, violations } from "./harness.mjs";
+import { DEADLINE_MS, LONG, assert, until, violations } from "./harness.mjs";
 import { cluster, freeUrl } from "./members.mjs";
 import { base64, operator } from "./operator.mjs";
+import { blankTab } from "./tabs.mjs";
 import { Troubles } from "./troubles.mjs";
 
 const { CORACLE_BIN } = process.env;
@@ -13,7 +14,7 @@ const shows = (page, id, hasText) => page.getByTestId(id).filter({ hasText }).fi
 const follow = (page, id, name) => page.getByTestId(id).getByRole("link", { name }).click();
 
 async function open(t, url, options = {}) {
-  const page = await newTab(await browser(t, options, /Failed to load resource/));
+  const page = await blankTab(t, options, /Failed to load resource/);
   await page.goto(url);
   return page;
 }

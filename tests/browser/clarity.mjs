@@ -1,8 +1,9 @@
 // Finds what makes a page hard to read: labels that overlap, covered controls, and small text.
 import { mkdir } from "node:fs/promises";
+import * as css from "./selectors.mjs";
 
 /// In the page: a sentence for each problem.
-function unclear() {
+function unclear(css) {
   const SMALLEST_PX = 12;
   // The part of a box that no scrolling or clipping element hides.
   const clipped = (element, { left, top, right, bottom }) => {
@@ -15,7 +16,7 @@ function unclear() {
       for (const side of ["right", "bottom"]) box[side] = Math.min(box[side], frame[side]);
     }
     // The diagram scrolls below the column with its names.
-    const names = element.closest(".diagram-area > svg")?.nextElementSibling;
+    const names = element.closest(css.DIAGRAM_DRAWING)?.nextElementSibling;
     if (names) box.left = Math.max(box.left, names.getBoundingClientRect().right);
     return box.right - box.left > 2 && box.bottom - box.top > 2 ? box : undefined;
   };
@@ -37,7 +38,7 @@ function unclear() {
       const box = clipped(element, { left, right, top: top + room, bottom: bottom - room });
       if (!box) continue;
       labels.push({ text, box, node: walker.currentNode });
-      if (element.closest(".ring") && box.right - box.left < right - left - 1)
+      if (element.closest(css.RING) && box.right - box.left < right - left - 1)
         problems.add(`“${text}” reaches beyond the picture`);
       if (size < SMALLEST_PX - 0.05) problems.add(`“${text}” has ${size.toFixed(1)} px`);
     }
@@ -52,10 +53,10 @@ function unclear() {
         problems.add(`“${one.text}” overlaps “${other.text}”`);
     }
   }
-  for (const control of document.querySelectorAll("a, button, input, select, textarea, summary, .node-body")) {
+  for (const control of document.querySelectorAll(`a, button, input, select, textarea, summary, ${css.NODE_BODY}`)) {
     const box = isShown(control) && clipped(control, control.getClientRects()[0]);
     if (!box) continue;
-    const whole = control.closest(".node") ?? control;
+    const whole = control.closest(css.NODE) ?? control;
     for (const part of [0.25, 0.5, 0.75]) {
       const top = document.elementFromPoint(box.left + part * (box.right - box.left), (box.top + box.bottom) / 2);
       if (!whole.contains(top))
@@ -73,5 +74,5 @@ export async function clarity(page, name) {
     await mkdir(folder, { recursive: true });
     await page.screenshot({ path: `${folder}/${name}.png` });
   }
-  return (await page.evaluate(unclear)).map((problem) => `${name}: ${problem}`);
+  return (await page.evaluate(unclear, css.inPage)).map((problem) => `${name}: ${problem}`);
 }

@@ -1,10 +1,10 @@
 // What the tests of class.html share.
 import { readFile } from "node:fs/promises";
 import { clarity } from "./clarity.mjs";
-import { assert, newTab, violations } from "./harness.mjs";
+import { assert, violations } from "./harness.mjs";
 
-export async function openClass(context, fragment = "") {
-  const page = await newTab(context);
+/// Loads class.html in a tab, and returns the tab.
+export async function openClass(page, fragment = "") {
   await page.goto(`${process.env.CORACLE_URL}class.html${fragment}`);
   await page.getByRole("heading", { name: "Coracle" }).waitFor();
   return page;

@@ -1,24 +1,21 @@
 // Tests faults of the cluster through `window.coracle`. Time is paused and advanced by the tests,
 // so that they do not depend on the speed of the machine.
 import { readFile } from "node:fs/promises";
-import { after, test } from "node:test";
+import { test } from "node:test";
 import { EFFECT_MS, LONG, assert, browser, lab, leader, open, ready, until } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { openCluster, openSite } from "./tabs.mjs";
 import { advance, sees, settled } from "./time.mjs";
 
-const closings = [];
-after(() => Promise.all(closings.map((close) => close())));
-let sharedPage;
+/// A new paused cluster with a leader, whose disks are in memory.
+const cluster = async (t, settings) => withLeader(await openCluster(t, settings));
 
-/// A new paused cluster with a leader. All are in one page, whose start costs more than most tests.
-async function cluster(settings = {}) {
-  sharedPage ??= await open(await browser({ after: (close) => closings.push(close) }));
-  const page = sharedPage;
+async function withLeader(page) {
   const coracle = lab(page);
-  await coracle.start({ storage: "memory", ...settings });
   await coracle.run(EFFECT_MS);
   const first = leader(await coracle.state());
   assert.ok(first, "no leader");
-  return { page, coracle, first: first.id };
+  return { coracle, first: first.id };
 }
 
 /// Runs a command that must succeed, and returns its output.
@@ -44,7 +41,7 @@ async function agree(coracle) {
 
 test("in real time, a leader appears by itself, and the page follows the cluster", async (t) => {
   const page = await open(await browser(t, { realTime: true }), "#laboratory");
-  await page.locator("[data-testid^=node-][data-role=leader]").waitFor();
+  await page.locator(css.nodeWithRole("leader")).waitFor();
   const state = await until("a leader", async () => {
     const state = await lab(page).state();
     return leader(state) && state;
@@ -54,7 +51,7 @@ test("in real time, a leader appears by itself, and the page follows the cluster
   await page.getByTestId("slow-motion").uncheck();
   await page.getByTestId("show-keys").click();
   await page.getByTestId("terminal-input").fill("put a 1\nput b 2");
-  await page.locator(".key-row", { hasText: "b 2" }).waitFor();
+  await page.locator(css.KEY_ROW, { hasText: "b 2" }).waitFor();
   await lab(page).act({ crash: 1 });
   await sees(page.locator("[data-testid=node-1][data-condition=down]"));
 
@@ -66,16 +63,16 @@ test("in real time, a leader appears by itself, and the page follows the cluster
 });
 
 test("`settled` waits for a run and its pictures, and changes no trace", async (t) => {
-  const page = await open(await browser(t), "#laboratory");
+  const page = await openSite(t, "#laboratory");
   await page.getByTestId("show-keys").click();
-  const [clock, row] = await page.evaluate(async () => {
+  const [clock, row] = await page.evaluate(async (css) => {
     window.coracle.run(3_000);
     await window.coracle.settled();
     const clock = document.getElementById("clock").textContent;
     window.coracle.exec("put a 1");
     await window.coracle.settled();
-    return [clock, document.querySelector(".key-row").textContent.trim()];
-  });
+    return [clock, document.querySelector(css.KEY_ROW).textContent.trim()];
+  }, css.inPage);
   assert.deepEqual([clock, row], ["0:03.000 000", "a 1"]);
   const coracle = lab(page);
   const hash = await coracle.trace_hash();
@@ -84,7 +81,7 @@ test("`settled` waits for a run and its pictures, and changes no trace", async (
 });
 
 test("`settled` waits for a lesson that a script has just opened", async (t) => {
-  const page = await open(await browser(t), "#laboratory");
+  const page = await openSite(t, "#laboratory");
   const state = await page.evaluate(async () => {
     location.hash = "lesson=keys&step=first-key";
     await window.coracle.settled();
@@ -93,8 +90,8 @@ test("`settled` waits for a lesson that a script has just opened", async (t) => 
   assert.equal(state, "ready");
 });
 
-test("when the leader is killed, another one takes writes", async () => {
-  const { coracle, first } = await cluster();
+test("when the leader is killed, another one takes writes", async (t) => {
+  const { coracle, first } = await cluster(t);
   await ok(coracle, "put before 1");
   await coracle.act({ crash: first });
   await coracle.run(EFFECT_MS);
@@ -108,8 +105,8 @@ test("when the leader is killed, another one takes writes", async () => {
   await agree(coracle);
 });
 
-test("a minority serves the past and confirms nothing", async () => {
-  const { coracle, first } = await cluster();
+test("a minority serves the past and confirms nothing", async (t) => {
+  const { coracle, first } = await cluster(t);
   await ok(coracle, "put a old");
   await coracle.run(1000);
   const majority = others(await coracle.state(), first);
@@ -130,8 +127,8 @@ test("a minority serves the past and confirms nothing", async () => {
   await agree(coracle);
 });
 
-test("a leader that stood still finds out that it leads no more", async () => {
-  const { coracle, first } = await cluster();
+test("a leader that stood still finds out that it leads no more", async (t) => {
+  const { coracle, first } = await cluster(t);
   await coracle.act({ pause: first });
   await coracle.run(EFFECT_MS);
   assert.notEqual(leader(await coracle.state())?.id, first);
@@ -144,8 +141,8 @@ test("a leader that stood still finds out that it leads no more", async () => {
   await agree(coracle);
 });
 
-test("a node that lost its disk comes back as a new member", async () => {
-  const { coracle, first } = await cluster();
+test("a node that lost its disk comes back as a new member", async (t) => {
+  const { coracle, first } = await cluster(t);
   await ok(coracle, "put a 1");
   const [lost] = others(await coracle.state(), first);
   const before = await ok(coracle, "member list");
@@ -156,8 +153,8 @@ test("a node that lost its disk comes back as a new member", async () => {
   assert.notEqual(await ok(coracle, "member list"), before);
 });
 
-test("a lease that ends takes its keys along, everywhere", async () => {
-  const { coracle } = await cluster();
+test("a lease that ends takes its keys along, everywhere", async (t) => {
+  const { coracle } = await cluster(t);
   const [, lease] = /lease ([0-9a-f]+) granted/.exec(await ok(coracle, "lease grant 5"));
   await ok(coracle, `put --lease=${lease} a 1`);
   await coracle.run(1000);
@@ -171,16 +168,16 @@ test("a lease that ends takes its keys along, everywhere", async () => {
   await agree(coracle);
 });
 
-test("a watch begins in the past and goes on", async () => {
-  const { coracle } = await cluster();
+test("a watch begins in the past and goes on", async (t) => {
+  const { coracle } = await cluster(t);
   await ok(coracle, "put a 1");
   await ok(coracle, "put a 2");
   const { stdout } = await coracle.exec("watch a --rev=2", { lines: 6 });
   assert.equal(stdout, "PUT\na\n1\nPUT\na\n2\n");
 });
 
-test("a compacted revision is refused with etcd's words", async () => {
-  const { coracle } = await cluster();
+test("a compacted revision is refused with etcd's words", async (t) => {
+  const { coracle } = await cluster(t);
   await ok(coracle, "put a 1");
   await ok(coracle, "put a 2");
   assert.equal(await ok(coracle, "compaction 3"), "compacted revision 3\n");
@@ -189,15 +186,15 @@ test("a compacted revision is refused with etcd's words", async () => {
   assert.equal(past.stderr, "Error: etcdserver: mvcc: required revision has been compacted\n");
 });
 
-test("a transaction whose condition fails does the other thing", async () => {
-  const { coracle } = await cluster();
+test("a transaction whose condition fails does the other thing", async (t) => {
+  const { coracle } = await cluster(t);
   await ok(coracle, "put k old");
   const input = 'value("k") = "new"\n\nput k never\n\nget k\n\n';
   assert.equal(await ok(coracle, "txn", { input }), "FAILURE\n\nk\nold\n");
 });
 
-test("a learner joins, is promoted, and a voter leaves", async () => {
-  const { coracle, first } = await cluster();
+test("a learner joins, is promoted, and a voter leaves", async (t) => {
+  const { coracle, first } = await cluster(t);
   await ok(coracle, "put a 1");
   await coracle.act({ add_learner: true });
   await coracle.run(EFFECT_MS);
@@ -217,8 +214,63 @@ test("a learner joins, is promoted, and a voter leaves", async () => {
   await ok(coracle, "put a 2");
 });
 
-test("every action of act does what is written of it", async () => {
-  const { page, coracle, first } = await cluster();
+test("two runs of one seed are one", async (t) => {
+  const { coracle, first } = await cluster(t, { seed: "7" });
+  const experiment = async () => {
+    await coracle.start({ storage: "memory", seed: "7" });
+    await coracle.run(5000);
+    await coracle.exec("put a 1");
+    await coracle.act({ crash: first, network: { loss: 0.1 } });
+    await coracle.run(5000);
+    return coracle.trace_hash();
+  };
+  const hash = await experiment();
+  assert.equal(await experiment(), hash);
+  await coracle.run(100);
+  assert.notEqual(await coracle.trace_hash(), hash);
+});
+
+test("a saved experiment is the same in another browser", LONG, async (t) => {
+  const { coracle, first } = await cluster(t, { seed: "9" });
+  await ok(coracle, "put a 1");
+  await coracle.act({ crash: first });
+  await coracle.run(5000);
+  await ok(coracle, "put a 2");
+  const [saved, hash] = [await coracle.save(), await coracle.trace_hash()];
+  const other = lab(await openSite(t));
+  await other.load(saved);
+  assert.equal(await other.trace_hash(), hash);
+  assert.equal((await other.state()).paused, true);
+  assert.equal(await ok(other, "get a"), "a\n2\n");
+});
+
+test("an experiment that ran natively takes the same course in wasm", async (t) => {
+  // xtask first runs the test in `in_process/laboratory.rs` that writes this file.
+  const saved = await readFile(process.env.CORACLE_EXPERIMENT, "utf8");
+  const coracle = lab(await openCluster(t));
+  // `load` fails if the trace differs in a single byte.
+  await coracle.load(saved);
+  assert.equal(await coracle.trace_hash(), JSON.parse(saved).trace_hash);
+});
+
+test("a nonsensical argument is told what is right", async (t) => {
+  const { coracle } = await cluster(t);
+  const unknown = coracle.act({ explode: 2 });
+  await assert.rejects(unknown, /no action explode: act takes .* crash, restart/);
+  const wrong = coracle.act({ cut: 3 });
+  await assert.rejects(wrong, /cut does not take 3; for example: {cut: \[1, 3\]}/);
+  await assert.rejects(coracle.act(7), /act takes an object/);
+  await assert.rejects(coracle.act({ crash: 9 }));
+  await assert.rejects(coracle.run(-1), /run takes the milliseconds/);
+  await assert.rejects(coracle.speed(7), /0.001 to 4/);
+  await assert.rejects(coracle.load("nonsense"));
+});
+
+test("every action of act does what is written of it", async (t) => {
+  // This test clicks, so it needs a page of its own.
+  const page = await openSite(t);
+  await lab(page).start({ storage: "memory" });
+  const { coracle, first } = await withLeader(page);
   const [one, other] = others(await coracle.state(), first);
   const state = async (number) => {
     const { nodes } = await coracle.state();
@@ -294,65 +346,13 @@ test("every action of act does what is written of it", async () => {
   const numbers = await under.evaluateAll((all) => all.map((one) => one.dataset.id));
   await coracle.act({ delay_message: [numbers[0], 5000], drop_message: numbers[1] });
   await advance(page, 1000);
-  assert.ok(await page.locator(`[data-testid=message][data-id="${numbers[0]}"]`).count());
+  assert.ok(await page.locator(css.message(numbers[0])).count());
   await assert.rejects(coracle.act({ drop_message: numbers[1] }), /is not under way/);
   assert.deepEqual((await coracle.state()).violations, []);
 });
 
-test("two runs of one seed are one", async () => {
-  const { coracle, first } = await cluster({ seed: "7" });
-  const experiment = async () => {
-    await coracle.start({ storage: "memory", seed: "7" });
-    await coracle.run(5000);
-    await coracle.exec("put a 1");
-    await coracle.act({ crash: first, network: { loss: 0.1 } });
-    await coracle.run(5000);
-    return coracle.trace_hash();
-  };
-  const hash = await experiment();
-  assert.equal(await experiment(), hash);
-  await coracle.run(100);
-  assert.notEqual(await coracle.trace_hash(), hash);
-});
-
-test("a saved experiment is the same in another browser", LONG, async (t) => {
-  const { coracle, first } = await cluster({ seed: "9" });
-  await ok(coracle, "put a 1");
-  await coracle.act({ crash: first });
-  await coracle.run(5000);
-  await ok(coracle, "put a 2");
-  const [saved, hash] = [await coracle.save(), await coracle.trace_hash()];
-  const other = lab(await open(await browser(t)));
-  await other.load(saved);
-  assert.equal(await other.trace_hash(), hash);
-  assert.equal((await other.state()).paused, true);
-  assert.equal(await ok(other, "get a"), "a\n2\n");
-});
-
-test("an experiment that ran natively takes the same course in wasm", async (t) => {
-  // xtask first runs the test in `in_process/laboratory.rs` that writes this file.
-  const saved = await readFile(process.env.CORACLE_EXPERIMENT, "utf8");
-  const coracle = lab(await open(await browser(t)));
-  // `load` fails if the trace differs in a single byte.
-  await coracle.load(saved);
-  assert.equal(await coracle.trace_hash(), JSON.parse(saved).trace_hash);
-});
-
-test("a nonsensical argument is told what is right", async () => {
-  const { coracle } = await cluster();
-  const unknown = coracle.act({ explode: 2 });
-  await assert.rejects(unknown, /no action explode: act takes .* crash, restart/);
-  const wrong = coracle.act({ cut: 3 });
-  await assert.rejects(wrong, /cut does not take 3; for example: {cut: \[1, 3\]}/);
-  await assert.rejects(coracle.act(7), /act takes an object/);
-  await assert.rejects(coracle.act({ crash: 9 }));
-  await assert.rejects(coracle.run(-1), /run takes the milliseconds/);
-  await assert.rejects(coracle.speed(7), /0.001 to 4/);
-  await assert.rejects(coracle.load("nonsense"));
-});
-
 test("what was written is there after the page is loaded again", LONG, async (t) => {
-  const page = await open(await browser(t));
+  const page = await openSite(t);
   const coracle = lab(page);
   await coracle.run(EFFECT_MS);
   await ok(coracle, "put a 1");
@@ -380,7 +380,7 @@ test("a second tab runs in memory, and can take the disks over", async (t) => {
 });
 
 test("a new cluster in the workers of the last one takes the same course", async (t) => {
-  const page = await open(await browser(t));
+  const page = await openSite(t);
   const coracle = lab(page);
   const course = async () => {
     await coracle.start({ storage: "memory" });
@@ -400,13 +400,13 @@ test("a new cluster in the workers of the last one takes the same course", async
 });
 
 test("the page stops its animations during a long run, and only then", async (t) => {
-  const page = await open(await browser(t));
+  const page = await openSite(t);
   await page.evaluate(() => void window.coracle.run(1e9).catch(() => {}));
   await until("the stage draws little", async () => {
     await page.evaluate(() => window.engine.worker.postMessage({ advanceClock: 200 }));
-    return page.locator(".stage.is-racing").count();
+    return page.locator(`${css.STAGE}.is-racing`).count();
   });
   await lab(page).run(0);
   await settled(page);
-  assert.equal(await page.locator(".stage.is-racing").count(), 0);
+  assert.equal(await page.locator(`${css.STAGE}.is-racing`).count(), 0);
 });

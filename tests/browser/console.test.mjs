@@ -3,8 +3,10 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 
-import { assert, browser, newTab, open, ready, until, violations } from "./harness.mjs";
+import { assert, browser, newTab, ready, until, violations, visit } from "./harness.mjs";
 import { cluster, demo, exists } from "./members.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab } from "./tabs.mjs";
 
 /// The browser reports each request that a member refuses or does not answer.
 const FAILED_REQUEST = /Failed to load resource/;
@@ -12,9 +14,7 @@ const LEADER = ".node[data-role=leader][data-condition=up]";
 const TRIP = ".link-quality";
 const LAPTOP = { viewport: { width: 1280, height: 800 } };
 
-async function newPage(t, options = {}, expected = FAILED_REQUEST) {
-  return newTab(await browser(t, options, expected));
-}
+const newPage = (t, options = {}) => blankTab(t, options, FAILED_REQUEST);
 
 async function openConsole(t, url, options = {}) {
   const page = await newPage(t, options);
@@ -25,7 +25,7 @@ async function openConsole(t, url, options = {}) {
 /// Waits until the element has this text.
 const shows = (page, id, hasText) => page.getByTestId(id).filter({ hasText }).first().waitFor();
 const click = (page, id) => page.getByTestId(id).click();
-const select = (page, node) => page.getByTestId(`node-${node}`).locator(".node-number").click();
+const select = (page, node) => page.getByTestId(`node-${node}`).locator(css.NODE_NUMBER).click();
 const leader = (page) => page.locator(LEADER).first().getAttribute("data-node");
 
 const isAccessible = async (page) => assert.deepEqual(await violations(page), []);
@@ -102,7 +102,8 @@ test("in the console, a write fails in the minority, and the caption says why", 
 
 test("the demo links its console and its laboratory, and keeps its token in the tab", async (t) => {
   const { url } = await demo(t);
-  const page = await openConsole(t, url, { serviceWorkers: "allow" });
+  const page = await newTab(await browser(t, { serviceWorkers: "allow" }, FAILED_REQUEST));
+  await page.goto(url);
   await leader(page);
   assert.equal(page.url(), url.split("#")[0]);
   await page.getByRole("link", { name: "Experiment" }).click();
@@ -127,10 +128,10 @@ test("the demo links its console and its laboratory, and keeps its token in the 
 });
 
 test("a static host has no link to a console, and gets no request for one", async (t) => {
-  const context = await browser(t);
+  const page = await blankTab(t);
   const asked = [];
-  context.on("request", (request) => asked.push(request.url()));
-  const page = await open(context, "#laboratory");
+  page.on("request", (request) => asked.push(request.url()));
+  await visit(page, "#laboratory");
   assert.equal(await page.getByTestId("to-console").count(), 0);
   const stored = await (await fetch(new URL("files.json", page.url()))).json();
   assert.ok("coracle.wasm" in stored);
@@ -300,10 +301,10 @@ test("in the console, a user without rights learns no key's name", async (t) => 
     await until("an answer after the put", () => answers() > before + 1);
   }
   await shows(page, "withheld", "You may not see the list of leases");
-  assert.doesNotMatch(await page.locator("main").textContent(), /permission denied/);
+  assert.doesNotMatch(await page.locator(css.MAIN).textContent(), /permission denied/);
   await page.evaluate(() => location.assign("#keys&key=other"));
   await shows(page, "withheld", "You may not see this key");
-  assert.doesNotMatch(await page.locator("main").textContent(), /permission denied/);
+  assert.doesNotMatch(await page.locator(css.MAIN).textContent(), /permission denied/);
   await click(page, "to-leases");
   assert.deepEqual(leaks(), []);
 
@@ -329,7 +330,7 @@ test("a page of another origin can neither read nor change nor frame the console
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close().closeAllConnections());
-  const page = await newPage(t, {}, /Failed to load|CORS|fram(e|ing)/i);
+  const page = await newTab(await browser(t, {}, /Failed to load|CORS|fram(e|ing)/i));
   await page.goto(`http://127.0.0.1:${server.address().port}/`);
   const body = JSON.stringify({ key: btoa("abc"), value: btoa("def"), mod_revision: 0 });
   const post = ([address, body, mode]) =>

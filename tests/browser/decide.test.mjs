@@ -2,7 +2,9 @@
 import { test } from "node:test";
 import { button, isClear, openClass } from "./class.mjs";
 import { firefox } from "./firefox.mjs";
-import { LONG, assert, browser, lab, ready, until } from "./harness.mjs";
+import { LONG, assert, browser, lab, newTab, ready, until } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab } from "./tabs.mjs";
 import { id } from "./visitor.mjs";
 
 /// In the page: the button that Figure 2 selects, from nothing but the visible numbers.
@@ -31,14 +33,14 @@ function byThePaper() {
 const asked = (page) => page.locator("h3#decide-focus:focus").waitFor();
 
 test("what the page shows is enough to answer as the real node does", async (t) => {
-  const page = await openClass(await browser(t, { realTime: true }));
+  const page = await openClass(await blankTab(t, { realTime: true }));
   const count = process.env.CORACLE_LONG ? 20 : 2;
   for (const question of ["vote", "append", "commit"]) {
     await page.evaluate((address) => (location.hash = address), `node=${question}&seed=1`);
     for (let after = 0; after < count; after += 1) {
       await asked(page);
       assert.ok(page.url().endsWith(`#node=${question}&seed=1${after ? `&after=${after}` : ""}`));
-      assert.doesNotMatch(await page.locator("main").innerHTML(), /Figure|afterwards|#run=/);
+      assert.doesNotMatch(await page.locator(css.MAIN).innerHTML(), /Figure|afterwards|#run=/);
       if (after === 0) await isClear(page, `${question}-asked`);
       await button(page, await page.evaluate(byThePaper)).press("Enter");
       assert.match(await page.locator(".node-answer:focus").innerText(), /Right\. The real node.*Figure 2, /s);
@@ -50,7 +52,7 @@ test("what the page shows is enough to answer as the real node does", async (t) 
 });
 
 test("a wrong answer is corrected, and the laboratory shows the same moment", async (t) => {
-  const page = await openClass(await browser(t), "#node=vote&seed=1");
+  const page = await openClass(await blankTab(t), "#node=vote&seed=1");
   await asked(page);
   await button(page, (await page.evaluate(byThePaper)) === "Grant" ? "Refuse" : "Grant").click();
   assert.match(await page.locator(".node-answer").innerText(), /You chose.*RequestVote, receiver's rule/s);
@@ -66,7 +68,7 @@ test("a wrong answer is corrected, and the laboratory shows the same moment", as
 
 test("the questions work offline after one visit", LONG, async (t) => {
   const context = await browser(t, { serviceWorkers: "allow" });
-  const page = await openClass(context, "#node=vote&seed=1");
+  const page = await openClass(await newTab(context), "#node=vote&seed=1");
   await until("the copy", () => page.evaluate(async () =>
     Boolean(await caches.match(`${(await import("./exercises.js")).folder}class.wasm`))));
   await context.route("**", (route) => route.abort());

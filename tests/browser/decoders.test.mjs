@@ -2,8 +2,9 @@
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 
-import { assert, browser, newTab } from "./harness.mjs";
+import { assert } from "./harness.mjs";
 import { field, object } from "./operator.mjs";
+import { blankTab } from "./tabs.mjs";
 
 /// Runs in the page. Returns the format and the text of one value, or the changes between two.
 async function describe([values, key, reveals]) {
@@ -28,7 +29,7 @@ async function describe([values, key, reveals]) {
 }
 
 async function decoders(t) {
-  const page = await newTab(await browser(t, {}, /Failed to load/));
+  const page = await blankTab(t, {}, /Failed to load/);
   await page.goto(`${process.env.CORACLE_URL}files.json`);
   const bytes = (value) => Buffer.from(value).toString("latin1");
   const show = (value, key = "k", reveals = false) =>

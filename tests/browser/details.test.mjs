@@ -2,10 +2,10 @@
 // windows, the system's colours, and accessibility according to axe-core.
 import { test } from "node:test";
 import { assert, lab, ready, violations } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { visitor } from "./tabs.mjs";
 import { comes, eventually, passUntil, sees } from "./time.mjs";
-import {
-  agree, id, node, numbersBut, openPanel, place, succeeds, swipe, type, untilTwoLeaders, visitor,
-} from "./visitor.mjs";
+import { agree, id, node, numbersBut, openPanel, place, succeeds, swipe, type, untilTwoLeaders } from "./visitor.mjs";
 
 /// Fails if axe-core reports a problem in this state of the page.
 const isAccessible = async (page, state) => assert.deepEqual(await violations(page), [], state);
@@ -17,7 +17,7 @@ const follows = (page) => page.waitForFunction(() => {
 });
 
 test("events are followed, long values cut, and data is deleted after a question only", async (t) => {
-  const { page } = await visitor(t);
+  const { page } = await visitor(t, { usesWheel: true });
   await id(page, "feed-filter-messages").click();
   await page.keyboard.press("t");
   for (let put = 0; put < 7; put += 1) {
@@ -51,7 +51,7 @@ test("events are followed, long values cut, and data is deleted after a question
   await isAccessible(page, "a question");
   await id(page, "consent-close").click();
   assert.match(await succeeds(page, "get a"), /a\n6/);
-  await page.locator("h1").click();
+  await page.locator(css.TITLE).click();
   await page.keyboard.press("?");
   for (let tab = 0; tab < 12; tab += 1) {
     await page.keyboard.press("Tab");
@@ -111,12 +111,12 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
 
   for (const [width, height] of [[667, 375], [640, 360], [1280, 720]]) {
     await page.setViewportSize({ width, height });
-    await page.waitForFunction((width) => {
-      const ring = document.querySelector(".ring");
+    await page.waitForFunction(([css, width]) => {
+      const ring = document.querySelector(css.RING);
       const { width: across, height: down } = ring.viewBox.baseVal;
       const isFitted = Math.abs((across / down) * ring.clientHeight - ring.clientWidth) < 2;
       return isFitted && innerWidth === width;
-    }, width);
+    }, [css.inPage, width]);
     assert.equal(await overflow(), 0);
     const places = await Promise.all([1, 2, 3].map((number) => place(page, number)));
     for (const [index, one] of places.entries()) {
@@ -145,7 +145,7 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
     await id(page, `tab-${tab}`).click();
     await isAccessible(page, tab);
   }
-  await page.locator("h1").click();
+  await page.locator(css.TITLE).click();
   await page.keyboard.press(String(first));
   await page.keyboard.press("i");
   await eventually(page, "it is cut off", (state) => state.links.length === 4);
@@ -159,8 +159,8 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
   // For a projector, everything is large and can still be clicked.
   await page.setViewportSize({ width: 1920, height: 1080 });
   await page.keyboard.press("x");
-  await page.waitForFunction(() =>
-    document.querySelector(".node-facts").getBoundingClientRect().height > 26);
+  await page.waitForFunction((css) =>
+    document.querySelector(css.NODE_FACTS).getBoundingClientRect().height > 26, css.inPage);
   await openPanel(page, numbersBut(await lab(page).state(), first)[0]);
   await isAccessible(page, "for a projector");
 });

@@ -3,6 +3,8 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { assert, browser, newTab, ready } from "./harness.mjs";
 import { solutions } from "./search.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab } from "./tabs.mjs";
 import { passUntil, tick } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -31,8 +33,8 @@ async function serve(t, place = "") {
 }
 
 /// Permits the page at this address to control the laboratory, as its host would.
-const allow = (context, address) =>
-  context.route("**/?embed", async (route) => {
+const allow = (page, address) =>
+  page.route("**/?embed", async (route) => {
     const response = await route.fetch();
     const allowed = `name="coracle-embedding" content="${new URL(address).origin}"`;
     const body = (await response.text()).replace(/name="coracle-embedding" content=""/, allowed);
@@ -43,17 +45,17 @@ test("a frame starts on a click, rests out of sight, and obeys allowed pages", a
   const context = await browser(t);
   const page = await newTab(context);
   const address = await serve(t);
-  await allow(context, address);
+  await allow(page, address);
   let downloads = 0;
   page.on("request", (request) => (downloads += request.url().endsWith(".wasm") ? 1 : 0));
 
   await page.goto(address);
   const [, frame] = page.frames();
-  await frame.locator("#begin").waitFor();
+  await frame.locator(css.START_EMBED).waitFor();
   assert.equal(downloads, 0, "the program is downloaded before it is wanted");
-  await frame.locator("#begin").click();
+  await frame.locator(css.START_EMBED).click();
   await ready(frame);
-  const leads = () => frame.locator("[data-testid^=node-][data-role=leader]").isVisible();
+  const leads = () => frame.locator(css.nodeWithRole("leader")).isVisible();
   await passUntil(frame, "a leader", leads);
   assert.equal(await id(frame, "storage").getAttribute("data-kind"), "memory");
 
@@ -82,8 +84,7 @@ test("a frame starts on a click, rests out of sight, and obeys allowed pages", a
 });
 
 test("a page of an origin that is not allowed is told so", async (t) => {
-  const context = await browser(t);
-  const page = await newTab(context);
+  const page = await blankTab(t);
   await page.goto(await serve(t));
   const refused = await page.evaluate(() => window.coracle.state().catch((error) => error.message));
   assert.match(refused, /^http:.* may not control this laboratory$/);
@@ -91,23 +92,22 @@ test("a page of an origin that is not allowed is told so", async (t) => {
 
 /// Does the first step of the first lesson in a frame.
 async function learn(inner) {
-  const begin = await inner.locator("#begin").elementHandle();
+  const begin = await inner.locator(css.START_EMBED).elementHandle();
   const frame = await begin.ownerFrame();
   await begin.click();
-  await frame.locator("[data-testid=lesson][data-state=ready]").waitFor();
+  await frame.locator(css.lesson("ready")).waitFor();
   for (const button of [0, 1]) {
     await id(frame, "run-button").nth(button).click();
-    const ended = id(frame, "run").nth(button).and(frame.locator("[data-state=ended]"));
+    const ended = id(frame, "run").nth(button).and(frame.locator(css.ENDED));
     await passUntil(frame, "the command's end", () => ended.count());
   }
-  const done = frame.locator("[data-testid=lesson][data-state=done]");
+  const done = frame.locator(css.lesson("done"));
   await passUntil(frame, "the step's end", () => done.isVisible());
 }
 
 test("a course on another site learns that a step was done, if it is allowed", async (t) => {
-  const context = await browser(t);
+  const page = await blankTab(t);
   const address = await serve(t, "#lesson=keys&step=first-key");
-  const page = await newTab(context);
   // Messages arrive in order, so this answer arrives after all earlier reports.
   const told = () =>
     page.evaluate(() => window.coracle.state().catch(() => {}).then(() => window.done));
@@ -115,7 +115,7 @@ test("a course on another site learns that a step was done, if it is allowed", a
   await page.goto(address);
   await learn(page.frameLocator("iframe"));
   assert.deepEqual(await told(), []);
-  await allow(context, address);
+  await allow(page, address);
   await page.goto(address);
   await learn(page.frameLocator("iframe"));
   assert.deepEqual(await told(), [{ lesson: "keys", step: "first-key" }]);
@@ -133,13 +133,12 @@ const platform = `<!doctype html><title>A platform</title>
   <iframe src="scorm.html?lesson=keys" width="800" height="580" title="A lesson"></iframe>`;
 
 test("a learning platform hears how much of a lesson is done", async (t) => {
-  const context = await browser(t);
-  await context.route("**/platform", (route) =>
+  const page = await blankTab(t);
+  await page.route("**/platform", (route) =>
     route.fulfill({ contentType: "text/html", body: platform }));
   const manifest = await (await fetch(`${CORACLE_URL}imsmanifest.xml`)).text();
   assert.match(manifest, /href="scorm.html"/);
   assert.match(manifest, /parameters="\?lesson=keys"/);
-  const page = await newTab(context);
   await page.goto(`${CORACLE_URL}platform`);
   await learn(page.frameLocator("iframe").frameLocator("iframe"));
   await page.waitForFunction(() => window.values["cmi.core.lesson_status"]);
@@ -151,13 +150,12 @@ test("a learning platform hears how much of a lesson is done", async (t) => {
 });
 
 test("a learning platform gets a score only for exercises that have passed", async (t) => {
-  const context = await browser(t);
+  const page = await blankTab(t);
   const body = platform.replace("lesson=keys", "lesson=exercises");
-  await context.route("**/platform", (route) => route.fulfill({ contentType: "text/html", body }));
-  const page = await newTab(context);
+  await page.route("**/platform", (route) => route.fulfill({ contentType: "text/html", body }));
   await page.goto(`${CORACLE_URL}platform`);
   const lesson = page.frameLocator("iframe").frameLocator("iframe");
-  await lesson.locator("#begin").click();
+  await lesson.locator(css.START_EMBED).click();
   await lesson.getByRole("textbox", { name: "Your code" }).press("Control+a");
   assert.deepEqual(await page.evaluate(() => window.values), { "cmi.suspend_data": "" });
   const [{ code }] = await solutions("counter", "right");

@@ -5,6 +5,7 @@ import { clarity } from "./clarity.mjs";
 import { firefox } from "./firefox.mjs";
 import { LONG, assert, browser, open, until, violations } from "./harness.mjs";
 import { exercises, judge, solutions } from "./search.mjs";
+import { openSite } from "./tabs.mjs";
 import { id } from "./visitor.mjs";
 
 const COUNTER = "#lesson=exercises&step=counter";
@@ -32,7 +33,7 @@ function misfits() {
 }
 
 test("a student watches a counterexample, repairs the code, and finds it again later", async (t) => {
-  const page = await open(await browser(t, { viewport: { width: 1280, height: 720 } }), COUNTER);
+  const page = await openSite(t, COUNTER, { viewport: { width: 1280, height: 720 } });
   await id(page, "exercise-run").press("Enter");
   assert.match(await verdict(page, "failed"), /2 calls have returned, but \/counter is 1/);
   assert.equal(await solved(page), null);
@@ -116,7 +117,7 @@ test("the manual's exercise loads its files on demand, and runs only after a cli
 });
 
 test("no labels overlap in a run with a resource and a crash", async (t) => {
-  const page = await open(await browser(t, { viewport: { width: 1280, height: 720 } }), "#lesson=exercises&step=queue");
+  const page = await openSite(t, "#lesson=exercises&step=queue", { viewport: { width: 1280, height: 720 } });
   await id(page, "exercise-run").click();
   await verdict(page, "failed");
   assert.deepEqual(await page.locator(".run-heads b").allInnerTexts(), ["ada", "bob", "store", "run"]);
@@ -144,7 +145,7 @@ test("an older tab does not overwrite newer code", async (t) => {
 });
 
 test("a worker that no longer answers is ended with a sentence", LONG, async (t) => {
-  const page = await open(await browser(t), COUNTER);
+  const page = await openSite(t, COUNTER);
   await submit(page, SLOW);
   assert.match(await verdict(page, "failed"), /one run took too long/);
 });

@@ -2,17 +2,17 @@
 // cluster.
 import { test } from "node:test";
 import { assert, lab, leader, violations } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { visitor } from "./tabs.mjs";
 import { advance, comes, eventually, sees, settled } from "./time.mjs";
-import {
-  agree, id, node, numbersBut, openPanel, press, shown, succeeds, type, untilTwoLeaders, visitor,
-} from "./visitor.mjs";
+import { agree, id, node, numbersBut, openPanel, press, shown, succeeds, type, untilTwoLeaders } from "./visitor.mjs";
 
 const is = (page, number, condition) =>
-  comes(node(page, number).and(page.locator(`[data-condition=${condition}]`)));
+  comes(node(page, number).and(page.locator(css.condition(condition))));
 const link = (page, a, b) => id(page, `link-${Math.min(a, b)}-${Math.max(a, b)}`);
 /// Playwright considers a horizontal line hidden, because its height is 0.
 const isLink = (page, a, b, condition) =>
-  comes(link(page, a, b).and(page.locator(`[data-condition=${condition}]`)), "attached");
+  comes(link(page, a, b).and(page.locator(css.condition(condition))), "attached");
 const of = (state, number) => state.nodes.find((node) => node.id === number);
 const healed = (state) => state.links.length === 0 && agree(state);
 
@@ -62,7 +62,7 @@ test("a node's log, disk and clock by its buttons", async (t) => {
   assert.notEqual(asked, victim);
   await succeeds(page, `put b 2 --endpoints=node${asked}:2379`);
   await is(page, victim, "stopped");
-  await page.locator("h1").click();
+  await page.locator(css.TITLE).click();
   await page.keyboard.press("h");
   await eventually(page, "room again, and all data", (state) => agree(state) &&
     state.nodes.every((node) => node.revision === "3" && !node.disk_full));
@@ -85,7 +85,7 @@ test("a node with a damaged disk heals under its own ID", async (t) => {
 test("leadership and links of a node by its buttons", async (t) => {
   const { page, rest: [one, other] } = await visitor(t);
   const leads = async (number) => {
-    await comes(node(page, number).and(page.locator("[data-role=leader]")));
+    await comes(node(page, number).and(page.locator(css.role("leader"))));
     return eventually(page, `node ${number} leads`, (state) => leader(state)?.id === number);
   };
   const { term } = of(await lab(page).state(), one);
@@ -156,7 +156,7 @@ test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
   const { page } = await visitor(t);
   await page.keyboard.press("b");
   await settled(page);
-  const box = await link(page, 2, 3).locator(".link-hit").boundingBox();
+  const box = await link(page, 2, 3).locator(css.LINK_TARGET).boundingBox();
   await page.mouse.click(box.x + box.width * 0.5, box.y + box.height * 0.5);
   await sees(id(page, "link-panel"));
   const act = async (name, condition, wanted) => {
@@ -227,7 +227,7 @@ test("every key does what the list of keys says", async (t) => {
   await press(page, "+");
   await chosen("1");
   await press(page, " ");
-  await sees(page.locator("[data-testid=pause][data-paused=true]"));
+  await sees(page.locator(css.PAUSED));
   await press(page, "b");
   await comes(page.locator("[data-testid=heartbeats]:not(:checked)"));
 
@@ -284,7 +284,7 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
     const output = id(page, `${form}-output`);
     await advance(page, 100);
     if (!ended) return output;
-    await comes(output.and(page.locator("[data-state=ended]")));
+    await comes(output.and(page.locator(css.ENDED)));
     return output.innerText();
   };
   await page.keyboard.press("w");
@@ -315,7 +315,7 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
   await id(page, "form-watch").click();
   await comes(watch.getByText("DELETE"));
   await id(page, "watch-stop").click();
-  await comes(watch.and(page.locator("[data-state=ended]")));
+  await comes(watch.and(page.locator(css.ENDED)));
   await eventually(page, "three stores alike", agree);
 });
 

@@ -1,4 +1,4 @@
-// Starts a browser with a visitor for each test.
+// Launches browsers, opens the site, and calls its API.
 //
 // xtask sets the variables: CORACLE_URL is the address of the site, CORACLE_CHROMIUM the browser,
 // and CORACLE_NODE_MODULES the folder with playwright-core.
@@ -24,13 +24,15 @@ const FLAGS = [
   "--disable-sync",
 ];
 /// These save processor time in a browser that lives for a few seconds, in which optimising the
-/// program costs more than it saves.
+/// program costs more than it saves. With inlining enabled, every call would update feedback for
+/// an optimiser that never runs. V8 ignores all flags after one that it does not know.
 const SHORT_LIFE_FLAGS = [
-  "--js-flags=--liftoff-only --wasm-lazy-validation",
+  "--js-flags=--liftoff-only --no-wasm-inlining",
   "--disable-software-rasterizer",
   "--in-process-gpu",
 ];
 
+export const VIEWPORT = { width: 1440, height: 900 };
 /// The virtual milliseconds in which a cluster with any seed elects a leader.
 export const ELECTION_MS = 10_000;
 /// The virtual milliseconds in which an election or an action ends with the seeds of the tests.
@@ -64,36 +66,61 @@ export async function until(what, look) {
   throw new Error(`not in time: ${what}; the last result was ${last}`);
 }
 
-/// Starts a browser with a new profile, which is closed and deleted when the test ends. The test
-/// fails if a page reports an uncaught error, unless it is `expected`. Time passes by itself only
-/// with `realTime`. The visitor has opened the laboratory's tools before, unless `isNewcomer`. The
-/// other options are Playwright's.
-export async function browser(t, { realTime, isNewcomer, ...options } = {}, expected = undefined) {
+/// Launches a browser with a new profile. Returns its context, and a function that closes it and
+/// deletes the profile. Time passes by itself only with `realTime`. `args` are additional flags, and
+/// the other options are Playwright's.
+export async function launch({ realTime, args = [], ...options }) {
   const profile = await mkdtemp(join(tmpdir(), "coracle-browser-"));
   const context = await chromium.launchPersistentContext(profile, {
     executablePath: CORACLE_CHROMIUM,
     headless: true,
-    args: realTime ? FLAGS : [...FLAGS, ...SHORT_LIFE_FLAGS],
-    viewport: { width: 1440, height: 900 },
+    args: [...FLAGS, ...(realTime ? [] : SHORT_LIFE_FLAGS), ...args],
+    viewport: VIEWPORT,
     // The service worker would answer requests from its cache, and not with a test's answers.
     serviceWorkers: "block",
     ...options,
   });
-  context.setDefaultTimeout(DEADLINE_MS);
-  if (!realTime) await context.addInitScript(STILL);
-  if (!isNewcomer) await context.addInitScript(`try { localStorage["coracle-tools"] ??= "1"; } catch {}`);
-  const errors = [];
-  const note = (error, url) => expected?.test(error) || errors.push(url ? `${error} (${url})` : error);
-  context.on("weberror", (error) => note(String(error.error())));
-  context.on("console", (message) => {
-    if (message.type() === "error") note(message.text(), message.location().url);
-  });
-  t.after(async () => {
+  context.profile = profile;
+  await prepare(context, realTime);
+  const close = async () => {
     await context.close();
     await rm(profile, { recursive: true, force: true, maxRetries: 5 });
+  };
+  return { context, close };
+}
+
+/// Sets the deadline of a new context, and stops its clock unless `realTime`.
+export async function prepare(context, realTime = false) {
+  context.setDefaultTimeout(DEADLINE_MS);
+  if (!realTime) await context.addInitScript(STILL);
+}
+
+/// Makes a tab or a context that of a user who has opened the laboratory's tools before.
+export const rememberTools = (target) =>
+  target.addInitScript(`try { localStorage["coracle-tools"] ??= "1"; } catch {}`);
+
+/// Records the uncaught and logged errors of a context that do not match `expected`. Returns a
+/// function that stops recording, and fails if there were any.
+export function collectErrors(context, expected) {
+  const errors = [];
+  const note = (error, url) => expected?.test(error) || errors.push(url ? `${error} (${url})` : error);
+  const onError = (error) => note(String(error.error()));
+  const onMessage = (message) => message.type() === "error" && note(message.text(), message.location().url);
+  context.on("weberror", onError).on("console", onMessage);
+  return () => {
+    context.off("weberror", onError).off("console", onMessage);
     assert.deepEqual(errors, [], "the page reported errors");
-  });
-  context.profile = profile;
+  };
+}
+
+/// Launches a browser for this test alone. Most tests need only a tab (`tabs.mjs`), which is much
+/// cheaper. The test fails if a page reports an error, unless it is `expected`. The user has opened
+/// the laboratory's tools before, unless `isNewcomer`. The other options are those of `launch`.
+export async function browser(t, { isNewcomer, ...options } = {}, expected = undefined) {
+  const { context, close } = await launch(options);
+  const checkErrors = collectErrors(context, expected);
+  t.after(() => close().finally(checkErrors));
+  if (!isNewcomer) await rememberTools(context);
   return context;
 }
 
@@ -144,7 +171,9 @@ export async function violations(page, parts = ["html"]) {
     const source = await readFile(require.resolve("axe-core/axe.min.js"), "utf8");
     // axe-core yields between its rules. With microtasks instead, the page cannot change meanwhile.
     const atOnce = (work, millis) => (millis ? setTimeout(work, millis) : queueMicrotask(work));
-    await page.evaluate(`((setTimeout) => {${source}\n})(${atOnce})`);
+    const expression = `((setTimeout) => {${source}\n})(${atOnce})`;
+    // V8 caches a compiled script for later tabs in this process, but not Playwright's `eval`.
+    await (page.cdp ? page.cdp.send("Runtime.evaluate", { expression }) : page.evaluate(expression));
   }
   return page.evaluate(async (parts) => {
     await window.coracle?.settled();

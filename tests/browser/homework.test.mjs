@@ -5,8 +5,10 @@ import { test } from "node:test";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { clarity } from "./clarity.mjs";
 import { button, drop, isClear, openClass, saved } from "./class.mjs";
-import { assert, browser, lab, ready, violations } from "./harness.mjs";
+import { assert, lab, ready, violations } from "./harness.mjs";
 import { course, prepared, solve, solveAlone, state } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab } from "./tabs.mjs";
 import { advance, comes } from "./time.mjs";
 import { id } from "./visitor.mjs";
 import { packed, zip } from "./zip.mjs";
@@ -159,7 +161,7 @@ async function grade(page, link, students) {
 }
 
 test("thirty files of homework give the right table", async (t) => {
-  const teacher = await openClass(await browser(t, { realTime: true }), `#set&seed=7&task=${STEP}&homework=1`);
+  const teacher = await openClass(await blankTab(t, { realTime: true }), `#set&seed=7&task=${STEP}&homework=1`);
   await teacher.getByLabel("Title").fill("Week 3 & 4");
   for (const place of TASKS.slice(1)) await tick(teacher, place);
   await teacher.reload();
@@ -167,11 +169,11 @@ test("thirty files of homework give the right table", async (t) => {
   await isClear(teacher, "set");
   const link = await teacher.getByLabel("Link for students").inputValue();
 
-  const student = await openClass(await browser(t, { reducedMotion: "reduce", viewport: LAPTOP }), new URL(link).hash);
+  const student = await openClass(await blankTab(t, { reducedMotion: "reduce", viewport: LAPTOP }), new URL(link).hash);
   await enter(student, "Your name", "Ada Lovelace");
   await doHomework(student);
   await student.locator(".tasks[aria-busy=false]").waitFor();
-  assert.match(await student.locator("main").innerText(), /Ada Lovelace: 5 of 5 solved/);
+  assert.match(await student.locator(css.MAIN).innerText(), /Ada Lovelace: 5 of 5 solved/);
   await isClear(student, "sheet");
   const file = await saved(student, "Save the file to hand in");
   await button(student, "Use another name").click();
@@ -221,7 +223,7 @@ test("thirty files of homework give the right table", async (t) => {
 
 test("the code in a file replaces a draft if the student agrees", async (t) => {
   const homework = `seed=1&task=${EXERCISE}&homework=1`;
-  const page = await openClass(await browser(t), `#${homework}`);
+  const page = await openClass(await blankTab(t), `#${homework}`);
   page.on("dialog", (dialog) => dialog.accept());
   // Both names are one student, and show which file the page has read.
   for (const [name, code] of [["Ada", "// Monday"], ["ADA", "// Tuesday"]]) {
@@ -235,7 +237,7 @@ test("the code in a file replaces a draft if the student agrees", async (t) => {
 
 test("a task's page says for whom it records, or how to have the work recorded", async (t) => {
   const link = `#title=Week+3&seed=7&task=${STEP}&homework=1`;
-  const page = await openClass(await browser(t, { reducedMotion: "reduce" }), link);
+  const page = await openClass(await blankTab(t, { reducedMotion: "reduce" }), link);
   const says = (text) => id(page, "recording").filter({ hasText: text }).waitFor();
   const visit = async (address) => {
     await page.goto("about:blank");
@@ -294,7 +296,7 @@ test("a ZIP is graded with its paths, and code of an earlier release is tested a
     ...Object.fromEntries(Array.from({ length: 500 }, (_, number) => [`notes/${number}.pdf`, ""])),
   };
   const link = `seed=7&task=${EXERCISE}&homework=1`;
-  const page = await openClass(await browser(t, { realTime: true }), `#grade&${link}`);
+  const page = await openClass(await blankTab(t, { realTime: true }), `#grade&${link}`);
   const choose = (name, buffer) => id(page, "files").setInputFiles({ name, mimeType: "application/zip", buffer });
   const refused = (text) => page.getByRole("alert").filter({ hasText: text }).waitFor();
 
@@ -338,7 +340,7 @@ test("a teacher's own lesson is loaded for a link, and never for a student's fil
   await new Promise((listening) => site.listen(0, "127.0.0.1", listening));
   t.after(() => site.close());
   const address = `http://127.0.0.1:${site.address().port}/own.md`;
-  const page = await openClass(await browser(t), "#grade");
+  const page = await openClass(await blankTab(t), "#grade");
   await drop(page, { own: JSON.stringify({ coracle_progress: 1, steps: [{ lesson: address, step: "first-key" }] }) });
   await page.getByText("The table is complete").waitFor();
   assert.deepEqual([await marks(page), requests], [{ own: "?" }, 0]);

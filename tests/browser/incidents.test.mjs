@@ -1,8 +1,10 @@
 // Steps whose cause is hidden. `crates/lessons/tests/course` plays all of them, without a page.
 import { test } from "node:test";
-import { assert, browser, lab, open, violations } from "./harness.mjs";
+import { assert, lab, violations } from "./harness.mjs";
 import { LAYOUTS, arrange, hidden } from "./layouts.mjs";
 import { prepared, state } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { openSite } from "./tabs.mjs";
 import { advance, comes, sees } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -12,24 +14,23 @@ async function type(page, line, millis = 300) {
   await id(page, "terminal-input").press("Enter");
   const run = id(page, "run").filter({ hasText: line }).last();
   await advance(page, millis);
-  await comes(run.and(page.locator("[data-state=ended]")));
+  await comes(run.and(page.locator(css.ENDED)));
   return run.locator("pre").innerText();
 }
 
 test("an incident hides its cause, is solved by typing, and then shows the cause", async (t) => {
-  const context = await browser(t, { viewport: LAYOUTS.laptop });
-  const page = await open(context, "#lesson=outages&step=sixth&seed=7");
+  const page = await openSite(t, "#lesson=outages&step=sixth&seed=7", { viewport: LAYOUTS.laptop });
   await prepared(page, "sixth");
   assert.equal(await id(page, "variant").innerText(), "Variant 7");
   await comes(id(page, "application").getByText("gets errors"));
-  const telling = "[data-testid=all-tools], [data-testid=situation], [data-testid=heal], .node-body, .log-table";
+  const telling = [...["all-tools", "situation", "heal"].map(css.testId), css.NODE_BODY, ".log-table"].join();
   assert.equal(await page.locator(telling).count(), 0);
   await page.keyboard.press("h");
   assert.equal((await lab(page).state()).links.length, 1, "a key has repaired the link");
-  assert.deepEqual(await violations(page, [".classroom", ".stage"]), []);
+  assert.deepEqual(await violations(page, [css.CLASSROOM, css.STAGE]), []);
   for (const layout of [LAYOUTS.phone, LAYOUTS.frame, LAYOUTS.laptop]) {
     await arrange(page, layout);
-    const wanted = [[".application"], [".goals .is-current"], ["#terminal-input"]];
+    const wanted = [[".application"], [css.CURRENT_GOAL], [css.TERMINAL_INPUT]];
     assert.deepEqual(await hidden(page, wanted), [], JSON.stringify(layout));
   }
 
@@ -45,13 +46,13 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   await sees(id(page, "reveal").getByText("The cluster now"));
 
   // A link contains the seed, and so leads to the same details.
-  const other = await open(await browser(t), "#course");
+  const other = await openSite(t, "#course");
   await other.evaluate((hash) => (location.hash = hash), new URL(await lab(page).link()).hash);
   await id(other, "variant").getByText("Variant 7").waitFor();
 });
 
 test("a repair that loses orders is named, and the backup is not downloaded", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   page.on("download", () => assert.fail("the preparation has saved a file"));
   await page.evaluate(() => (location.hash = "lesson=outages&step=fifth&seed=1"));
   await prepared(page, "fifth");

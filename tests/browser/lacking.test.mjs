@@ -1,7 +1,9 @@
 // Tests browsers without a required feature. The page explains each missing feature in a sentence,
 // and says what still works.
 import { test } from "node:test";
-import { assert, browser, lab, leader, newTab, ready } from "./harness.mjs";
+import { assert, browser, lab, leader, newTab, open, ready } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab } from "./tabs.mjs";
 import { comes, eventually, sees, settled } from "./time.mjs";
 import { elected, id, node, succeeds } from "./visitor.mjs";
 
@@ -9,11 +11,10 @@ const { CORACLE_URL } = process.env;
 
 /// Opens a page whose workers run `script` first, which removes a feature.
 async function visit(t, { page: onPage, workers }) {
-  const context = await browser(t, {}, /SyntaxError|does not start/);
-  const page = await newTab(context);
+  const page = await blankTab(t, {}, /SyntaxError|does not start/);
   if (onPage) await page.addInitScript(onPage);
   if (workers) {
-    await context.route("**/worker.js", async (route) => {
+    await page.route("**/worker.js", async (route) => {
       const response = await route.fetch();
       await route.fulfill({ response, body: `${workers}\n${await response.text()}` });
     });
@@ -82,7 +83,7 @@ for (const [what, workers] of [
 ]) {
   test(`without ${what} the cluster runs in memory, and says so`, async (t) => {
     const page = await visit(t, { workers });
-    const storage = page.locator("[data-testid=storage][data-kind=memory]");
+    const storage = page.locator(css.storage("memory"));
     await storage.waitFor();
     await storage.locator("summary").click();
     const sentence = await storage.locator("p").innerText();
@@ -92,10 +93,10 @@ for (const [what, workers] of [
     await page.keyboard.press("t");
     await succeeds(page, "put a 1");
     const state = await eventually(page, "a leader", leader);
-    await page.locator("h1").click();
+    await page.locator(css.TITLE).click();
     await page.keyboard.press(String(leader(state).id));
     await page.keyboard.press("c");
-    await comes(node(page, leader(state).id).and(page.locator("[data-condition=down]")));
+    await comes(node(page, leader(state).id).and(page.locator(css.condition("down"))));
   });
 }
 
@@ -123,17 +124,16 @@ test("a tab waits while the page before it still holds the data", async (t) => {
   await ready(page);
   // Without the tools, the header names the storage only if the data is not saved.
   await page.getByTestId("all-tools").click();
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
+  await page.locator(css.storage("browser")).waitFor();
 });
 
 test("a browser that gives no more room stops the node that wanted it, in its words", async (t) => {
-  const page = await visit(t, {});
-  await ready(page);
+  const page = await open(await browser(t));
   await elected(page);
   const session = await page.context().newCDPSession(page);
   const { origin } = new URL(CORACLE_URL);
   await session.send("Storage.overrideQuotaForOrigin", { origin, quotaSize: 1 });
-  const stopped = page.locator("[data-condition=stopped]").first();
+  const stopped = page.locator(css.condition("stopped")).first();
   for (let put = 0; put < 400 && !(await stopped.count()); put += 1) {
     await lab(page).exec(`put key${put} ${"v".repeat(20_000)} --command-timeout=1s`);
     await settled(page);

@@ -1,5 +1,6 @@
 // The layouts of a lesson, and the check that a step is visible in each without scrolling.
-import { lab } from "./harness.mjs";
+import { inTime, lab } from "./harness.mjs";
+import * as css from "./selectors.mjs";
 import { sees, settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -10,24 +11,38 @@ export const LAYOUTS = {
   projector: { width: 1920, height: 1080, isProjected: true },
 };
 
+/// The smallest windows that must be free of overlapping labels and covered controls.
+export const SMALL_WINDOWS = {
+  laptop: { width: 1280, height: 720 },
+  // A phone's browser leaves this much to a page.
+  phone: { ...LAYOUTS.phone, height: 664 },
+  frame: { ...LAYOUTS.frame, width: 800 },
+  projector: { width: 1280, height: 720, isProjected: true },
+};
+
 /// Buttons that exist only after an action. `actions.test.mjs` finds them in each layout.
 export const LATER = ["Start again", "Give it a vote", "stop"];
 
 const POD = /^(\/registry\/pods\/[^/]+\/)(.+)$/;
 
 /// Gives an open page another layout, which is much faster than preparing its step again.
-export async function arrange(page, { width, height, isTouch, attribute, isProjected }) {
+export async function arrange(page, layout) {
+  const { width, height, isTouch, attribute, isProjected } = layout;
+  page.layout = layout;
   page.cdp ??= await page.context().newCDPSession(page);
-  await page.cdp.send("Emulation.setTouchEmulationEnabled", { enabled: Boolean(isTouch) });
-  await page.setViewportSize({ width, height });
-  const wasProjected = await page.evaluate((attribute) => {
-    document.activeElement.blur();
-    document.documentElement.toggleAttribute("data-embed", attribute === "data-embed");
-    return document.documentElement.hasAttribute("data-projector");
-  }, attribute);
-  if (wasProjected !== Boolean(isProjected)) await page.keyboard.press("x");
-  await page.evaluate(() => document.fonts.ready);
-  await settled(page);
+  // Changes that arrive together need only one layout pass.
+  await Promise.all([
+    page.cdp.send("Emulation.setTouchEmulationEnabled", { enabled: Boolean(isTouch) }),
+    page.setViewportSize({ width, height }),
+    page.evaluate(([isEmbedded, isProjected]) => {
+      const root = document.documentElement;
+      document.activeElement.blur();
+      root.toggleAttribute("data-embed", isEmbedded);
+      if (root.hasAttribute("data-projector") === isProjected) return;
+      document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "x", bubbles: true }));
+    }, [attribute === "data-embed", Boolean(isProjected)]),
+  ]);
+  await inTime("a new layout", page.evaluate(() => document.fonts.ready.then(() => window.coracle.settled())));
 }
 
 /// In the page: those of the wanted `[selector, text]` that are not wholly in view. With a text,
@@ -106,7 +121,7 @@ async function named(page, { text, task }) {
 async function missingLabels(page, { labels, actors }) {
   let missing = await hidden(
     page,
-    labels.map((label) => [".step-controls", label]),
+    labels.map((label) => [css.STEP_CONTROLS, label]),
   );
   for (const actor of actors) {
     if (!missing.length) break;
@@ -116,9 +131,11 @@ async function missingLabels(page, { labels, actors }) {
     await settled(page);
     missing = await hidden(
       page,
-      missing.map(([, label]) => [".popover", label]),
+      missing.map(([, label]) => [css.POPOVER, label]),
     );
     await id(page, "popover-close").click();
+    // The next step must not start with a hover effect.
+    await page.mouse.move(0, 0);
   }
   return missing;
 }
@@ -130,28 +147,28 @@ async function problems(page, step, layout, names) {
   const hasCluster = step.task.show.includes("cluster");
   const hasButtons = step.text.some(({ buttons }) => buttons);
   const wanted = [
-    [".node-body"],
-    [".goals .is-current"],
-    [".lesson-end button"],
-    [isDone ? ".lesson-after h3" : "#classroom-heading"],
-    ...(hasCommands ? [["#terminal-input"]] : []),
+    [css.NODE_BODY],
+    [css.CURRENT_GOAL],
+    [css.STEP_NAVIGATION],
+    [isDone ? css.CONCLUSION_TITLE : css.HEADING],
+    ...(hasCommands ? [[css.TERMINAL_INPUT]] : []),
     // Elsewhere, the text of a step scrolls together with its buttons.
-    ...(layout === "laptop" && hasButtons && !isDone ? [[".run-button"]] : []),
-    ...(hasCluster ? [] : [[".picture, space-time"]]),
-    ...(hasCluster && step.symbols.includes("logs") ? [[".logs"]] : []),
+    ...(layout === "laptop" && hasButtons && !isDone ? [[css.RUN_BUTTON]] : []),
+    ...(hasCluster ? [] : [[css.ANY_PICTURE]]),
+    ...(hasCluster && step.symbols.includes("logs") ? [[css.LOGS]] : []),
     // At the end of a step, the logs have gone on, and show only their latest keys.
     ...(isDone && hasCluster
       ? []
-      : names.things.map((it) => [".pictures", it])),
+      : names.things.map((it) => [css.PICTURES, it])),
   ];
-  const sizes = await page.evaluate(() => {
+  const sizes = await page.evaluate((css) => {
     const box = (selector) => document.querySelector(selector).getBoundingClientRect();
-    const [picture, terminal, text] = [".stage", ".panel-terminal", ".lesson-pane"].map(box);
+    const [picture, terminal, text] = [css.STAGE, css.TERMINAL, css.LESSON_PANE].map(box);
     const share = (picture.width * (picture.height + terminal.height)) / (innerWidth * innerHeight);
     // A phone gives half of its height to the text, or a third above a terminal.
     const isUpright = innerHeight > innerWidth;
     const textHeight = innerHeight / (terminal.height ? 3 : 2);
-    const hasAnswer = document.querySelector(".advice, .time-waits");
+    const hasAnswer = document.querySelector(css.FEEDBACK);
     const scrolls = (it) =>
       it && (it.scrollHeight > it.clientHeight + 1 || it.scrollWidth > it.clientWidth + 1);
     return [
@@ -159,23 +176,17 @@ async function problems(page, step, layout, names) {
         `the picture has only ${picture.width} × ${picture.height}`,
       isUpright && !hasAnswer && text.height < textHeight - 1 && `the text has only ${text.height} px`,
       scrolls(document.documentElement) && "the page scrolls",
-      scrolls(document.querySelector(".ideas")) && "the picture scrolls",
+      scrolls(document.querySelector(css.IDEAS)) && "the picture scrolls",
     ].filter(Boolean);
-  });
+  }, css.inPage);
   const labels = isDone ? [] : await missingLabels(page, names);
   return [...sizes, ...(await hidden(page, wanted)), ...labels].map((it) => `${layout}: ${it}`);
 }
 
-/// What the open step names and does not show, in all layouts.
-export async function invisible(page, step) {
-  await sees(page.locator(".ideas[aria-busy=true]"), "detached");
-  const [names, found] = [await named(page, step), []];
-  // The present layout comes first, because each change repaints the whole page.
-  const isPresent = ([, { width }]) => Number(width === page.viewportSize().width);
-  const layouts = Object.entries(LAYOUTS).sort((one, other) => isPresent(other) - isPresent(one));
-  for (const [layout, settings] of layouts) {
-    await arrange(page, settings);
-    found.push(...(await problems(page, step, layout, names)));
-  }
-  return found;
+/// Returns a check for the open step. Given the name of the current layout, the check lists what the
+/// step mentions but does not show.
+export async function visibilityCheck(page, step) {
+  await sees(page.locator(css.IDEAS_LOADING), "detached");
+  const names = await named(page, step);
+  return (layout) => problems(page, step, layout, names);
 }

@@ -1,5 +1,6 @@
 // A learner who uses no mouse: what the tests of the lessons press and type with.
 import { assert, lab, leader } from "./harness.mjs";
+import * as css from "./selectors.mjs";
 import { advance, comes, sees, settled } from "./time.mjs";
 import { id, press } from "./visitor.mjs";
 
@@ -14,21 +15,26 @@ const RUNS_ON = /^(watch|lock|elect|lease keep-alive)/;
 /// The keys of actions on a node (`web/src/state/keys.rs`).
 const KEYS = { crash: "c", restart: "c", isolate: "i", transfer: "l" };
 
-/// The lessons of the site, with the steps that have goals. Incidents and challenges have their
-/// own tests.
-export async function course() {
+/// The lessons of the site, with all their steps.
+export async function allLessons() {
   const read = async (name) => (await fetch(`${CORACLE_URL}lessons/en/${name}.json`)).json();
   return Promise.all((await read("index")).map(async ({ id: name }) => {
     const lesson = await read(name);
     for (const [index, step] of lesson.steps.entries())
       step.symbols = step.task.symbols ?? lesson.steps[index - 1]?.symbols;
-    const steps = lesson.steps.filter(({ task }) => task.goals[0] && !task.incident && !task.challenge);
-    return { name, ...lesson, steps };
+    return { name, ...lesson };
   }));
 }
 
+/// Whether `solve` and `err` can play a step. Incidents and challenges have their own tests.
+export const isPlayable = ({ task }) => task.goals.length > 0 && !task.incident && !task.challenge;
+
+/// The lessons of the site, with only their playable steps.
+export const course = async () =>
+  (await allLessons()).map((lesson) => ({ ...lesson, steps: lesson.steps.filter(isPlayable) }));
+
 export const state = (page, wanted) =>
-  page.locator(`[data-testid=lesson][data-state=${wanted}]`);
+  page.locator(css.lesson(wanted));
 
 /// Opens a step and waits for its cluster.
 export async function begin(page, lesson, step, options) {
@@ -38,8 +44,7 @@ export async function begin(page, lesson, step, options) {
 
 /// Waits for the cluster of a step, and pauses it unless `pause` is false.
 export async function prepared(page, step, { pause = true } = {}) {
-  const here = page.locator(`[data-testid=lesson][data-step="${step}"]`);
-  await here.and(page.locator("[data-state=ready]")).waitFor();
+  await page.locator(css.step(step, "ready")).waitFor();
   // The page judges a step from the first moment after its preparation.
   if (pause) await lab(page).run(1);
   await settled(page);
@@ -145,7 +150,7 @@ async function passed(page, end) {
 /// Lets time pass until the instruction has done its work.
 async function pass(page, { exec, until }, begun) {
   if (exec && !RUNS_ON.test(exec.line)) {
-    return comes(id(page, "run").last().and(page.locator("[data-state=ended]")), "attached");
+    return comes(id(page, "run").last().and(page.locator(css.ENDED)), "attached");
   }
   if (!until) return advance(page, 400);
   for (let turn = 0; turn < 60; turn += 1) {

@@ -1,6 +1,7 @@
 // Experiments have the same trace where their links are opened.
 import { test } from "node:test";
-import { EFFECT_MS, ELECTION_MS, assert, browser, lab, open, ready, visit } from "./harness.mjs";
+import { EFFECT_MS, ELECTION_MS, assert, lab, ready, visit } from "./harness.mjs";
+import { openSite } from "./tabs.mjs";
 
 const COUNT = process.env.CORACLE_LONG ? 100 : 2;
 
@@ -30,8 +31,8 @@ function act(coracle, roll, nodes) {
 }
 
 test("links to random experiments give the same runs in another browser", async (t) => {
-  const coracle = lab(await open(await browser(t)));
-  const page = await open(await browser(t));
+  const coracle = lab(await openSite(t));
+  const page = await openSite(t);
   for (let seed = 1; seed <= COUNT; seed += 1) {
     const roll = dice(seed);
     const nodes = [1, 3, 3, 5][roll(4)];
@@ -51,8 +52,8 @@ test("links to random experiments give the same runs in another browser", async 
 });
 
 test("links of a returning visitor give the same run and keys in another browser", async (t) => {
-  const own = await open(await browser(t), "#laboratory");
-  const other = await open(await browser(t), "#laboratory");
+  const own = await openSite(t, "#laboratory");
+  const other = await openSite(t, "#laboratory");
   const coracle = lab(own);
   const [add, remove, lose] = [{ add_node: true }, { remove_node: 2 }, { lose_disk: 3 }];
   const [visits, changes] = process.env.CORACLE_LONG
@@ -77,7 +78,7 @@ test("links of a returning visitor give the same run and keys in another browser
 });
 
 test("a run of another version warns only if its outcome has changed", async (t) => {
-  const page = await open(await browser(t), "#laboratory");
+  const page = await openSite(t, "#laboratory");
   const coracle = lab(page);
   await coracle.start({ storage: "memory", seed: "5" });
   await coracle.run(EFFECT_MS);

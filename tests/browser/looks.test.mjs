@@ -1,10 +1,11 @@
 // Tests the calls of `window.coracle` that read the state, and those that wait for a condition.
 // `tests/tests/in_process/looks.rs` and `lab_clients.rs` test their results natively.
 import { test } from "node:test";
-import { assert, browser, lab, open } from "./harness.mjs";
+import { assert, lab } from "./harness.mjs";
+import { openSite } from "./tabs.mjs";
 
 test("scripts read the cluster's state and wait for a condition", async (t) => {
-  const page = await open(await browser(t));
+  const page = await openSite(t);
   const coracle = lab(page);
   await coracle.start({ storage: "memory" });
   const took = await coracle.until({ state: { nodes: [{ role: "leader" }] } });

@@ -4,6 +4,7 @@ import { readdir } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { EFFECT_MS, LONG, assert, browser, inTime, lab, newTab, ready, until } from "./harness.mjs";
+import * as css from "./selectors.mjs";
 import { id } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
@@ -37,6 +38,8 @@ async function built() {
   return files;
 }
 
+const BUILT = await built();
+
 /**
  * A later release, whose programs and scripts fit only each other, and whose lessons have other
  * titles.
@@ -62,7 +65,7 @@ function successor(files) {
 
 /** @type {(t: import("node:test").TestContext) => Promise<Host>} */
 async function serve(t) {
-  const host = { files: await built(), headers: {} };
+  const host = { files: new Map(BUILT), headers: {} };
   const server = createServer(({ url }, response) => {
     const name = url.split("?")[0].replace("/site/", "") || "index.html";
     const [file, fault] = [host.files.get(name), host.fault?.(name)];
@@ -122,7 +125,7 @@ async function startsNodes(page) {
 /** Opens a lesson and the program that reads Markdown. Returns whether the lesson is of `NEXT`. */
 async function loadsLesson(page) {
   await page.evaluate(() => (location.hash = "#lesson=keys"));
-  await page.locator("[data-testid=lesson][data-state=ready]").waitFor();
+  await page.locator(css.lesson("ready")).waitFor();
   const read = async () => readLesson(await (await fetch("lessons/en/01-keys.md")).text());
   assert.ok(JSON.parse(await page.evaluate(read)).lesson);
   return (await id(page, "lesson").textContent()).includes("Next: ");
@@ -175,7 +178,7 @@ test("a frame that waits for its click outlives a release", async (t) => {
   const page = await newTab(await browser(t));
   await page.goto(`${host.address}?embed`, { waitUntil: "networkidle" });
   host.files = successor(host.files);
-  await page.locator("#begin").click();
+  await page.locator(css.START_EMBED).click();
   await ready(page);
   await startsNodes(page);
 });

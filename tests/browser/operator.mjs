@@ -1,6 +1,7 @@
 // Starts a member and opens its console, and builds the values that tests put into it.
-import { assert, browser, newTab, violations } from "./harness.mjs";
+import { assert, violations } from "./harness.mjs";
 import { cluster } from "./members.mjs";
+import { blankTab } from "./tabs.mjs";
 
 export const base64 = (data) => Buffer.from(data).toString("base64");
 
@@ -22,7 +23,7 @@ export function object(kind, ...fields) {
 
 export async function operator(t, flags = ["--console-write"], options = {}) {
   const [member] = await cluster(t, ["ada"], ["--unsafe-no-fsync", "--bcrypt-cost=4", ...flags]);
-  const page = await newTab(await browser(t, options, /Failed to load resource/));
+  const page = await blankTab(t, options, /Failed to load resource/);
   const post = async (path, request) => {
     const body = JSON.stringify(request);
     const response = await fetch(`${member.client}/v3/${path}`, { method: "POST", body });

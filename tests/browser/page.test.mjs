@@ -1,22 +1,22 @@
 // Tests actions with the mouse and the keyboard, and their effects on the page.
 import { test } from "node:test";
-import { assert, browser, lab, leader, newTab, open, ready } from "./harness.mjs";
+import { assert, browser, lab, leader, open, ready } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab, openSite, visitor } from "./tabs.mjs";
 import { advance, comes, eventually, passUntil, sees } from "./time.mjs";
-import {
-  agree, dots, drag, elected, id, node, numbersBut, press, succeeds, type, visitor,
-} from "./visitor.mjs";
+import { agree, dots, drag, elected, id, node, numbersBut, press, succeeds, type } from "./visitor.mjs";
 
 test("a visitor sees a leader and crashes it with a click", async (t) => {
   const { page, first } = await visitor(t);
-  await node(page, first).locator(".node-body").click();
-  await sees(id(page, "node-panel").and(page.locator(`[data-node="${first}"]`)));
+  await node(page, first).locator(css.NODE_BODY).click();
+  await sees(id(page, "node-panel").and(page.locator(css.ofNode(first))));
   await id(page, "action-crash").click();
-  await comes(node(page, first).and(page.locator("[data-condition=down]")));
+  await comes(node(page, first).and(page.locator(css.condition("down"))));
   const state = await eventually(page, "another leader", (state) => {
     const second = leader(state);
     return second && second.id !== first;
   });
-  await comes(node(page, leader(state).id).and(page.locator("[data-role=leader]")));
+  await comes(node(page, leader(state).id).and(page.locator(css.role("leader"))));
   await page.keyboard.press("t");
   assert.match(await succeeds(page, "put greeting hello"), /OK/);
   await id(page, "action-restart").click();
@@ -38,7 +38,7 @@ test("a partition by dragging: the minority serves the past only", async (t) => 
   const refused = await type(page, "get a --command-timeout=2s", first);
   assert.equal(refused.code, "1");
   assert.match(await succeeds(page, "get a --consistency=s", first), /a\nold/);
-  await page.locator("h1").click();
+  await page.locator(css.TITLE).click();
   await page.keyboard.press("h");
   await eventually(page, "three stores alike", (state) => state.links.length === 0 && agree(state));
 });
@@ -47,13 +47,13 @@ test("keys: pause and resume a leader, lose a disk", async (t) => {
   const { page, first } = await visitor(t);
   await page.keyboard.press(String(first));
   await page.keyboard.press("p");
-  await comes(node(page, first).and(page.locator("[data-condition=paused]")));
+  await comes(node(page, first).and(page.locator(css.condition("paused"))));
   const state = await eventually(page, "another leader", (state) => {
     const second = state.nodes.find((node) => node.role === "leader" && node.up);
     return second && second.id !== first;
   });
   await page.keyboard.press("p");
-  await comes(node(page, first).and(page.locator("[data-condition=up]")));
+  await comes(node(page, first).and(page.locator(css.condition("up"))));
   await eventually(page, "it follows", (state) => state.nodes[first - 1].role === "follower");
 
   const [victim] = numbersBut(state, first, leader(state)?.id ?? first);
@@ -110,10 +110,10 @@ test("a whole round by keys alone: elect, crash, cut, read, heal, step back, sha
   const before = page.url();
   await press(page, "s");
   await page.waitForFunction((before) => location.href !== before, before);
-  const other = await newTab(await browser(t));
+  const other = await blankTab(t);
   await other.goto(page.url());
   await ready(other);
-  await sees(other.locator("[data-testid=pause][data-paused=true]"));
+  await sees(other.locator(css.PAUSED));
   await sees(id(other, "run").nth(all - 2), "attached");
   assert.equal(await id(other, "run").count(), all - 1);
 });
@@ -122,11 +122,11 @@ test("a learner joins by a click, is promoted by a key, and a voter is removed",
   const { page, rest } = await visitor(t);
   await id(page, "tab-faults").click();
   await id(page, "add-learner").click();
-  await comes(node(page, 4).and(page.locator("[data-role=learner]")));
+  await comes(node(page, 4).and(page.locator(css.role("learner"))));
   await eventually(page, "it has caught up", ({ nodes }) => nodes[3]?.applied === nodes[0].applied);
   await page.keyboard.press("4");
   await page.keyboard.press("v");
-  await comes(node(page, 4).and(page.locator("[data-role=follower]")));
+  await comes(node(page, 4).and(page.locator(css.role("follower"))));
   await page.keyboard.press(String(rest[0]));
   await page.keyboard.press("Delete");
   const up = (state) => state.nodes.filter((node) => node.up).length;
@@ -142,7 +142,7 @@ test("a message is stopped on its way by clicking its dot", async (t) => {
   await page.mouse.click(dot.x, dot.y);
   const panel = id(page, "message-panel");
   const number = await panel.getAttribute("data-id");
-  const listed = page.locator(`[data-testid=message][data-id="${number}"]`);
+  const listed = page.locator(css.message(number));
   await sees(listed);
   await id(page, "message-drop").click();
   await sees(listed, "detached");
@@ -177,12 +177,12 @@ test("a crashed node and a reloaded page: the data is back from the browser's fi
   const { page, rest } = await visitor(t);
   await page.keyboard.press("t");
   await succeeds(page, "put kept forever");
-  await page.locator("h1").click();
+  await page.locator(css.TITLE).click();
   await page.keyboard.press(String(rest[0]));
   await page.keyboard.press("c");
-  await comes(node(page, rest[0]).and(page.locator("[data-condition=down]")));
+  await comes(node(page, rest[0]).and(page.locator(css.condition("down"))));
   await page.reload();
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
+  await page.locator(css.storage("browser")).waitFor();
   await elected(page);
   await eventually(page, "three stores alike", agree);
   await page.keyboard.press("t");
@@ -194,34 +194,34 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
   const { page, first } = await visitor(t);
   await page.keyboard.press("t");
   await succeeds(page, "put a 1");
-  await page.locator("h1").click();
+  await page.locator(css.TITLE).click();
   await page.keyboard.press(String(first));
   await page.keyboard.press("c");
-  await comes(node(page, first).and(page.locator("[data-condition=down]")));
+  await comes(node(page, first).and(page.locator(css.condition("down"))));
   await id(page, "experiment").click();
   const [download] = await Promise.all([page.waitForEvent("download"), id(page, "save").click()]);
   assert.match(download.suggestedFilename(), /^coracle-\d+\.json$/);
   const [hash, { time_ms: time }] = [await lab(page).trace_hash(), await lab(page).state()];
 
-  const other = await open(await browser(t), "#laboratory");
+  const other = await openSite(t, "#laboratory");
   await id(other, "experiment").click();
   const button = other.locator("label", { hasText: "Load" });
   const [chooser] = await Promise.all([other.waitForEvent("filechooser"), button.click()]);
   await chooser.setFiles(await download.path());
   // The page pauses time when it has read the file.
-  await other.locator("[data-testid=pause][data-paused=true]").waitFor();
-  await sees(node(other, first).and(other.locator("[data-condition=down]")));
+  await other.locator(css.PAUSED).waitFor();
+  await sees(node(other, first).and(other.locator(css.condition("down"))));
   const end = await lab(other).state();
   assert.deepEqual([end.paused, end.time_ms], [true, time]);
   assert.equal(await lab(other).trace_hash(), hash);
-  await sees(other.locator("[data-testid=pause][data-paused=true]"));
+  await sees(other.locator(css.PAUSED));
 
   await other.locator("[data-testid=experiment]").click();
   await id(other, "seed-input").fill("7");
   await id(other, "node-count").selectOption("5");
   await id(other, "restart-same").click();
   await id(other, "consent-yes").click();
-  await comes(node(other, 5).and(other.locator("[data-condition=up]")));
+  await comes(node(other, 5).and(other.locator(css.condition("up"))));
   assert.equal(await id(other, "seed").innerText(), "7");
 });
 
@@ -236,7 +236,7 @@ test("the terminal streams a watch from the past until it is stopped", async (t)
   await succeeds(page, "put a 2");
   await passUntil(page, "the event", async () => (await watch.innerText()).includes("PUT\na\n2"));
   await watch.getByTestId("interrupt").click();
-  await comes(watch.and(page.locator("[data-state=ended]")));
+  await comes(watch.and(page.locator(css.ENDED)));
 });
 
 test("etcd's words in the terminal: lease, compaction, a failing condition", async (t) => {
@@ -258,7 +258,7 @@ test("etcd's words in the terminal: lease, compaction, a failing condition", asy
     await id(page, "terminal-input").fill(line);
     await id(page, "terminal-input").press("Enter");
   }
-  await comes(run.and(page.locator("[data-state=ended]")));
+  await comes(run.and(page.locator(css.ENDED)));
   assert.match(await run.locator("pre").innerText(), /FAILURE\n\nb\n1/);
 });
 
@@ -268,7 +268,7 @@ test("a second tab says that it is one, and takes over by a click", async (t) =>
   await id(second, "take-over-banner").waitFor();
   await id(second, "take-over").click();
   await id(first, "fatal").waitFor();
-  await second.locator("[data-testid=storage][data-kind=browser]").waitFor();
+  await second.locator(css.storage("browser")).waitFor();
   await eventually(second, "a leader", leader);
   await assert.rejects(lab(first).state(), /Another tab now uses the data/);
 });

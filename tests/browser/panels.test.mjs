@@ -1,8 +1,10 @@
 // Tests the panels that compare the logs and the keys of the nodes.
 import { test } from "node:test";
-import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
+import { assert, lab, ready, violations } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { openSite, visitor } from "./tabs.mjs";
 import { advance, comes, eventually, sees, settled } from "./time.mjs";
-import { id, node, numbersBut, press, shown, succeeds, visitor } from "./visitor.mjs";
+import { id, node, numbersBut, press, shown, succeeds } from "./visitor.mjs";
 
 const viewport = { width: 1280, height: 720 };
 const overflow = (page) =>
@@ -50,9 +52,9 @@ test("the logs of all nodes show what stays, and what will be overwritten", asyn
 });
 
 test("a snapshot stands for the entries that it replaced, and a finger explains it", async (t) => {
-  const page = await open(await browser(t, {
+  const page = await openSite(t, "#laboratory", {
     viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true,
-  }), "#laboratory");
+  });
   const coracle = lab(page);
   await coracle.start({ storage: "memory", snapshot_count: 20 });
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
@@ -143,15 +145,15 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   await word.hover();
   const { y, height } = await explanation.boundingBox();
   assert.ok(y + height < (await node(page, 1).boundingBox()).y);
-  await page.locator(".node-facts").first().hover();
+  await page.locator(css.NODE_FACTS).first().hover();
   await sees(explanation, "hidden");
   // The list of events also explains words.
   await id(page, "feed").locator("[data-word=leader]").first().hover();
   await sees(explanation.getByText("The leader is the one node"));
 
-  const phone = await open(await browser(t, {
+  const phone = await openSite(t, "#laboratory", {
     viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true,
-  }), "#laboratory");
+  });
   await lab(phone).until({ state: { nodes: [{ role: "leader" }] } });
   await settled(phone);
   await id(phone, "situation").locator("[data-word=leader]").tap();
@@ -192,7 +194,7 @@ test("a link shows the moment in another browser, and the Back button returns to
   await ready(page);
   await eventually(page, "time passes", ({ paused }) => !paused);
 
-  const other = await open(await browser(t, { viewport: { width: 360, height: 640 } }));
+  const other = await openSite(t, "", { viewport: { width: 360, height: 640 } });
   await lab(other).pause();
   await lab(other).exec("put /mine 1");
   await other.goto(link);

@@ -1,13 +1,14 @@
 // The terminal runs what a visitor pastes from a manual.
 import { test } from "node:test";
-import { assert, browser, open } from "./harness.mjs";
+import { assert } from "./harness.mjs";
 import { begin } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { openSite } from "./tabs.mjs";
 import { comes, sees } from "./time.mjs";
 import { id, type } from "./visitor.mjs";
 
 test("pasted commands run one after the other, or not at all", async (t) => {
-  const context = await browser(t, { permissions: ["clipboard-read", "clipboard-write"] });
-  const page = await open(context, "#course");
+  const page = await openSite(t, "#course", { permissions: ["clipboard-read", "clipboard-write"] });
   await begin(page, "keys", "no-folders");
   const [input, output] = [id(page, "terminal-input"), id(page, "terminal-output")];
   const prints = (text) => comes(id(page, "run").filter({ hasText: text }).first());
@@ -42,7 +43,7 @@ test("pasted commands run one after the other, or not at all", async (t) => {
 });
 
 test("a line that is typed before the page is drawn again starts empty", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await begin(page, "keys", "no-folders");
   // The page cannot draw while this script runs.
   await id(page, "terminal-input").evaluate((field) => {
@@ -53,11 +54,11 @@ test("a line that is typed before the page is drawn again starts empty", async (
     }
   });
   await comes(id(page, "run").nth(1));
-  assert.deepEqual(await page.locator(".run-command").allInnerTexts(), ["put a 1", "put b 2"]);
+  assert.deepEqual(await page.locator(css.COMMAND).allInnerTexts(), ["put a 1", "put b 2"]);
 });
 
 test("a runbook's variables, substitutions and pipes work", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await begin(page, "keys", "no-folders");
   const runs = async (text, printed) => {
     await id(page, "terminal-input").fill(`${text}\n`);

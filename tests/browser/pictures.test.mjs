@@ -1,6 +1,8 @@
 // Tests that the pictures of ideas show the cluster's real state, with the laboratory's chooser.
 import { test } from "node:test";
-import { assert, browser, lab, open, violations } from "./harness.mjs";
+import { assert, lab, violations } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { openSite } from "./tabs.mjs";
 import { advance, sees, settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -8,7 +10,7 @@ const OUTDATED = "No node with the latest data runs. This is the last known stat
 
 /// A paused cluster with these pictures. `type` runs a command, and lets half a second pass.
 async function laboratory(t, pictures, options = {}) {
-  const page = await open(await browser(t, options), "#laboratory");
+  const page = await openSite(t, "#laboratory", options);
   const coracle = lab(page);
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
   await coracle.run(1_000);
@@ -34,24 +36,24 @@ test("keys and revisions: ranges, the past, compaction, and many keys", async (t
   for (const line of ["put a 1", "put b/1 <i>", "put b/2 2", "put a 3", "put c 4"])
     await type(line);
   await type("get b/ c");
-  await shows(".range .key-row", ["b/1 <i>", "b/2 2"]);
+  await shows(`.range ${css.KEY_ROW}`, ["b/1 <i>", "b/2 2"]);
   await shows(".picture-keys figcaption", ["get b/ c covers 2 of 4 keys."]);
   await type("get a --rev=3");
   await shows(".version.is-read", ["1"]);
   await type("del b/ --prefix");
-  await shows(".key-row.is-deleted .key", ["b/1", "b/2"]);
+  await shows(`${css.KEY_ROW}.is-deleted .key`, ["b/1", "b/2"]);
   const described = () => page.locator(".tracks").getAttribute("aria-label");
   assert.match(
     await described(),
     / a: 1 from revision 2 to 4, 3 from revision 5 on.* b\/2: .*deleted/,
   );
   await page.keyboard.press("Escape");
-  while (!(await page.locator(".key-row", { hasText: "a 1" }).count())) {
+  while (!(await page.locator(css.KEY_ROW, { hasText: "a 1" }).count())) {
     assert.ok(await id(page, "run").count(), "no earlier moment has the old value");
     await page.keyboard.press("[");
     await settled(page);
   }
-  await shows(".key-row", ["a 1", "b/1 <i>", "b/2 2"]);
+  await shows(css.KEY_ROW, ["a 1", "b/1 <i>", "b/2 2"]);
   await id(page, "to-now").click();
   await type("compaction 7");
   await type("get a --rev=3");
@@ -92,7 +94,7 @@ test("a node that is behind does not make the pictures contradict the cluster", 
   for (const crash of [3, 2]) await coracle.act({ crash });
   await coracle.run(500);
   await shows(".ideas-note", [OUTDATED]);
-  await shows(".key-list .key-row", ["k new", "l new"]);
+  await shows(`.key-list ${css.KEY_ROW}`, ["k new", "l new"]);
   await shows(".lease:not(.is-ended) .card-title", ["Lease of 300 s"]);
 });
 
@@ -179,7 +181,7 @@ test("with reduced motion, a message stands still and nothing is animated", asyn
   const place = async () => {
     await coracle.run(3);
     await settled(page);
-    return page.locator(".tag", { hasText: "put b=2" }).boundingBox();
+    return page.locator(css.MESSAGE_LABEL, { hasText: "put b=2" }).boundingBox();
   };
   assert.deepEqual(await place(), await place());
   assert.equal(await page.evaluate(() => document.getAnimations().length), 0);

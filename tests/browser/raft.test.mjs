@@ -1,26 +1,27 @@
 // The story, the challenges, and the pictures in the language of the Raft paper.
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
+import { assert, lab, ready, violations } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
 import { begin, reach } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { openSite, visitor } from "./tabs.mjs";
 import { advance, sees, settled } from "./time.mjs";
-import { elected, id, node, press, visitor } from "./visitor.mjs";
+import { elected, id, node, press } from "./visitor.mjs";
 
 // With reduced motion, a script's time passes at once.
 const QUICK = { reducedMotion: "reduce" };
 const is = (page, step, state = "ready") =>
-  page.locator(`[data-step=${step}][data-state=${state}]`).waitFor();
+  page.locator(css.step(step, state)).waitFor();
 
 test("the story goes forward and back, and recovers from the reader's fault", async (t) => {
-  const context = await browser(t, { ...QUICK, viewport: LAYOUTS.phone, hasTouch: true });
-  const page = await open(context, "raft.html");
+  const page = await openSite(t, "raft.html", { ...QUICK, viewport: LAYOUTS.phone, hasTouch: true });
   const { steps } = await (await fetch(`${process.env.CORACLE_URL}lessons/en/raft.json`)).json();
   const hashes = {};
   for (const step of steps) {
     await is(page, step.id);
     hashes[step.id] = await lab(page).trace_hash();
-    assert.deepEqual(await hidden(page, [[".story-text"], [".story button"]]), [], step.id);
+    assert.deepEqual(await hidden(page, [[css.STORY_TEXT], [".story button"]]), [], step.id);
     await page.keyboard.press("ArrowRight");
   }
   await page.keyboard.press("ArrowLeft");
@@ -30,10 +31,10 @@ test("the story goes forward and back, and recovers from the reader's fault", as
 
   await page.evaluate(() => (location.hash = "lesson=raft&step=votes"));
   await is(page, "votes");
-  await node(page, 1).locator(".node-body").click();
+  await node(page, 1).locator(css.NODE_BODY).click();
   await id(page, "action-crash").click();
   await is(page, "votes", "disturbed");
-  const session = await context.newCDPSession(page);
+  const session = await page.context().newCDPSession(page);
   for (const [type, x] of [["touchStart", 300], ["touchMove", 200], ["touchMove", 80], ["touchEnd"]]) {
     await session.send("Input.dispatchTouchEvent", { type, touchPoints: x ? [{ x, y: 680 }] : [] });
   }
@@ -42,7 +43,7 @@ test("the story goes forward and back, and recovers from the reader's fault", as
 });
 
 test("a challenge is solved with the keyboard, has a link, and fails with its rule", async (t) => {
-  const page = await open(await browser(t, QUICK), "#lesson=challenges&step=stale-leader");
+  const page = await openSite(t, "#lesson=challenges&step=stale-leader", QUICK);
   await is(page, "stale-leader");
   await press(page, "h");
   await sees(id(page, "notice").getByText("only its moves"));
@@ -51,7 +52,7 @@ test("a challenge is solved with the keyboard, has a link, and fails with its ru
   await id(page, "undo").press("Enter");
   await is(page, "stale-leader");
   await lab(page).act({ heal: true });
-  await page.locator("#classroom-heading").focus();
+  await page.locator(css.HEADING).focus();
   for (const move of ["mend-2-4", "mend-4-5", "read-4"]) {
     await reach(page, `move-${move}`);
     await press(page, "Enter");
@@ -99,7 +100,7 @@ test("the diagram names a stale read, goes to a message, and is saved", async (t
   const vote = page.locator("[data-item]").filter({ hasText: "RequestVote from" }).last();
   for (const event of ["pointerdown", "pointerup"]) await vote.dispatchEvent(event);
   await id(page, "diagram-about").getByText(/lastLogIndex.*says yes/).waitFor();
-  await sees(node(page, first).and(page.locator("[data-role=candidate]")));
+  await sees(node(page, first).and(page.locator(css.role("candidate"))));
   await page.locator("[data-testid=message][data-kind=vote]").first().click();
   await sees(id(page, "message-reason").getByText("voted for no other node"));
   await press(page, "Escape");
@@ -138,7 +139,7 @@ function drawn(area) {
 
 test("the diagram marks the cut node and the wrong read, and no label covers an arrow", async (t) => {
   const link = "#lesson=challenges&step=stale-read&moves=isolate-3,write-1,peek-3";
-  const page = await open(await browser(t, { ...QUICK, viewport: { width: 1440, height: 900 } }), link);
+  const page = await openSite(t, link, { ...QUICK, viewport: { width: 1440, height: 900 } });
   await is(page, "stale-read", "done");
   await id(page, "diagram-verdict").getByText("began after").waitFor();
   const expected = { covering: [], crosses: [true], broken: ["3"], marked: ["✗ get", "evidence: put"] };
@@ -151,7 +152,7 @@ test("the diagram marks the cut node and the wrong read, and no label covers an 
 });
 
 test("the table of logs shows terms, and what the leader knows of a node that is down", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await begin(page, "raft-logs", "missing-entries");
   const { last, entries } = await lab(page).log({ node: 1 });
   const variables = await id(page, "grid-1").locator(".variable").allInnerTexts();

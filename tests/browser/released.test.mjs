@@ -3,13 +3,15 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { ELECTION_MS, assert, browser, lab, open } from "./harness.mjs";
+import { ELECTION_MS, assert, lab, visit } from "./harness.mjs";
 import { begin, course, prepared, solve, solveAlone, state } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab, openSite } from "./tabs.mjs";
 import { comes, sees } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
 const { CORACLE_KEEP_DATA } = process.env;
-const RELEASES = ["0387762", "3637d15", "4d8cd792", "57013dc0"];
+const RELEASES = ["0387762", "3637d15", "4d8cd792", "57013dc0", "eca9a973"];
 
 /// The link's experiment with five nodes: each action is followed by a command.
 const LINKED = [
@@ -30,7 +32,7 @@ const write = (name, text) =>
 if (CORACLE_KEEP_DATA) {
   test("the page's data of this version is stored", async (t) => {
     await mkdir(`${CORACLE_KEEP_DATA}/page`, { recursive: true });
-    const page = await open(await browser(t));
+    const page = await openSite(t);
     const coracle = lab(page);
     await coracle.start({ storage: "memory", seed: "2026", nodes: 5 });
     for (const [action, line] of LINKED) {
@@ -60,7 +62,7 @@ for (const release of RELEASES) {
   // The trace is not compared, because it changes with Raft's behaviour.
   test(`a link of release ${release} repeats its actions`, async (t) => {
     const link = await read(release, "link");
-    const page = await open(await browser(t), link);
+    const page = await openSite(t, link);
     for (const [index, [, line]] of LINKED.entries()) {
       await sees(id(page, "run").nth(index).filter({ hasText: line }));
     }
@@ -81,14 +83,14 @@ for (const release of RELEASES) {
   test(`every step in a lesson file of release ${release} can be done`, async (t) => {
     const buffer = Buffer.from(await read(release, "lesson.md"));
     const { title, steps } = JSON.parse(await read(release, "lesson.json"));
-    const page = await open(await browser(t), "#course");
+    const page = await openSite(t, "#course");
     const file = { name: "lesson.md", mimeType: "text/markdown", buffer };
     await id(page, "lesson-file").setInputFiles(file);
-    await page.locator(".crumbs").getByText(title).waitFor();
+    await page.locator(css.BREADCRUMBS).getByText(title).waitFor();
     assert.ok(steps.length > 0, "the lesson has no steps");
     for (const step of steps) {
       await prepared(page, step.id);
-      assert.equal(await page.locator("#classroom-heading").textContent(), step.title);
+      assert.equal(await page.locator(css.HEADING).textContent(), step.title);
       assert.equal(await id(page, "goal").count(), step.task.goals.length);
       assert.equal(await id(page, "choice").count(), step.task.predict?.choices.length ?? 0);
       await solve(page, step);
@@ -99,13 +101,13 @@ for (const release of RELEASES) {
 
   test(`the list of lessons shows the progress that release ${release} stored`, async (t) => {
     const stored = JSON.parse(await read(release, "progress.json"));
-    const context = await browser(t);
-    await context.addInitScript((stored) => {
+    const page = await blankTab(t);
+    await page.addInitScript((stored) => {
       // A new tab is blank at first, and has no storage then.
       if (location.host) Object.assign(localStorage, stored);
     }, stored);
-    const page = await open(context, "#course");
-    const begun = page.locator(".course li", { hasText: /\d+ of \d+ steps/ });
+    await visit(page, "#course");
+    const begun = page.locator(css.COURSE_CARD, { hasText: /\d+ of \d+ steps/ });
     for (const [name, { length }] of Object.entries(DONE)) {
       const entry = begun.filter({ has: page.locator(`[href^="#lesson=${name}&"]`) });
       await entry.getByText(`${length} of `).waitFor();

@@ -2,7 +2,9 @@
 // of coracle-web compare with a cluster outside of a browser.
 import { readFile, readdir } from "node:fs/promises";
 import { test } from "node:test";
-import { assert, browser, open, violations } from "./harness.mjs";
+import { assert, violations } from "./harness.mjs";
+import * as css from "./selectors.mjs";
+import { openSite } from "./tabs.mjs";
 import { settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -21,16 +23,16 @@ const stop = (page, number) =>
 
 /// All that stands in the terminal.
 const terminal = (page) =>
-  page.evaluate(() => {
+  page.evaluate((css) => {
     const run = (run) => {
-      const line = [".prompt", ".run-command"].map((part) => run.querySelector(part).textContent);
+      const line = [".prompt", css.COMMAND].map((part) => run.querySelector(part).textContent);
       return `${line.join(" ")}\n${run.querySelector("pre").textContent}`;
     };
     return [...document.querySelectorAll("[data-testid=run]")].map(run).join("");
-  });
+  }, css.inPage);
 
 test("every scenario stops where it is explained, and says the same as natively", async (t) => {
-  const page = await open(await browser(t), "#laboratory");
+  const page = await openSite(t, "#laboratory");
   await id(page, "tab-faults").click();
   await id(page, "speed-full").click();
   const reached = (number) =>
@@ -54,5 +56,5 @@ test("every scenario stops where it is explained, and says the same as natively"
   assert.deepEqual(await violations(page), []);
   // The visitor's own cluster comes back.
   await Promise.all([page.waitForEvent("load"), id(page, "guide-close").click()]);
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
+  await page.locator(css.storage("browser")).waitFor();
 });

@@ -1,15 +1,17 @@
 // What the page shows without waiting for its nodes: the first picture, the recorded story, and "Undo".
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { assert, browser, lab, newTab, open, ready } from "./harness.mjs";
+import { assert, browser, lab, newTab, ready } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
+import * as css from "./selectors.mjs";
+import { openSite } from "./tabs.mjs";
 import { sees, settled, withoutEngine } from "./time.mjs";
 import { elected, id, node, succeeds } from "./visitor.mjs";
 
 const QUICK = { reducedMotion: "reduce" };
 const is = (page, step, state = "ready") =>
-  page.locator(`[data-step=${step}][data-state=${state}]`).waitFor();
-const drawn = async (page) => (await page.locator(".ring").textContent()).replaceAll(/\s+/g, " ").trim();
+  page.locator(css.step(step, state)).waitFor();
+const drawn = async (page) => (await page.locator(css.RING).textContent()).replaceAll(/\s+/g, " ").trim();
 
 /// Opens an address, and withholds the program until the returned function is called.
 async function beforeProgram(page, path) {
@@ -35,16 +37,16 @@ for (const name of ["laptop", "phone"]) {
     await page.locator(".client-name").waitFor();
     await page.evaluate(() => document.fonts.ready);
     assert.deepEqual(await hidden(page, [["progress"]]), []);
-    const parts = [".node-number", ".client-name", ".log-node", ".story-text", ".story .primary"];
+    const parts = [css.NODE_NUMBER, ".client-name", css.LOG_NODE, css.STORY_TEXT, ".story .primary"];
     const places = () => Promise.all(parts.map((part) => page.locator(part).boundingBox()));
     const before = await places();
-    const text = await page.locator(".story-text").innerText();
+    const text = await page.locator(css.STORY_TEXT).innerText();
     await arrive();
     for (const [index, { x, y }] of (await places()).entries()) {
       const distance = Math.hypot(x - before[index].x, y - before[index].y);
       assert.ok(distance < 4, `${parts[index]} has moved by ${distance} px`);
     }
-    assert.equal(await page.locator(".story-text").innerText(), text);
+    assert.equal(await page.locator(css.STORY_TEXT).innerText(), text);
     assert.equal(await drawn(page), "you put x=1 OK 1");
     assert.deepEqual(await page.locator(".entry-label").allInnerTexts(), ["x=1"]);
     assert.equal(await page.locator(".node-crown, .node-track").count(), 0);
@@ -66,20 +68,20 @@ test("the front page begins with its own words, leads to the course, and has no 
 });
 
 test("stops and moments need no nodes, and a crash waits until they have caught up", async (t) => {
-  const page = await open(await browser(t, QUICK), "#lesson=raft&step=majority-commits");
+  const page = await openSite(t, "#lesson=raft&step=majority-commits", QUICK);
   await settled(page);
   await withoutEngine(page, async () => {
     await id(page, "back").click();
     await is(page, "two-leaders");
     assert.equal(await page.locator(".node-crown").count(), 2);
     await id(page, "stops").selectOption({ index: 3 });
-    await page.locator(".tag").getByText("vote for me?").first().waitFor();
+    await page.locator(css.MESSAGE_LABEL).getByText("vote for me?").first().waitFor();
     assert.doesNotMatch(await drawn(page), /term|t\d|you/);
     assert.equal(await id(page, "picture-logs").count(), 0);
     await id(page, "scrubber").fill("20");
-    await node(page, 1).and(page.locator("[data-role=follower]")).waitFor();
+    await node(page, 1).and(page.locator(css.role("follower"))).waitFor();
     for (const number of [2, 3]) {
-      await node(page, number).locator(".node-body").click();
+      await node(page, number).locator(css.NODE_BODY).click();
       await id(page, "action-crash").click();
       await is(page, "election", "catching-up");
     }
@@ -94,9 +96,9 @@ test("stops and moments need no nodes, and a crash waits until they have caught 
 });
 
 test("the nodes take over from the recording without a change of the picture", async (t) => {
-  const page = await open(await browser(t), "#lesson=raft&step=commit");
+  const page = await openSite(t, "#lesson=raft&step=commit");
   await is(page, "commit");
-  const logsAndNodes = () => page.locator(".logs tr, .node").allTextContents();
+  const logsAndNodes = () => page.locator(`${css.LOGS} tr, ${css.NODE}`).allTextContents();
   const recorded = await logsAndNodes();
   assert.equal((await lab(page).keys()).keys[0].value, "1");
   await lab(page).run(0);
@@ -107,7 +109,7 @@ test("the nodes take over from the recording without a change of the picture", a
 });
 
 test("the laboratory's actions end at the story, whose tools wait for the nodes", async (t) => {
-  const page = await open(await browser(t, QUICK), "#laboratory");
+  const page = await openSite(t, "#laboratory", QUICK);
   await elected(page);
   await id(page, "tab-faults").click();
   await id(page, "preset-rolling").click();
@@ -125,7 +127,7 @@ test("the laboratory's actions end at the story, whose tools wait for the nodes"
 });
 
 test("a teacher's story says that it waits, and loses no click meanwhile", async (t) => {
-  const page = await open(await browser(t, QUICK), "#course");
+  const page = await openSite(t, "#course", QUICK);
   const buffer = await readFile(new URL("../../www/lessons/en/02-raft.md", import.meta.url));
   await id(page, "lesson-file").setInputFiles({ name: "story.md", mimeType: "text/markdown", buffer });
   await is(page, "one-copy");
@@ -136,7 +138,7 @@ test("a teacher's story says that it waits, and loses no click meanwhile", async
     await id(page, "stops").selectOption({ index: 5 });
     await is(page, "leader", "preparing");
     await page.getByText("Preparing this stop").waitFor();
-    await node(page, 1).locator(".node-body").click();
+    await node(page, 1).locator(css.NODE_BODY).click();
     await id(page, "action-crash").click();
   });
   await is(page, "leader", "disturbed");
@@ -144,12 +146,12 @@ test("a teacher's story says that it waits, and loses no click meanwhile", async
 });
 
 test("a challenge is played on its nodes, and Undo shows the earlier turn at once", async (t) => {
-  const page = await open(await browser(t, QUICK), "#lesson=challenges&step=elect-three");
+  const page = await openSite(t, "#lesson=challenges&step=elect-three", QUICK);
   const pick = async (move, number) => {
-    await node(page, number).locator(".node-body").click();
+    await node(page, number).locator(css.NODE_BODY).click();
     await id(page, `pick-${move}-${number}`).click();
   };
-  const withLogs = async () => (await drawn(page)) + (await page.locator(".logs").textContent());
+  const withLogs = async () => (await drawn(page)) + (await page.locator(css.LOGS).textContent());
   const turn = async (move, number) => {
     await pick(move, number);
     await is(page, "elect-three");
@@ -171,7 +173,7 @@ test("a challenge is played on its nodes, and Undo shows the earlier turn at onc
 });
 
 test("the laboratory opens without its tools, and remembers that they were opened", async (t) => {
-  const page = await open(await browser(t, { isNewcomer: true }), "#laboratory");
+  const page = await openSite(t, "#laboratory", { isNewcomer: true });
   const controls = await page.locator(":is(main, .dock) :is(button, input, textarea, select):visible").all();
   const names = await Promise.all(controls.map((it) => it.getAttribute("data-testid")));
   assert.deepEqual(names, ["terminal-input", "terminal-node", "dock-key", "dock-value", "write", "read", "dock-node",

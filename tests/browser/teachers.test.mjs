@@ -4,8 +4,10 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { openClass } from "./class.mjs";
-import { assert, browser, open, ready, violations, visit } from "./harness.mjs";
+import { assert, ready, violations, visit } from "./harness.mjs";
 import { begin, course, prepared, reach, solve, solveAlone, state } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { blankTab, openSite } from "./tabs.mjs";
 import { advance, comes, sees, settled, withoutEngine } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -28,7 +30,7 @@ const choose = (page, field, text) =>
 const firstStep = async () => (await course()).find(({ name }) => name === "keys").steps[0];
 
 test("only a step that is solved alone counts, and a teacher can replay it", async (t) => {
-  const [page, step] = [await open(await browser(t), "#course"), await firstStep()];
+  const [page, step] = [await openSite(t, "#course"), await firstStep()];
   await begin(page, "keys", step.id);
   await solve(page, step);
   await comes(id(page, "lesson-after"));
@@ -46,7 +48,7 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
   ]);
 
   const file = await readFile(await download.path());
-  const teacher = await openClass(await browser(t), "#grade");
+  const teacher = await openClass(await blankTab(t), "#grade");
   await choose(teacher, "files", file);
   await teacher.getByRole("columnheader", { name: step.title }).waitFor();
   await teacher.locator("[data-mark=checked]").click();
@@ -65,7 +67,7 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
 });
 
 test("a file of progress stays text, and a full storage loses only replays", async (t) => {
-  const page = await openClass(await browser(t), "#grade");
+  const page = await openClass(await blankTab(t), "#grade");
   const file = (...steps) => JSON.stringify({ coracle_progress: 1, steps });
   const link = `javascript:alert(1)#run=${"q".repeat(9_000)}`;
   await choose(page, "files", file({ lesson: "<i>a", step: "<u>b", link }));
@@ -105,7 +107,7 @@ test("a step without a goal shows its image, and explains each term once", async
   await new Promise((listening) => site.listen(0, "127.0.0.1", listening));
   t.after(() => site.close());
   const address = `http://127.0.0.1:${site.address().port}/own/lesson.md`;
-  const page = await open(await browser(t), `#lesson=${address}`);
+  const page = await openSite(t, `#lesson=${address}`);
   await prepared(page, "why-etcd");
   await page.waitForFunction(() => document.querySelector("img[alt='A bar']").naturalWidth > 0);
   assert.equal(await page.locator(".goals, [data-testid=hint]").count(), 0);
@@ -113,7 +115,7 @@ test("a step without a goal shows its image, and explains each term once", async
   assert.deepEqual(await terms.allInnerTexts(), ["Leader", "log"]);
   await terms.first().hover();
   await sees(id(page, "explanation").getByText("takes writes"));
-  await page.locator("#classroom-heading").focus();
+  await page.locator(css.HEADING).focus();
   await reach(page, "next");
   await id(page, "lesson").getByText("Press ? for the meanings").waitFor();
   assert.deepEqual(await violations(page), []);
@@ -125,7 +127,7 @@ test("a step without a goal shows its image, and explains each term once", async
 });
 
 test("the check of a lesson names its problems, and can be cancelled", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openSite(t, "#course");
   await page.getByRole("heading", { name: "How Raft works" }).waitFor();
   await choose(page, "lesson-file", LESSON);
   const check = page.getByRole("link", { name: "Check this lesson" });

@@ -1,17 +1,11 @@
 // Functions with which the tests click, type and read.
-import { assert, browser, lab, leader, open } from "./harness.mjs";
+import { assert, lab, leader } from "./harness.mjs";
+import * as css from "./selectors.mjs";
 import { comes, sees, settled } from "./time.mjs";
 
 export const id = (page, name) => page.getByTestId(name);
 export const node = (page, number) => id(page, `node-${number}`);
-export const shown = (page, role) => page.locator(`[data-testid^=node-][data-role=${role}]`);
-
-/// Opens the laboratory, and pauses it with a leader. Returns the page, the leader and the rest.
-export async function visitor(t, options = {}) {
-  const page = await open(await browser(t, options), "#laboratory");
-  const state = await elected(page);
-  return { page, first: leader(state).id, rest: numbersBut(state, leader(state).id) };
-}
+export const shown = (page, role) => page.locator(css.nodeWithRole(role));
 
 /// Advances a cluster that has just started until the page shows its leader, and pauses it. Returns
 /// the state.
@@ -46,7 +40,7 @@ export async function type(page, line, number) {
   await id(page, "terminal-input").fill(line);
   await id(page, "terminal-input").press("Enter");
   const run = id(page, "run").nth(before);
-  await comes(run.and(page.locator("[data-state=ended]")));
+  await comes(run.and(page.locator(css.ENDED)));
   return { code: await run.getAttribute("data-code"), text: await run.locator("pre").innerText() };
 }
 
@@ -59,7 +53,7 @@ export async function succeeds(page, line, number) {
 /// Drags from one node to another with the mouse, which cuts or mends the link.
 export async function drag(page, from, to) {
   const middle = async (number) => {
-    const box = await node(page, number).locator(".node-body").boundingBox();
+    const box = await node(page, number).locator(css.NODE_BODY).boundingBox();
     return [box.x + box.width / 2, box.y + box.height / 2];
   };
   const [start, end] = [await middle(from), await middle(to)];
@@ -71,7 +65,7 @@ export async function drag(page, from, to) {
 
 /// The centre and the radius of a node in the window.
 export async function place(page, number) {
-  const box = await node(page, number).locator(".node-body").boundingBox();
+  const box = await node(page, number).locator(css.NODE_BODY).boundingBox();
   return { x: box.x + box.width / 2, y: box.y + box.height / 2, radius: box.width / 2 };
 }
 
@@ -97,13 +91,13 @@ export const agree = ({ nodes }) =>
 
 /// Opens the panel of a node by clicking it.
 export async function openPanel(page, number) {
-  await node(page, number).locator(".node-body").click();
-  await sees(id(page, "node-panel").and(page.locator(`[data-node="${number}"]`)));
+  await node(page, number).locator(css.NODE_BODY).click();
+  await sees(id(page, "node-panel").and(page.locator(css.ofNode(number))));
 }
 
 /// The positions of message dots in the window that do not touch a node.
 export async function dots(page) {
-  return page.evaluate(() => {
+  return page.evaluate((css) => {
     const canvas = document.querySelector("[data-testid=message-canvas]");
     const area = canvas.getBoundingClientRect();
     const scale = canvas.width / area.width;
@@ -117,12 +111,12 @@ export async function dots(page) {
         if (!known) found.push(at);
       }
     }
-    const nodes = [...document.querySelectorAll(".node-body")].map((body) => {
+    const nodes = [...document.querySelectorAll(css.NODE_BODY)].map((body) => {
       const box = body.getBoundingClientRect();
       return { x: box.x + box.width / 2, y: box.y + box.height / 2, reach: box.width / 2 + 22 };
     });
     const isClear = (dot) =>
       nodes.every((node) => Math.hypot(dot.x - node.x, dot.y - node.y) > node.reach);
     return found.filter(isClear);
-  });
+  }, css.inPage);
 }

@@ -1,0 +1,6 @@
+// Checks every step of the odd-numbered lessons (`course.mjs`).
+import { test } from "node:test";
+import { checkCourse } from "./course.mjs";
+
+test("every step is legible and shows what it mentions, and a sample is solved by keyboard", (t) =>
+  checkCourse(t, 1));
