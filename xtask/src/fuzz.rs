@@ -51,6 +51,7 @@ pub(crate) fn fuzz(options: &Options) -> Result<()> {
     command.args(["run", "--release", "--locked", "--manifest-path=crates/http2/fuzz/Cargo.toml"]);
     // With an explicit target, the flags do not apply to build scripts, which have no libFuzzer.
     command.args(["--target=host-tuple", "--target-dir"]).arg(&folder);
+    command.env_remove("CARGO_BUILD_BUILD_DIR");
     command.args(["--", "-timeout=10", "-verbosity=0", "-print_final_stats=1"]);
     command.arg(format!("-artifact_prefix={}/", folder.display()));
     match &options.input {

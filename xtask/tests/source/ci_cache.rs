@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use std::fs::{self, File};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -102,6 +103,7 @@ fn dependencies_are_reused_and_a_broken_file_with_an_old_time_fails() {
         assert!(!run.output.contains("Checking itoa v1"), "{}", run.output);
         project.write(file, original);
     }
+    assert!(!project.cache().join("build").exists(), "two consecutive failures discard it");
 }
 
 #[test]
@@ -111,12 +113,29 @@ fn a_corrupt_or_unfinished_cache_is_discarded() {
     let library = libraries(&project.cache()).remove(0);
     let length = fs::read(&library).unwrap().len();
     fs::write(library, vec![0; length]).unwrap();
-    project.check().expect(true, &["cold (it was corrupt)", "saved"]);
+    project.check().expect(true, &["cold (it was corrupt", "saved"]);
 
     let killed = format!("'{}' check --offline && kill -KILL $PPID", env!("CARGO"));
     Run::of(project.script().args(["sh", "-c", &killed])).expect(false, &["warm"]);
     project.write("src/lib.rs", "compile_error!(\"broken\");");
     project.check().expect(false, &["cold (the previous run did not finish)", "error: broken"]);
+}
+
+#[test]
+fn a_cache_behind_a_link_or_from_the_future_is_discarded() {
+    let project = Project::new();
+    let build = project.cache().join("build");
+    let run = || Run::of(project.script().args(["sh", "-c", ": > \"$CARGO_BUILD_BUILD_DIR/a\""]));
+    project.check().expect(true, &["saved"]);
+    let elsewhere = project.directory.path().join("elsewhere");
+    fs::rename(&build, &elsewhere).unwrap();
+    symlink(&elsewhere, &build).unwrap();
+    run().expect(true, &["cold (it was a symbolic link)", "saved"]);
+    assert!(elsewhere.join("debug").exists(), "the link's target is not the script's to delete");
+
+    let tomorrow = SystemTime::now() + Duration::from_hours(24);
+    File::options().write(true).open(build.join("a")).unwrap().set_modified(tomorrow).unwrap();
+    run().expect(true, &["cold (it had modification times in the future)"]);
 }
 
 #[test]
@@ -143,5 +162,5 @@ fn a_cache_that_is_locked_or_not_a_directory_is_not_used() {
     project.write("a cache/coracle-ci/lock", "");
     let lock = File::open(project.cache().join("lock")).unwrap();
     lock.lock().unwrap();
-    run().expect(true, &["another run has locked"]);
+    run().expect(true, &["flock cannot lock"]);
 }

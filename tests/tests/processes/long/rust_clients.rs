@@ -16,6 +16,7 @@ fn cargo(verb: &str, project: &Path) -> Result<Command> {
         .arg(project.join("Cargo.toml"))
         .arg("--target-dir")
         .arg(scratch()?.join("client-smoke"))
+        .env_remove("CARGO_BUILD_BUILD_DIR")
         .env("PROTOC", protoc);
     Ok(command)
 }
