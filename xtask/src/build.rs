@@ -46,7 +46,7 @@ pub(crate) fn simulator() -> Result<PathBuf> {
     binary("coracle-sim", &["--profile=test"])
 }
 
-/// Builds the two native programs that process the page's files, as far as possible in the CPU time
+/// Builds the two native programs that process the site's files, as far as possible in the CPU time
 /// that `work` leaves idle. It does so once per process: the demo uses them while it builds the
 /// server, when another Cargo command would wait for that build's lock.
 pub(crate) fn page_tools_during(work: impl FnOnce() -> Result<()>) -> Result<()> {
@@ -55,7 +55,7 @@ pub(crate) fn page_tools_during(work: impl FnOnce() -> Result<()>) -> Result<()>
     }
     let (mut command, _) = command(BINDGEN);
     command.args(["--bin", lessons::PACKAGE]);
-    // The page enables the feature `play`, with which the lesson reader would need a native core.
+    // These enable the feature `play`, with which the lesson reader would need a native core.
     for package in ["coracle-web", "coracle-laboratory", "coracle-class", "coracle-console"] {
         command.args(["--exclude", package]);
     }

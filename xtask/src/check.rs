@@ -300,9 +300,8 @@ impl Plan<'_> {
             Part::Lint => self.lint()?,
             Part::Unit => {
                 self.queue(self.rust_tests(None)?, &[]);
-                self.check("doctests", || {
-                    run(cargo().args(["test", "--workspace", "--doc", "--no-fail-fast", "--quiet"]))
-                });
+                let is_long = self.is_long;
+                self.check("doctests", || libtest::run_doctests(is_long));
             }
             Part::Processes
             | Part::Lasting

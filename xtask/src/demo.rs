@@ -72,7 +72,7 @@ struct ServerBuild {
 impl ServerBuild {
     fn start() -> Result<ServerBuild> {
         let (mut command, binary) = build::command("coracle");
-        // The generators turn on a parser in `prost-reflect` that the server does not use.
+        // The generators enable a parser in `prost-reflect` that the server does not use.
         command.args(["--exclude", "coracle-generate"]);
         // The library for S3 would take another minute.
         command.arg("--no-default-features");

@@ -28,6 +28,20 @@ pub(crate) fn tests(only: Option<&str>) -> Result<Vec<Test>> {
     Ok(tests)
 }
 
+/// Runs the doctests. A long run also searches the libraries that have `doctest = false`.
+pub(crate) fn run_doctests(is_long: bool) -> Result<()> {
+    // The name of each doctest contains this, and that of no other test.
+    const FILTER: &str = "(line";
+    let mut command = cargo();
+    // `--doc` ignores `doctest = false`, and selecting packages would change their features.
+    command.args(["test", "--workspace", "--no-fail-fast"]).args(is_long.then_some("--doc"));
+    let output = capture(command.args(["--", FILTER]))?;
+    let results = Vec::from_iter(output.lines().filter(|line| line.contains(FILTER)));
+    ensure!(!results.is_empty(), "no doctest has run:\n{output}");
+    println!("{}", results.join("\n"));
+    Ok(())
+}
+
 fn list(artifact: &Value) -> Result<Vec<Test>> {
     let text = |pointer| {
         let found = artifact.pointer(pointer).and_then(Value::as_str);

@@ -1,5 +1,8 @@
 //! Checks that exactly the libraries with examples in their documentation have doctests enabled.
 //! Rustdoc takes a second or more to search a library that has none.
+//!
+//! The check knows only fenced blocks. `cargo xtask test unit --long` lets rustdoc search every
+//! library.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +25,8 @@ fn has_doctest(source: &str) -> bool {
         RUST_ATTRIBUTES.contains(&first) || first.starts_with("edition")
     };
     // Every second fence closes a block.
-    comments.filter_map(|line| line.strip_prefix("```")).step_by(2).any(is_rust)
+    let fences = comments.filter(|line| line.starts_with("```") || line.starts_with("~~~"));
+    fences.step_by(2).any(|fence| is_rust(fence.trim_start_matches(['`', '~'])))
         || source.contains("doc = include_str!")
 }
 
@@ -41,7 +45,7 @@ fn has_doctest_below(path: &Path) -> Result<bool> {
 
 #[test]
 fn doctests_are_enabled_exactly_where_they_exist() -> Result<()> {
-    for package in packages()? {
+    for package in packages(".")? {
         let targets = package["targets"].as_array().context("a package has no targets")?;
         let is_library = |path: &&str| path.ends_with("/lib.rs");
         for target in targets {
@@ -58,5 +62,6 @@ fn doctests_are_enabled_exactly_where_they_exist() -> Result<()> {
 fn only_blocks_of_rust_are_doctests() {
     assert!(has_doctest("/// ```\n/// run();\n/// ```"));
     assert!(has_doctest("//! ```text\n//! ```\n//! ```no_run\n//! ```"));
+    assert!(has_doctest("/// ~~~\n/// ~~~") && has_doctest("/// ````rust\n/// ````"));
     assert!(!has_doctest("//! ```text\n//! a diagram\n//! ```\n// ```"));
 }

@@ -64,7 +64,7 @@ fn all_dependencies_have_permissive_licenses() -> Result<()> {
 #[test]
 fn each_published_crate_contains_the_license() -> Result<()> {
     let license = fs::read(root().join("LICENSE"))?;
-    for package in packages()?.iter().filter(|package| package["publish"].is_null()) {
+    for package in packages(".")?.iter().filter(|package| package["publish"].is_null()) {
         let manifest = package["manifest_path"].as_str().context("a package has no manifest")?;
         let link = Path::new(manifest).with_file_name("LICENSE");
         let is_equal = fs::read(&link).is_ok_and(|text| text == license);

@@ -4,6 +4,7 @@
 mod bugs;
 mod ci_cache;
 mod compatibility;
+mod concurrency;
 mod doctests;
 mod flags_page;
 mod licenses;
@@ -21,10 +22,14 @@ fn root() -> PathBuf {
     PathBuf::from("..")
 }
 
-/// The workspace's members, as `cargo metadata` describes them.
-fn packages() -> Result<Vec<Value>> {
+/// The members of the workspace in `directory`, as `cargo metadata` describes them.
+fn packages(directory: &str) -> Result<Vec<Value>> {
     let mut metadata = Command::new(env!("CARGO"));
-    metadata.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
+    metadata.current_dir(root().join(directory)).args([
+        "metadata",
+        "--no-deps",
+        "--format-version=1",
+    ]);
     let metadata: Value = serde_json::from_slice(&metadata.output()?.stdout)?;
     metadata["packages"].as_array().cloned().context("cargo lists no packages")
 }

@@ -1,0 +1,25 @@
+//! Checks that `crates/concurrency-lint` stands in for all of `crates/concurrency`.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::packages;
+
+/// The names of a package's dependencies and targets, and the version of `etcd-client`.
+fn outline(package: &Value) -> BTreeSet<String> {
+    let list = |key| package[key].as_array().into_iter().flatten();
+    let client = list("dependencies").filter(|it| it["name"] == "etcd-client").map(|it| &it["req"]);
+    let names = list("dependencies").chain(list("targets")).map(|it| &it["name"]);
+    names.chain(client).map(Value::to_string).collect()
+}
+
+#[test]
+fn the_linted_copy_has_the_same_dependencies_and_targets() -> Result<()> {
+    let workspace = packages(".")?;
+    let copy = workspace.iter().find(|it| it["name"] == "coracle-concurrency-lint");
+    let original = &packages("crates/concurrency")?[0];
+    assert_eq!(outline(copy.context("the workspace has no such member")?), outline(original));
+    Ok(())
+}
