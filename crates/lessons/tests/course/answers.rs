@@ -7,7 +7,7 @@
 //! `ANSWERS=FOLDER` plays only that folder. With `UNJUDGED=1`, it only reports answers that cannot
 //! be played, so that their author does not learn how they are judged.
 //!
-//! The sample has one right and one wrong answer of each step, and all of the folder `shortcuts`.
+//! The sample has one right and one wrong answer of each step, and all those in `shortcuts`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -50,8 +50,8 @@ fn edited(run: &str, edit: impl FnOnce(&mut Value)) -> Evidence {
     Evidence::Run(moment::to_fragment(&run.to_string()))
 }
 
-/// `CORACLE_LONG` adds the other right answers, and the mistake. The stored homework of the newest
-/// release has a replay of each step also outside the sample.
+/// `CORACLE_LONG` adds the other right answers, and the mistake. For the steps outside the sample,
+/// `released::solved_homework_is_still_checked` replays the solutions of the newest release.
 #[test]
 fn the_replay_of_each_step_agrees_with_the_lesson() {
     for_each_step(|file, step| {

@@ -1,8 +1,9 @@
 //! Plays every step of every lesson on a real cluster in virtual time.
 //!
 //! `LESSON=leases cargo test -p coracle-lessons --test course -- --nocapture` plays the steps whose
-//! `FILE/STEP` contains this text, and prints the terminal and the page's sentences. Without it or
-//! `--long`, the sweeps beyond each step's solution and mistake play a [`sample`].
+//! `FILE/STEP` contains this text, and prints the terminal and the page's sentences. Without
+//! `LESSON` or `CORACLE_LONG`, each step's solution and mistake are played, and a [`sample`] of the
+//! other cases.
 
 mod answers;
 mod bench;

@@ -32,9 +32,9 @@ use crate::answers::QUICK_MS;
 use crate::bench::Bench;
 use crate::{LESSONS, MINUTE_MS, lessons, sample};
 
-/// The newest one comes first.
+/// The newest one comes last.
 const RELEASES: [&str; 2] =
-    ["../../tests/data/released/eca9a973", "../../tests/data/released/57013dc0"];
+    ["../../tests/data/released/57013dc0", "../../tests/data/released/eca9a973"];
 
 /// A student who solves every task, and pauses for this long before each action.
 struct Student {
@@ -72,7 +72,7 @@ struct End {
 
 /// All links and homework of the newest release are played, and a sample of the others'.
 fn plays(release: &str, case: &str) -> bool {
-    release == RELEASES[0] || sample::has(case, 4)
+    RELEASES.last() == Some(&release) || sample::has(case, 4)
 }
 
 fn read_stored(release: &str, name: &str) -> String {
