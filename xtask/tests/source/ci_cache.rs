@@ -36,7 +36,7 @@ struct Run {
 
 impl Project {
     fn new() -> Project {
-        let project = Project { directory: tempfile::tempdir().unwrap() };
+        let project = Project { directory: tempfile::tempdir().expect("a directory") };
         project.write("Cargo.toml", MANIFEST);
         project.write("src/lib.rs", SOURCE);
         project.write("old/Cargo.toml", OLD_MANIFEST);
@@ -47,10 +47,9 @@ impl Project {
     /// Writes a file with a modification time that is older than any build.
     fn write(&self, name: &str, text: &str) {
         let path = self.directory.path().join(name);
-        fs::create_dir_all(path.with_file_name("")).unwrap();
-        fs::write(&path, text).unwrap();
-        let long_ago = SystemTime::UNIX_EPOCH + Duration::from_hours(24);
-        File::options().write(true).open(path).unwrap().set_modified(long_ago).unwrap();
+        fs::create_dir_all(path.with_file_name("")).expect("a directory");
+        fs::write(&path, text).expect("a file");
+        set_modified(&path, SystemTime::UNIX_EPOCH + Duration::from_hours(24));
     }
 
     fn cache(&self) -> PathBuf {
@@ -60,7 +59,7 @@ impl Project {
     /// The script, to which a command must be added.
     fn script(&self) -> Command {
         let mut command = Command::new("bash");
-        command.arg(root().join(".ci/with-cache").canonicalize().unwrap());
+        command.arg(root().join(".ci/with-cache").canonicalize().expect("the script"));
         command.current_dir(&self.directory).env("XDG_CACHE_HOME", self.cache().with_file_name(""));
         command.env_remove("CARGO_TARGET_DIR").env_remove("CORACLE_CI_CACHE_MIB");
         command.env("CARGO_TERM_COLOR", "never").env("CARGO_TERM_QUIET", "false");
@@ -74,8 +73,8 @@ impl Project {
 
 impl Run {
     fn of(command: &mut Command) -> Run {
-        let output = command.output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let output = command.output().expect("bash starts");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
         Run { has_passed: output.status.success(), output: text }
     }
 
@@ -86,9 +85,16 @@ impl Run {
     }
 }
 
+fn set_modified(path: &Path, time: SystemTime) {
+    File::open(path).and_then(|file| file.set_modified(time)).expect("a file of our own");
+}
+
 fn libraries(cache: &Path) -> Vec<PathBuf> {
-    let files = fs::read_dir(cache.join("build/debug/deps")).unwrap().map(|it| it.unwrap().path());
-    files.filter(|path| path.extension().is_some_and(|it| it == "rmeta")).collect()
+    let files = fs::read_dir(cache.join("build/debug/deps")).expect("a build").flatten();
+    files
+        .map(|it| it.path())
+        .filter(|path| path.extension().is_some_and(|it| it == "rmeta"))
+        .collect()
 }
 
 #[test]
@@ -133,8 +139,7 @@ fn a_cache_behind_a_link_or_from_the_future_is_discarded() {
     run().expect(true, &["cold (it was a symbolic link)", "saved"]);
     assert!(elsewhere.join("debug").exists(), "the link's target is not the script's to delete");
 
-    let tomorrow = SystemTime::now() + Duration::from_hours(24);
-    File::options().write(true).open(build.join("a")).unwrap().set_modified(tomorrow).unwrap();
+    set_modified(&build.join("a"), SystemTime::now() + Duration::from_hours(24));
     run().expect(true, &["cold (it had modification times in the future)"]);
 }
 
