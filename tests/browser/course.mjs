@@ -33,9 +33,12 @@ async function legibilityProblems(page, { name, task }, kind) {
   return [...problems, ...found.map((problem) => `${kind}-${name}: ${problem}`)];
 }
 
-/// A window and its check, for each of `SMALL_WINDOWS`.
+/// A window and its check, for each of `SMALL_WINDOWS`. An exercise ignores the key that toggles the
+/// projector mode.
 const legibilityChecks = (page, step) =>
-  Object.entries(SMALL_WINDOWS).map(([kind, window]) => [window, () => legibilityProblems(page, step, kind)]);
+  Object.entries(SMALL_WINDOWS)
+    .filter(([, { isProjected }]) => !(isProjected && step.task.exercise))
+    .map(([kind, window]) => [window, () => legibilityProblems(page, step, kind)]);
 
 /// The same for `LAYOUTS`, in which everything that the text mentions must be visible without scrolling.
 async function visibilityChecks(page, step) {
@@ -58,10 +61,10 @@ async function inEachWindow(page, checks) {
   return problems;
 }
 
-/// Plays the open step with the keyboard: first its typical mistake, then its solution.
-async function play(page, step) {
+/// Plays a step with the keyboard: first its typical mistake, then its solution.
+async function play(page, lesson, step) {
   await arrange(page, LAYOUTS.laptop);
-  await prepared(page, step.id);
+  await begin(page, lesson.name, step.id);
   await err(page, step);
   await advance(page, AFTER_MISTAKE_MS);
   assert.equal(await state(page, "done").count(), 0, "its mistake completes the step");
@@ -94,11 +97,14 @@ export async function checkCourse(t, shard) {
   const played = sample(lessons);
   assert.ok(played.length > 0, "the site has no lessons");
   const page = await openSite(t, "#course", { reducedMotion: "reduce" });
+  // Steps are played with heartbeats and moving messages, which reduced motion disables.
+  const animated = await openSite(t, "#course");
   const problems = [];
   for (const lesson of lessons.filter((_, index) => index % SHARDS === shard - 1)) {
     for (const [index, step] of lesson.steps.entries()) {
       step.name = `${lesson.name}-${String(index + 1).padStart(2, "0")}-${step.id}`;
       if (!step.name.match(process.env.LESSON)) continue;
+      await arrange(page, SMALL_WINDOWS.laptop);
       await begin(page, lesson.name, step.id, { pause: false });
       // These come first, because the visibility checks click nodes and can cause notices.
       problems.push(...(await inEachWindow(page, legibilityChecks(page, step))));
@@ -106,7 +112,7 @@ export async function checkCourse(t, shard) {
       if (step.task.show.length === 0) problems.push(`${step.name}: it shows no picture`);
       problems.push(...(await inEachWindow(page, await visibilityChecks(page, step))));
       if (!played.includes(step)) continue;
-      await play(page, step).catch((error) => problems.push(`${step.name}: ${error.message}`));
+      await play(animated, lesson, step).catch((error) => problems.push(`${step.name}: ${error.message}`));
     }
   }
   assert.equal(problems.length, 0, problems.join("\n"));

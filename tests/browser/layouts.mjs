@@ -1,5 +1,5 @@
 // The layouts of a lesson, and the check that a step is visible in each without scrolling.
-import { inTime, lab } from "./harness.mjs";
+import { assert, inTime, lab } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { sees, settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
@@ -42,7 +42,12 @@ export async function arrange(page, layout) {
       document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "x", bubbles: true }));
     }, [attribute === "data-embed", Boolean(isProjected)]),
   ]);
-  await inTime("a new layout", page.evaluate(() => document.fonts.ready.then(() => window.coracle.settled())));
+  const found = await inTime("a new layout", page.evaluate(async () => {
+    await document.fonts.ready;
+    await window.coracle.settled();
+    return [innerWidth, innerHeight, document.documentElement.hasAttribute("data-projector")];
+  }));
+  assert.deepEqual(found, [width, height, Boolean(isProjected)], "the page has not taken the layout");
 }
 
 /// In the page: those of the wanted `[selector, text]` that are not wholly in view. With a text,

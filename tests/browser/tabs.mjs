@@ -65,18 +65,18 @@ async function reuseProgram(page) {
 async function clearStorage() {
   const names = async (directory) => Array.fromAsync(directory.keys());
   // The workers of a closed tab keep their locks and files until they have exited.
-  for (const { name } of (await navigator.locks.query()).held) await navigator.locks.request(name, () => {});
+  const locks = async () => Object.values(await navigator.locks.query()).flat();
+  for (let [lock] = await locks(); lock; [lock] = await locks()) await navigator.locks.request(lock.name, () => {});
   const root = await navigator.storage.getDirectory();
   const isOpen = (error) => error.name === "NoModificationAllowedError" || Promise.reject(error);
   for (const name of await names(root)) {
     while (await root.removeEntry(name, { recursive: true }).catch(isOpen));
   }
   localStorage.clear();
-  const { held, pending } = await navigator.locks.query();
   return [
     ...(await names(root)),
     ...[localStorage, sessionStorage].flatMap(Object.keys),
-    ...[...held, ...pending, ...(await indexedDB.databases())].map(({ name }) => name),
+    ...[...(await locks()), ...(await indexedDB.databases())].map(({ name }) => name),
     ...(await caches.keys()),
     ...(await navigator.serviceWorker.getRegistrations()).map(({ scope }) => scope),
   ];
@@ -185,8 +185,8 @@ export async function openCluster(t, settings = {}) {
   reserve(t, async (checkErrors) => {
     if (!t.passed) return resetAndCheck(checkErrors);
     // If a check fails, the reservation remains, and the next test discards the browser.
-    checkErrors();
     const use = await shared.loaded.evaluate(() => ({ url: location.href, hadInput: window.hadInput }));
+    checkErrors();
     assert.deepEqual(use, { url: CORACLE_URL, hadInput: false }, "the test has changed the shared page");
     shared.test = undefined;
   });
