@@ -28,7 +28,7 @@ use crate::bench::Bench;
 use crate::{MINUTE_MS, for_each_step, is_verbose, sample};
 
 const ANSWERS: &str = "tests/answers";
-/// The wrong answers that goals once accepted.
+/// Wrong answers that try to reach a goal without doing the task. They are always played.
 const SHORTCUTS: &str = "tests/answers/shortcuts";
 /// Each step has at least this number of right answers, and of wrong ones.
 const ANSWERS_MIN: usize = 3;
