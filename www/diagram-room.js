@@ -1,57 +1,55 @@
-// Finds places for the labels of the space-time diagram, where they cover no label and no arrow.
+// Places the labels of the space-time diagram so that they overlap neither each other nor an arrow.
 
 /**
- * @typedef {{ x1: number, y1: number, x2: number, y2: number }} Arrow it never points left
+ * @typedef {{ x1: number, y1: number, x2: number, y2: number }} Arrow
  * @typedef {{ left: number, right: number }} Span
+ * @typedef {Span & { top: number, bottom: number }} Box
  */
 
-/** How far a text reaches above and below its baseline. */
-const ASCENT = 10;
-const DESCENT = 2;
-/** The free space beside a label, which includes the head of an arrow. */
-const GAP = 3;
+/** The horizontal clearance between two labels, and between a label and an arrow. */
+const [LABEL_GAP, ARROW_GAP] = [8, 3];
 
 /**
- * Where an arrow crosses a row of text; nothing if it does not.
- * @type {(arrow: Arrow, baseline: number) => Span[]}
+ * Where an arrow crosses a horizontal band; nothing if it does not.
+ * @type {(arrow: Arrow, top: number, bottom: number) => Span[]}
  */
-function crossing({ x1, y1, x2, y2 }, baseline) {
-  const top = Math.max(Math.min(y1, y2), baseline - ASCENT);
-  const bottom = Math.min(Math.max(y1, y2), baseline + DESCENT);
-  if (top >= bottom) return [];
-  const ends = [top, bottom].map((y) => x1 + ((x2 - x1) * (y - y1)) / (y2 - y1));
-  return [{ left: Math.min(...ends), right: Math.max(...ends) }];
+function crossing({ x1, y1, x2, y2 }, top, bottom) {
+  const ends = [Math.max(Math.min(y1, y2), top), Math.min(Math.max(y1, y2), bottom)];
+  if (ends[0] >= ends[1]) return [];
+  const places = ends.map((y) => x1 + ((x2 - x1) * (y - y1)) / (y2 - y1));
+  return [{ left: Math.min(...places) - ARROW_GAP, right: Math.max(...places) + ARROW_GAP }];
 }
 
 export class Room {
   /** @type {Arrow[]} */
-  #arrows = [];
-  /** @type {(Span & { y: number })[]} */
-  #labels = [];
-
-  /** @param {Arrow} arrow */
-  addArrow(arrow) {
-    this.#arrows.push(arrow);
-  }
+  arrows = [];
+  /** @type {Box[]} */
+  boxes = [];
 
   /**
-   * Reserves the leftmost free place that begins between `first` and `last`, at the first of the
-   * baselines that has one.
-   * @param {{ first: number, last: number, heights: number[], width: number }} wanted
+   * Reserves the free place within `bounds` whose left edge is nearest to `wanted`, and returns that
+   * edge, or `undefined` if there is none. An opaque label may cover arrows.
+   * @type {(wanted: number, width: number, bounds: Box, isOpaque?: boolean) => number | undefined}
    */
-  take({ first, last, heights, width }) {
-    const arrows = this.#arrows.filter(({ x1, x2 }) => x2 > first - GAP && x1 < last + width + GAP);
-    for (const y of heights) {
-      const labels = this.#labels.filter((it) => it.right > first - GAP && Math.abs(it.y - y) < ASCENT + DESCENT);
-      const taken = [...labels, ...arrows.flatMap((arrow) => crossing(arrow, y))];
-      let left = first;
-      for (const span of taken.sort((one, other) => one.left - other.left)) {
-        if (span.left < left + width + GAP) left = Math.max(left, span.right + GAP);
-      }
-      if (left > last) continue;
-      this.#labels.push({ left, right: left + width, y });
-      return { left, y };
+  take(wanted, width, { left, right, top, bottom }, isOpaque = false) {
+    if (right - left < width) return undefined;
+    const taken = [
+      ...this.boxes
+        .filter((it) => it.top < bottom && it.bottom > top)
+        .map((it) => ({ left: it.left - LABEL_GAP, right: it.right + LABEL_GAP })),
+      ...(isOpaque ? [] : this.arrows)
+        .filter((it) => it.x2 + ARROW_GAP > left && it.x1 - ARROW_GAP < right)
+        .flatMap((it) => crossing(it, top, bottom)),
+      { left: right, right: Infinity },
+    ].sort((one, other) => one.left - other.left);
+    let [best, start] = [Infinity, left];
+    for (const span of taken) {
+      const place = Math.max(start, Math.min(wanted, span.left - width));
+      if (span.left - start >= width && Math.abs(place - wanted) < Math.abs(best - wanted)) best = place;
+      start = Math.max(start, span.right);
     }
-    return undefined;
+    if (best === Infinity) return undefined;
+    this.boxes.push({ left: best, right: best + width, top, bottom });
+    return best;
   }
 }

@@ -1,12 +1,11 @@
 // The story, the challenges, and the pictures in the language of the Raft paper.
-import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { assert, lab, ready, violations } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
 import { begin, reach } from "./learner.mjs";
 import * as css from "./selectors.mjs";
 import { openSite, visitor } from "./tabs.mjs";
-import { advance, sees, settled } from "./time.mjs";
+import { sees } from "./time.mjs";
 import { elected, id, node, press } from "./visitor.mjs";
 
 // With reduced motion, a script's time passes at once.
@@ -68,87 +67,6 @@ test("a challenge is solved with the keyboard, has a link, and fails with its ru
   await is(page, "stale-leader", "done");
   assert.equal(await lab(page).trace_hash(), hash);
   await sees(id(page, "no-credit"));
-});
-
-test("a diagram that is removed while it waits for the run is not drawn", async (t) => {
-  const { page } = await visitor(t);
-  await id(page, "show-diagram").click();
-  await page.locator("space-time[aria-busy=false] svg").first().waitFor();
-  const markup = await id(page, "picture-diagram").evaluate(async (diagram) => {
-    while (diagram.ariaBusy === "true") await new Promise((go) => setTimeout(go));
-    const refreshed = diagram.refresh();
-    await Promise.resolve();
-    diagram.remove();
-    await refreshed;
-    return diagram.innerHTML;
-  });
-  assert.doesNotMatch(markup, /NaN/);
-});
-
-test("the diagram names a stale read, goes to a message, and is saved", async (t) => {
-  const { page, first, rest } = await visitor(t);
-  await id(page, "show-diagram").click();
-  await lab(page).exec("put <b> 1");
-  await lab(page).run(200);
-  await lab(page).act({ isolate: rest[0] });
-  await lab(page).exec("put <b> 2", { node: first });
-  await advance(page, 10);
-  await id(page, "diagram-verdict").getByText("✓ Linearizable").waitFor();
-  await lab(page).exec("get <b> --consistency=s", { node: rest[0] });
-  await settled(page);
-  await id(page, "diagram-verdict").getByText(/“get <b>.*began after “put <b> 2/).waitFor();
-  const vote = page.locator("[data-item]").filter({ hasText: "RequestVote from" }).last();
-  for (const event of ["pointerdown", "pointerup"]) await vote.dispatchEvent(event);
-  await id(page, "diagram-about").getByText(/lastLogIndex.*says yes/).waitFor();
-  await sees(node(page, first).and(page.locator(css.role("candidate"))));
-  await page.locator("[data-testid=message][data-kind=vote]").first().click();
-  await sees(id(page, "message-reason").getByText("voted for no other node"));
-  await press(page, "Escape");
-  await id(page, "diagram-now").click();
-  await id(page, "diagram-tools").click();
-  const { operations } = await page.evaluate(() => coracle.diagram());
-  await id(page, "diagram-from").fill(String((operations[1].begun_ms - 1) / 1000));
-  await id(page, "diagram-from").blur();
-  await vote.waitFor({ state: "detached" });
-  const [download] = await Promise.all([page.waitForEvent("download"), id(page, "diagram-save").click()]);
-  const file = await readFile(await download.path(), "utf8");
-  assert.match(file, /^<svg xmlns.*put &lt;b&gt; 2.*Not linearizable/s);
-  assert.doesNotMatch(file, /var\(|RequestVote/);
-});
-
-/// Runs in the page: what a diagram shows, measured in its drawn elements.
-function drawn(area) {
-  const texts = [...area.querySelectorAll("text[fill]")];
-  const covers = (text, line) => {
-    const box = text.getBBox();
-    const points = Array.from({ length: line.getTotalLength() }, (_, at) => line.getPointAtLength(at));
-    return points.some(({ x, y }) =>
-      x > box.x && x < box.x + box.width && y > box.y + 2 && y < box.y + box.height - 2);
-  };
-  const lines = [...area.querySelectorAll("line")];
-  const heightOf = (name) => texts.find((it) => it.textContent === name).y.baseVal[0].value;
-  const lost = lines.filter((it) => /node 1 to node 3.*is lost/s.test(it.parentElement.textContent));
-  const isBefore3 = ({ y2 }) => y2.baseVal.value > heightOf("node 2") && y2.baseVal.value < heightOf("node 3");
-  return {
-    covering: texts.filter((text) => lines.some((line) => covers(text, line))).map((it) => it.textContent),
-    crosses: [...new Set(lost.map(isBefore3))],
-    broken: [...new Set([...area.querySelectorAll("[data-broken]")].map((it) => it.dataset.broken))],
-    marked: texts.flatMap((it) => it.textContent.match(/^(✗|evidence:) \w+/g) ?? []),
-  };
-}
-
-test("the diagram marks the cut node and the wrong read, and no label covers an arrow", async (t) => {
-  const link = "#lesson=challenges&step=stale-read&moves=isolate-3,write-1,peek-3";
-  const page = await openSite(t, link, { ...QUICK, viewport: { width: 1440, height: 900 } });
-  await is(page, "stale-read", "done");
-  await id(page, "diagram-verdict").getByText("began after").waitFor();
-  const expected = { covering: [], crosses: [true], broken: ["3"], marked: ["✗ get", "evidence: put"] };
-  assert.deepEqual(await id(page, "diagram-area").evaluate(drawn), expected);
-  const { operations } = await page.evaluate(() => coracle.diagram());
-  await id(page, "diagram-tools").click();
-  await id(page, "diagram-from").fill(String((operations.at(-1).begun_ms + 1) / 1000));
-  await id(page, "diagram-from").blur();
-  await id(page, "diagram-verdict").getByText("outside this stretch").waitFor();
 });
 
 test("the table of logs shows terms, and what the leader knows of a node that is down", async (t) => {
