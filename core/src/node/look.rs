@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::Node;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
+use crate::api::mvccpb::Event;
 use crate::error::{Code, Error};
 use crate::lease::LeaseView;
 use crate::raft::types::AsyncRuntime;
@@ -18,6 +19,14 @@ impl<R: AsyncRuntime> Node<R> {
         // A damaged store stops the member when a client reads it, not here.
         let found = found.map_err(|fatal| Error::Other(Code::Internal, fatal.to_string()))??;
         Ok((found, view.compact_revision().max(0)))
+    }
+
+    /// Returns a change of `revision`: its last one, unless it has very many. Returns `None` if
+    /// that has been compacted or cannot be read.
+    pub fn look_at_change(&self, revision: i64) -> Option<Event> {
+        const SEARCHED: u32 = 128;
+        let mut events = self.state.store.events_of(revision, 0..SEARCHED).ok()?.ok()?;
+        events.pop().map(|it| it.event)
     }
 
     pub fn has_user(&self, name: &str) -> bool {

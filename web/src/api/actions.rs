@@ -4,7 +4,7 @@ use coracle_lab::protocol::Action;
 use serde_json::Value;
 
 /// All actions that `act` accepts, each with an example of its value.
-const ACTIONS: [(&str, &str); 29] = [
+const ACTIONS: [(&str, &str); 30] = [
     ("crash", "2"),
     ("restart", "2"),
     ("pause", "2"),
@@ -26,6 +26,7 @@ const ACTIONS: [(&str, &str); 29] = [
     ("partition", "[[1, 2], [3]]"),
     ("network", r#"{"delay_ms": 10, "jitter_ms": 4, "loss": 0.1, "duplicate": 0}"#),
     ("heal", "true"),
+    ("heal_network", "true"),
     ("add_node", "true"),
     ("add_learner", "true"),
     ("promote", "4"),

@@ -133,6 +133,7 @@ impl Conductor {
             Action::Partition(groups) => self.partition(&groups),
             Action::Network(change) => self.links.change_all(&change)?,
             Action::Heal(_) => self.heal(),
+            Action::HealNetwork(_) => self.links.heal(),
             Action::AddNode(_) => self.add_node(true, |node| Operation::Add { node }),
             Action::AddLearner(_) => self.add_node(false, |node| Operation::Add { node }),
             Action::AddVoter(_) => self.add_node(false, |node| Operation::AddVoter { node }),

@@ -11,7 +11,7 @@ use crate::looks::activity::{Comparison, KeyRange, Operand, Operator};
 const LABEL_BYTES: usize = 80;
 
 /// A key or a value as a short text.
-pub(super) fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     match bytes.get(..LABEL_BYTES).filter(|_| bytes.len() > LABEL_BYTES) {
         Some(start) => format!("{}…", String::from_utf8_lossy(start)),
         None => String::from_utf8_lossy(bytes).into_owned(),

@@ -23,7 +23,7 @@ mod entry_labels;
 mod experiment;
 mod history;
 mod journal;
-mod labels;
+pub(crate) mod labels;
 mod lesson;
 mod logs;
 mod looks;
@@ -170,6 +170,8 @@ pub struct Conductor {
     lesson_calls: LessonCalls,
     looks: Looks,
     checker: Checker,
+    /// See [`Lab::highest_commit`](crate::protocol::Lab::highest_commit).
+    highest_commit: u64,
     reports: Vec<Report>,
     /// Whether the experiment has begun, or a speed was chosen, since the last frame.
     owes_frame: bool,
@@ -231,6 +233,7 @@ impl Conductor {
             clients: Clients::default(),
             operations: Vec::new(),
             cancel_changes: None,
+            highest_commit: 0,
             self_healing: false,
             links: Links::new(seed, boot.settings.network),
             rules: rules::Rules::default(),

@@ -108,6 +108,7 @@ impl NodeState {
         self.next = None;
         self.inputs.clear();
         self.status.election = None;
+        self.status.stall = None;
         self.status.role = Role::Follower;
         self.status.leader = None;
     }
@@ -161,6 +162,8 @@ impl NodeState {
             applied: status.applied,
             revision: status.revision,
             election: status.election,
+            stall: status.stall,
+            last_write: status.last_write.as_deref().filter(|_| !self.disk_lost).cloned(),
             votes: match of_this_term(self.votes.0) {
                 true => self.votes.1.clone(),
                 false => Vec::new(),

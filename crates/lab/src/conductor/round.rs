@@ -363,6 +363,7 @@ impl Conductor {
                 continue;
             }
             state.next = next;
+            self.highest_commit = self.highest_commit.max(status.commit);
             if status.store_hash.is_some() || state.condition == Condition::Starting {
                 self.hashes.remove(&node);
             }

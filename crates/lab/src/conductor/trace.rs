@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use coracle_core::trace::Event;
+use coracle_core::trace::{Event, Role};
 use sha2::{Digest, Sha256};
 
 use crate::protocol::{Record, What};
@@ -18,10 +18,12 @@ const KEPT: usize = 500;
 #[derive(Default)]
 pub(super) struct Trace {
     hash: Sha256,
-    /// The visitor's actions and violations that `fresh` had no room for.
+    /// The actions, violations and milestones that `fresh` had no room for.
     notable: VecDeque<Record>,
     fresh: VecDeque<Record>,
     omitted: u64,
+    /// The revision of the last write that has left `fresh`.
+    revision: i64,
     /// Whether a record since the last frame is about something else than a message.
     pub(super) has_events: bool,
 }
@@ -41,13 +43,20 @@ impl Trace {
         if self.fresh.len() <= KEPT {
             return;
         }
-        let oldest = self.fresh.pop_front();
-        let is_notable = |record: &Record| {
-            matches!(record.what, What::Acted(_) | What::Failed(_) | What::Violation(_))
+        let Some(oldest) = self.fresh.pop_front() else { return };
+        // The timeline marks elections and writes. They leave room for the actions.
+        let room = match oldest.what {
+            What::Acted(_) | What::Failed(_) | What::Violation(_) => 2 * KEPT,
+            What::Node(Event::Role { role: Role::Leader, .. }) => KEPT,
+            What::Node(Event::Applied { revision, .. }) if revision > self.revision.max(1) => {
+                self.revision = revision;
+                KEPT
+            }
+            _ => 0,
         };
-        match oldest.filter(is_notable) {
-            Some(record) if self.notable.len() < KEPT => self.notable.push_back(record),
-            _ => self.omitted += 1,
+        match self.notable.len() < room {
+            true => self.notable.push_back(oldest),
+            false => self.omitted += 1,
         }
     }
 

@@ -77,6 +77,7 @@ impl Conductor {
             election_ms: self.boot.settings.election_ms,
             violations: self.checker.violations.clone(),
             set_up: self.recorder.as_ref().map_or(0, |recorder| recorder.entries.set_up),
+            highest_commit: self.highest_commit,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use coracle_core::api::etcdserverpb::{AlarmType, Member, MemberListRequest, RangeRequest};
 use coracle_core::api::mvccpb::KeyValue;
+use coracle_core::api::mvccpb::event::EventType;
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::lease::LeaseView;
@@ -9,8 +10,10 @@ use futures_util::FutureExt;
 use sha2::{Digest, Sha256};
 
 use super::{LabNode, NodeProcess, TAG};
+use crate::conductor::labels;
 use crate::looks::history::{History, REVISIONS};
 use crate::looks::{Key, Keys, KeysOf, Lease, Leases, Look, Seen, Watches};
+use crate::protocol::LastWrite;
 
 /// The maximum number of present keys in a [`History`], and of bytes in one of its values.
 const HISTORY_KEYS: i64 = 60;
@@ -35,6 +38,25 @@ impl NodeProcess {
     pub fn proposals_pending(&self) -> Option<u64> {
         let node = self.shared.lock().node.clone()?;
         Some(self.executor.enter(TAG, || node.info().proposals_pending))
+    }
+
+    /// Updates `last_write` if the revision has changed. It spawns no task, which could change the
+    /// course of a seeded run.
+    pub(super) fn read_last_write(&mut self) {
+        // The simulator corrupts the files of running nodes, so a read could change what a node
+        // has cached. It displays nothing.
+        let is_shown = self.setup.as_ref().is_some_and(|it| !it.tuning.loses_unsynced);
+        let Some(node) = self.shared.lock().node.clone().filter(|_| is_shown) else { return };
+        let revision = node.progress().revision;
+        if std::mem::replace(&mut self.written, revision) == revision {
+            return;
+        }
+        let change = self.executor.enter(TAG, || node.look_at_change(revision));
+        self.last_write = change.and_then(|event| {
+            let is_put = event.r#type() == EventType::Put;
+            let KeyValue { key, value, .. } = event.kv?;
+            Some(LastWrite { key: labels::text(&key), value: is_put.then(|| labels::text(&value)) })
+        });
     }
 
     /// Answers a look that only the node can answer.

@@ -15,6 +15,7 @@ mod passwords;
 mod platform;
 mod rpc;
 mod tamper;
+mod timer;
 mod unsynced;
 mod watchers;
 
@@ -33,7 +34,7 @@ use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartE
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use coracle_core::sync::Mutex;
-use coracle_core::trace::{Event, Note, Role};
+use coracle_core::trace::{Event, Note};
 use coracle_core::wal::WalOptions;
 use futures_channel::oneshot;
 use prost::Message;
@@ -47,12 +48,13 @@ pub(crate) use self::platform::member_url;
 pub use self::platform::number_at;
 use self::rpc::Calls;
 use self::tamper::{keep_copy, tamper};
+use self::timer::Timer;
 use self::unsynced::Unsynced;
 use crate::conductor::is_client;
 use crate::looks::Watch;
 use crate::protocol::{
-    Body, ClientCall, DiskFaults, Fault, Input, Nanos, NodeNumber, NodeSetup, NodeStatus, Packet,
-    Refusal, StepInput, StepOutput, Stopped, Tamper,
+    Body, ClientCall, DiskFaults, Fault, Input, LastWrite, Nanos, NodeNumber, NodeSetup,
+    NodeStatus, Packet, Refusal, StepInput, StepOutput, Stopped, Tamper,
 };
 
 /// The node that runs in a process.
@@ -85,6 +87,9 @@ pub struct NodeProcess {
     clock: Clock,
     setup: Option<NodeSetup>,
     calls: Calls,
+    last_write: Option<LastWrite>,
+    /// The revision for which `last_write` was read.
+    written: i64,
 }
 
 /// What the node's tasks share with the process.
@@ -127,10 +132,7 @@ pub(crate) struct State {
     pub(crate) watches: BTreeMap<(NodeNumber, u64, i64), Watch>,
     stopped: Option<Stopped>,
     store_hash: Option<u32>,
-    /// When the election timer was last restarted: the node heard its leader, or granted a vote.
-    heard: Option<Nanos>,
-    election_timeout_ms: u64,
-    leads: bool,
+    pub(crate) timer: Timer,
     /// Since when entries have waited without any commit, and the index of the last one.
     uncommitted: Option<(Nanos, u64)>,
 }
@@ -170,19 +172,7 @@ impl coracle_core::trace::Listener for Shared {
     fn event(&self, event: Event) {
         let mut state = self.lock();
         let now = state.now;
-        if let Event::ElectionTimeout { millis } = event {
-            state.heard = Some(now);
-            state.election_timeout_ms = millis;
-        }
-        if let Event::Role { role, term, .. } = event {
-            if std::mem::replace(&mut state.leads, role == Role::Leader) {
-                state.heard = Some(now);
-            }
-            // No timer runs while votes are counted. In term 1, members only begin as candidates.
-            if role == Role::Candidate && term > 1 {
-                state.heard = None;
-            }
-        }
+        state.timer.follow(&event, now);
         state.uncommitted = match (&event, state.uncommitted) {
             (Event::Note(Note::Entry { index, .. }), before) => {
                 Some((before.map_or(now, |(since, _)| since), *index))
@@ -220,6 +210,8 @@ impl NodeProcess {
             clock: Clock::default(),
             setup: None,
             calls: Calls::default(),
+            last_write: None,
+            written: 0,
         }
     }
 
@@ -328,6 +320,7 @@ impl NodeProcess {
     fn start(&mut self, at: Nanos, setup: NodeSetup) {
         self.executor = Executor::new(setup.seed);
         self.clock = Clock::starting_at(at);
+        self.written = 0;
         {
             let mut state = self.shared.lock();
             state.disk = setup.disk;
@@ -452,13 +445,15 @@ impl NodeProcess {
             let answer = coracle_step_node::handle_peer(&node, member, request).await;
             if restarts_timer && platform::accepted(&answer) {
                 let mut state = shared.lock();
-                state.heard = Some(state.now);
+                let now = state.now;
+                state.timer.restart(now);
             }
             shared.send(from, Body::PeerAnswer { call, data: answer.encode_to_vec() });
         });
     }
 
     fn output(&mut self) -> StepOutput {
+        self.read_last_write();
         let status = self.status();
         let next = self.next_timer();
         let mut state = self.shared.lock();
@@ -490,7 +485,9 @@ impl NodeProcess {
             commit: progress.committed,
             applied: progress.applied,
             revision: progress.revision,
-            election: self.election(&state, progress.role),
+            election: state.timer.span(&self.clock, state.now),
+            stall: state.timer.stall(),
+            last_write: self.last_write.clone().map(Box::new),
             disk_busy_until: self.clock.global(state.sync_ends),
             uncommitted_since: state.uncommitted.map(|(since, _)| since),
             refusal: node.put_refusal().map(|error| match error {
@@ -500,16 +497,6 @@ impl NodeProcess {
             stopped,
             store_hash,
         }
-    }
-
-    /// When the member began to wait for its leader, and when it will stand for election.
-    fn election(&self, state: &State, role: Role) -> Option<(Nanos, Nanos)> {
-        if matches!(role, Role::Leader | Role::Learner) {
-            return None;
-        }
-        let heard = state.heard?;
-        let wait = Duration::from_millis(state.election_timeout_ms);
-        Some((heard, self.clock.global(self.clock.local(heard) + wait)))
     }
 }
 

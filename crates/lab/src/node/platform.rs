@@ -154,6 +154,11 @@ impl Transport for LabTransport {
             let (sender, answer) = oneshot::channel();
             let call = {
                 let mut state = shared.lock();
+                // A restarted node also probes the other logs, with pre-votes for term 0.
+                if matches!(&request.request, Some(Request::PreVote(it)) if it.vote.as_ref().is_some_and(|vote| vote.term > 0))
+                {
+                    state.timer.await_pre_votes();
+                }
                 state.next_call += 1;
                 let call = state.next_call;
                 state.waiting.insert(call, (number, sender));

@@ -107,6 +107,9 @@ pub enum Action {
     DamageDisk(NodeNumber),
     /// Makes the network or the disks defeat one of Raft's rules for the rest of the run.
     RuleOff(Rule),
+    /// For visitors too: mends all links and removes their own settings. Unlike [`Action::Heal`],
+    /// it leaves nodes, disks and clocks alone.
+    HealNetwork(bool),
 }
 
 /// A rule of Raft. The nodes still follow it, so only its effect can be switched off.

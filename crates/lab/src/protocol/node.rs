@@ -115,6 +115,8 @@ pub struct NodeStatus {
     pub applied: u64,
     pub revision: i64,
     pub election: Option<(Nanos, Nanos)>,
+    pub stall: Option<super::Stall>,
+    pub last_write: Option<Box<super::LastWrite>>,
     pub disk_busy_until: Nanos,
     pub uncommitted_since: Option<Nanos>,
     pub refusal: Option<Refusal>,

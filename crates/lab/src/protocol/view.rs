@@ -25,6 +25,9 @@ pub struct Lab {
     pub violations: Vec<String>,
     /// The entries before this index only set the cluster up.
     pub set_up: u64,
+    /// The highest commit index that a node has reached since the last restore or forced bootstrap.
+    /// A node's own commit index can be lower after a restart.
+    pub highest_commit: u64,
 }
 
 impl Lab {
@@ -79,6 +82,9 @@ pub struct NodeView {
     pub revision: i64,
     /// When it last heard its leader (or its timer began), and when it will stand for election.
     pub election: Option<(Nanos, Nanos)>,
+    pub stall: Option<Stall>,
+    /// `None` if its store is empty, or if the change has been compacted.
+    pub last_write: Option<LastWrite>,
     /// The nodes that granted it a vote in its current term.
     pub votes: Vec<NodeNumber>,
     /// The member for which it voted in its current term.
@@ -104,6 +110,23 @@ pub struct NodeView {
     pub followers: Vec<FollowerView>,
     /// Whether it waits until the cluster accepts it as a member.
     pub is_joining: bool,
+}
+
+/// Why a node without a leader does not campaign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stall {
+    /// It was the leader of its term, and has no election timer until a majority responds.
+    SteppedDown,
+    /// It waits for a majority to respond to its pre-votes.
+    PreVote,
+}
+
+/// The latest change of a node's store. Long keys and values are truncated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastWrite {
+    pub key: String,
+    /// `None` if the key was deleted.
+    pub value: Option<String>,
 }
 
 /// A leader's `nextIndex` and `matchIndex` for a follower, as its messages and their answers show.

@@ -80,6 +80,35 @@ pub enum Kind {
     Other,
 }
 
+/// The key of a `put` that has no value among its arguments, and so reads it from standard input.
+pub fn put_without_value(line: &str) -> Option<String> {
+    let words = split_words(line).ok()?;
+    if coracle_ctl::command_names(&words) != ["put"] {
+        return None;
+    }
+    let root = coracle_ctl::outline();
+    let put = root.commands.iter().find(|command| command.name == "put")?;
+    let takes_value = |word: &str| {
+        let mut flags = root.flags.iter().chain(&put.flags).filter(|flag| flag.takes_value);
+        flags.any(|flag| {
+            word.strip_prefix("--") == Some(flag.name)
+                || flag.short.is_some_and(|short| word == format!("-{short}"))
+        })
+    };
+    let mut words = words.into_iter();
+    let mut arguments = Vec::new();
+    while let Some(word) = words.next() {
+        match word.as_str() {
+            "--" => arguments.extend(words.by_ref()),
+            "--ignore-value" | "--ignore-value=true" | "--help" | "-h" => return None,
+            flag if takes_value(flag) => _ = words.next(),
+            flag if flag.starts_with('-') && flag.len() > 1 => {}
+            _ => arguments.push(word),
+        }
+    }
+    <[String; 2]>::try_from(arguments).ok().map(|[_put, key]| key)
+}
+
 impl Kind {
     /// The kind of a command line, which may begin with global flags.
     pub fn of(line: &str) -> Kind {

@@ -18,7 +18,7 @@ const EXAMPLE: &str = "a list of commands, such as `put /a 1`, and of actions, s
 /// The actions of `window.coracle.act`, with a letter for each part of their values: N a node, F a
 /// number, B true or false, T true, O changes of a network, G groups of nodes, X a fault, C a
 /// client, R a rule.
-const ACTIONS: [(&str, &str, &str); 29] = [
+const ACTIONS: [(&str, &str, &str); 30] = [
     ("crash", "N", "leader"),
     ("restart", "N", "old-leader"),
     ("pause", "N", "leader"),
@@ -40,6 +40,7 @@ const ACTIONS: [(&str, &str, &str); 29] = [
     ("partition", "G", "[[leader], [follower, other-follower]]"),
     ("network", "O", "{delay_ms: 100}"),
     ("heal", "T", "true"),
+    ("heal_network", "T", "true"),
     ("add_node", "T", "true"),
     ("add_learner", "T", "true"),
     ("promote", "N", "4"),

@@ -121,6 +121,7 @@ impl Conductor {
         self.add_machine(node);
         self.stop_node(node);
         if is_forced {
+            self.highest_commit = 0;
             self.begin_new_cluster(&[node]);
         }
         let state = self.node(node);

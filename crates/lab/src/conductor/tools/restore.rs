@@ -43,6 +43,7 @@ impl Conductor {
         let images: Result<Vec<_>, _> = restored.iter().copied().map(image).collect();
         let images = images.map_err(|error| error.to_string())?;
         self.begin_new_cluster(&members);
+        self.highest_commit = 0;
         let mut printed = String::new();
         for (node, image) in restored.into_iter().zip(images) {
             self.add_machine(node);

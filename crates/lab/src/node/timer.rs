@@ -1,0 +1,74 @@
+//! Reconstructs a node's election timer from its events and messages, for display only.
+
+use std::time::Duration;
+
+use coracle_core::trace::{Event, Role};
+
+use super::clock::Clock;
+use crate::protocol::{Nanos, Stall};
+
+/// A node notices its timeout at its next poll. A timer that is overdue by more than this fraction
+/// of its duration is not what the node is waiting for.
+const GRACE_DIVISOR: u64 = 10;
+
+#[derive(Default)]
+pub(crate) struct Timer {
+    /// When the node last heard its leader or granted a vote.
+    restarted: Option<Nanos>,
+    timeout: Duration,
+    role: Role,
+    term: u64,
+    stall: Option<Stall>,
+}
+
+impl Timer {
+    pub(super) fn follow(&mut self, event: &Event, now: Nanos) {
+        match *event {
+            Event::ElectionTimeout { millis } => {
+                self.timeout = Duration::from_millis(millis);
+                self.restart(now);
+            }
+            Event::Role { role, term, .. } => {
+                let has_led = self.role == Role::Leader || self.stall == Some(Stall::SteppedDown);
+                let has_stepped_down = has_led && role == Role::Follower && term == self.term;
+                self.stall = has_stepped_down.then_some(Stall::SteppedDown);
+                if has_led {
+                    self.restarted = Some(now);
+                }
+                // No timer runs while votes are counted. In term 1, members only start as
+                // candidates.
+                if role == Role::Candidate && term > 1 {
+                    self.restarted = None;
+                }
+                (self.role, self.term) = (role, term);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn restart(&mut self, now: Nanos) {
+        self.restarted = Some(now);
+        self.stall.take_if(|stall| *stall == Stall::PreVote);
+    }
+
+    /// The node has asked for a pre-vote in order to campaign.
+    pub(super) fn await_pre_votes(&mut self) {
+        if self.role != Role::Leader {
+            self.stall.get_or_insert(Stall::PreVote);
+        }
+    }
+
+    pub(super) fn stall(&self) -> Option<Stall> {
+        self.stall
+    }
+
+    /// When the timer was restarted and when it expires, if it is running.
+    pub(super) fn span(&self, clock: &Clock, now: Nanos) -> Option<(Nanos, Nanos)> {
+        if matches!(self.role, Role::Leader | Role::Learner) || self.stall.is_some() {
+            return None;
+        }
+        let start = self.restarted?;
+        let end = clock.global(clock.local(start) + self.timeout);
+        (now <= end + end.saturating_sub(start) / GRACE_DIVISOR).then_some((start, end))
+    }
+}
