@@ -3,32 +3,33 @@
 use yew::prelude::*;
 
 use crate::classroom::Classroom;
+use crate::classroom::goals::GoalBar;
 use crate::classroom::homework::Recording;
-use crate::classroom::state::View;
 use crate::components::banners::Banners;
-use crate::components::client_panel::ClientPanel;
 use crate::components::consent::Consent;
-use crate::components::dock::Dock;
-use crate::components::experiment::Experiment;
 use crate::components::explained::Explanation;
-use crate::components::faults::Faults;
-use crate::components::feed::FeedPanel;
 use crate::components::header::Header;
 use crate::components::help::Help;
-use crate::components::inspector::Inspector;
 use crate::components::popover::Popover;
 use crate::components::replaying::Replaying;
 use crate::components::stage::Stage;
-use crate::components::stores::Stores;
-use crate::components::tabs::tabs;
 use crate::components::terminal::Terminal;
-use crate::components::time_bar::TimeBar;
-use crate::components::timeline::Timeline;
+use crate::dom::{self, layout};
 use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::state::Tab;
+use crate::laboratory::client::{ActionBar, ClientBar};
+use crate::laboratory::guide::GuidePanel;
+use crate::laboratory::side_panel::SidePanel;
+use crate::laboratory::time_bar::TimeBar;
+use crate::laboratory::views::Views;
+use crate::laboratory::{self, NeedsCluster};
+use crate::state::{Msg, State};
 use crate::words::labels;
-use crate::{dom, paint, pictures};
+use crate::{paint, pictures};
 
+const PAGE: &str = "page";
+/// On this event of the window, the site discards all its state except the cluster and the stored
+/// preferences, and shows its address anew. Browser tests share one loaded page that way.
+const RESET: &str = "coracle-reset";
 const ROOT: &str = "app";
 
 /// Shows the laboratory.
@@ -51,6 +52,17 @@ fn App() -> Html {
         visitor.choose_first_view();
         visitor
     });
+    let resets = use_state(|| 0);
+    use_effect_with(*resets, {
+        let (visitor, resets) = ((*visitor).clone(), resets.clone());
+        move |&count| {
+            let listener = dom::Listener::new(dom::window().into(), RESET, move |_| {
+                visitor.reset();
+                resets.set(count + 1);
+            });
+            move || drop(listener)
+        }
+    });
     use_effect_with((), {
         let visitor = (*visitor).clone();
         move |()| {
@@ -67,91 +79,88 @@ fn App() -> Html {
     });
     html! {
         <ContextProvider<Visitor> context={(*visitor).clone()}>
-            <Page />
+            <Page key={*resets} />
         </ContextProvider<Visitor>>
     }
 }
 
+/// A lesson and the laboratory share this structure, so that the terminal keeps its history and its
+/// queue when the learner switches between them.
 #[component]
 fn Page() -> Html {
     let visitor = use_visitor();
-    let (tab, side, is_over) =
-        use_slice((), |state, ()| (state.tab, state.side, state.fatal.is_some()));
-    let (classroom, is_focused, has_terminal) = use_slice((), |state, ()| {
-        (state.classroom.layout(), state.is_focused(), state.controls().terminal)
-    });
-    // With each step of a lesson, all panels forget their fields and choices.
+    let class = use_slice((), |state, ()| layout_classes(state));
+    let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
+    // With each step of a lesson, the terminal forgets its input.
     let attempt = use_slice((), |state, ()| state.classroom.attempt);
-    // The actions in the picture can wait for the nodes of a story, but the other tools cannot.
-    let is_behind = use_slice((), |state, ()| state.playback().is_some());
-    let is_laboratory = use_slice((), |state, ()| state.classroom.view == View::Closed);
-    let panel = |of: Tab, content: Html| {
-        let mut class = classes!("panel", format!("panel-{}", of.id()));
-        class.extend((tab == of).then_some("is-tab"));
-        class.extend((side == of).then_some("is-side"));
-        let id = format!("panel-{}", of.id());
-        // After the engine has ended, events can still be read and filtered.
-        let content = if matches!(of, Tab::Feed | Tab::Keys) {
-            content
-        } else {
-            controls(is_over || is_behind && of != Tab::Inspect, content)
-        };
-        html! {
-            <section key={format!("{id}-{attempt}")} {id} {class} tabindex="-1"
-                aria-label={of.name()}>
-                { content }
-            </section>
-        }
-    };
-    let mut panels =
-        vec![panel(Tab::Inspect, html! { <><Popover /> if !is_focused { <Inspector /> }</> })];
-    if !is_focused {
-        panels.push(panel(Tab::Client, html! { <ClientPanel /> }));
-        panels.push(panel(Tab::Faults, html! { <Faults /> }));
-        panels.push(panel(Tab::Keys, html! { <Stores /> }));
-    }
-    panels.push(panel(Tab::Terminal, html! { <Terminal /> }));
-    panels.extend((!is_focused).then(|| panel(Tab::Feed, html! { <FeedPanel /> })));
-    let mut class =
-        classes!("page", classroom, if is_focused { "is-focused" } else { "has-tools" });
-    class.extend(has_terminal.then_some("has-terminal"));
+    let rows = use_slice((), |state, ()| state.ring().len());
+    use_window_size();
     html! {
-        <div {class}>
-            if !is_focused { { skip_link(&visitor) } }
+        <div id={PAGE} {class} style={format!("--rows:{rows}")}>
+            if is_laboratory { { skip_link(&visitor) } }
             <Header />
             <Banners />
             <Recording />
             <Replaying />
+            if is_laboratory { <GoalBar /> }
             <main class="bench">
-                if !is_focused {
-                    <div class="bench-time">
-                        { controls(is_over || is_behind, html! { <><TimeBar /><Experiment /></> }) }
-                        <Timeline />
-                    </div>
-                }
                 <Classroom />
                 <Stage />
-                if !is_focused { { tabs(&visitor, tab, side) } }
-                <>{ for panels }</>
+                <section id="panel-inspect" class="panel panel-inspect" tabindex="-1"
+                    aria-label={labels::stage::ACTIONS}>
+                    <Popover />
+                </section>
+                if is_laboratory { <Views /><GuidePanel /> }
+                <section key={attempt} class="panel panel-terminal" aria-label={labels::terminal::TITLE}>
+                    <NeedsCluster>
+                        if is_laboratory { <ClientBar /> }
+                        <Terminal />
+                    </NeedsCluster>
+                </section>
+                if is_laboratory { <SidePanel /> }
                 <Explanation />
             </main>
-            if is_laboratory { { controls(is_over, html! { <Dock /> }) } }
+            if is_laboratory { <TimeBar /><ActionBar /> }
             <Help />
             <Consent />
         </div>
     }
 }
 
+fn layout_classes(state: &State) -> Vec<&'static str> {
+    if state.is_laboratory() {
+        return laboratory::layout_classes(state);
+    }
+    let terminal = state.controls().terminal.then_some("has-terminal");
+    let view = state.classroom.layout().iter().copied();
+    ["page", "is-focused"].into_iter().chain(view).chain(terminal).collect()
+}
+
+/// Keeps [`State::window`] up to date.
+#[hook]
+fn use_window_size() {
+    let visitor = use_visitor();
+    // A projector changes the size of the text.
+    let is_projected = use_slice((), |state, ()| state.is_projected);
+    use_effect_with(is_projected, move |is_projected| {
+        dom::project(*is_projected);
+        let watch = dom::SizeWatch::new(PAGE, move |_, _| {
+            let (before, now) = (visitor.store.read().window, layout::window_room());
+            // An on-screen keyboard must not hide the field that has opened it.
+            let is_keyboard = now.width == before.width && now.height < before.height;
+            if now != before && !(is_keyboard && dom::is_at("textarea, input")) {
+                visitor.dispatch(Msg::WindowResized(now));
+            }
+        });
+        move || drop(watch)
+    });
+}
+
 fn skip_link(visitor: &Visitor) -> Html {
     let visitor = visitor.clone();
     let onclick = Callback::from(move |event: MouseEvent| {
         event.prevent_default();
-        visitor.key("t");
+        visitor.focus_terminal();
     });
     html! { <a class="skip" href="#terminal-input" {onclick}>{ labels::header::SKIP }</a> }
-}
-
-/// Controls that need the cluster.
-fn controls(is_disabled: bool, content: Html) -> Html {
-    html! { <fieldset class="controls" disabled={is_disabled}>{ content }</fieldset> }
 }

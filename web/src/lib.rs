@@ -9,6 +9,7 @@
 //! | [`api`] | `window.coracle` |
 //! | [`app`] | the structure of the page |
 //! | [`components`] | the parts of the page |
+//! | [`laboratory`] | the views, menus and panels around the ring in the laboratory |
 //! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
 //! | [`classroom`] | the front page and the lessons |
 //! | [`class`] | what a third program, `web/class`, uses for homework |
@@ -29,6 +30,7 @@ pub mod components;
 pub mod dom;
 mod exercise;
 pub mod hooks;
+mod laboratory;
 mod paint;
 mod pictures;
 mod shapes;

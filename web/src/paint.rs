@@ -2,7 +2,7 @@
 //! the popover. This happens before each repaint and without Yew, which would compare the whole
 //! page sixty times a second.
 
-use coracle_lab::protocol::{Condition, MessageKind, NodeNumber};
+use coracle_lab::protocol::{Condition, MILLISECOND, MessageKind, Nanos, NodeNumber};
 use yew::platform::spawn_local;
 
 use crate::components::popover::{POPOVER, Placer};
@@ -45,7 +45,7 @@ struct Mark {
     start: Point,
     /// Whether a label stands for it. The canvas then has the way that it has come.
     has_tag: bool,
-    /// Whether it is a heartbeat in a picture that omits them beside other messages.
+    /// Whether it is a heartbeat that is omitted beside other messages.
     is_pulse: bool,
 }
 
@@ -123,9 +123,8 @@ impl Painter {
 
     fn paint(&mut self, state: &State, real: f64) {
         let now = state.now(real);
-        let clock = format_clock(now.time / 1000);
-        // Only the tools step through single events, which are microseconds apart.
-        let hidden = if state.is_focused() { " 000".len() } else { 0 };
+        let clock = format_clock(now.time);
+        let hidden = if state.is_compact() { "00".len() } else { 0 };
         dom::set_text(CLOCK, &clock[..clock.len() - hidden]);
         self.read_colors();
         arcs(state, now);
@@ -157,17 +156,17 @@ impl Painter {
         };
         let mut marks = Vec::new();
         let mut tagged: Vec<Tag> = Vec::new();
+        let texts = tags::texts(state);
         for dot in state.dots().into_iter().rev() {
             let flight = &dot.flight;
             let Some(placed) = dot.place(now, ring) else { continue };
             let Some((start, _)) = ring.lane(flight.from, flight.to) else { continue };
-            let tag = Tag::new(state, flight, placed, now, &tagged);
+            let tag = Tag::new(state, flight, placed, now, &tagged, &texts);
             let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
-            // With all tools, each message also has a dot at its exact place.
-            let has_tag = tag.is_some() && !is_heartbeat && state.is_focused();
+            let has_tag = tag.is_some() && !is_heartbeat;
             // A crashed node has its own cross, and needs none for each message that it misses.
             let is_down = state.node(flight.to).is_some_and(|it| it.condition == Condition::Down);
-            if placed.is_lost && is_down && tag.is_none() && state.is_focused() {
+            if placed.is_lost && is_down && tag.is_none() {
                 continue;
             }
             let label = tag.as_ref().filter(|_| has_tag);
@@ -178,7 +177,7 @@ impl Painter {
                 is_picked: picked == Some(flight.id),
                 start,
                 has_tag,
-                is_pulse: is_heartbeat && state.is_focused(),
+                is_pulse: is_heartbeat && picked != Some(flight.id),
             });
             tagged.extend(tag);
         }
@@ -232,10 +231,10 @@ fn arcs(state: &State, now: Moment) {
     }
 }
 
-/// Formats virtual time: minutes, seconds, and groups of three digits.
-pub(crate) fn format_clock(micros: u64) -> String {
-    let (seconds, rest) = (micros / 1_000_000, micros % 1_000_000);
-    format!("{}:{:02}.{:03} {:03}", seconds / 60, seconds % 60, rest / 1000, rest % 1000)
+/// Formats virtual time as minutes, seconds and milliseconds.
+pub(crate) fn format_clock(time: Nanos) -> String {
+    let millis = time / MILLISECOND;
+    format!("{}:{:02}.{:03}", millis / 60_000, millis / 1000 % 60, millis % 1000)
 }
 
 #[cfg(test)]
@@ -243,8 +242,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clock_counts_microseconds() {
-        assert_eq!(format_clock(0), "0:00.000 000");
-        assert_eq!(format_clock(61_234_567), "1:01.234 567");
+    fn the_clock_counts_milliseconds() {
+        assert_eq!(format_clock(0), "0:00.000");
+        assert_eq!(format_clock(61_234_567_000), "1:01.234");
     }
 }

@@ -1,12 +1,12 @@
 //! The messages that travel with a label. Each is a pill with an arrow in its direction.
 
-use coracle_lab::protocol::{Flight, MessageKind};
+use coracle_lab::protocol::{Flight, LinkView, MessageKind};
 use coracle_lessons::symbol::Symbol;
 
 use crate::components::node::term_class;
 use crate::state::State;
-use crate::state::flights::{Moment, Placed};
-use crate::state::geometry::{Geometry, Point, Rect};
+use crate::state::flights::{self, Moment, Placed};
+use crate::state::geometry::{Geometry, LETTER, Point, Rect};
 use crate::words::raft;
 use crate::{dom, shapes};
 
@@ -43,6 +43,7 @@ impl<'a> Tag<'a> {
         placed: Placed,
         now: Moment,
         newer: &[Tag],
+        texts: &[Rect],
     ) -> Option<Tag<'a>> {
         let has_lane = |tag: &Tag| tag.flight.from == flight.from && tag.flight.to == flight.to;
         // In a recording, a lost message stays where it has ended.
@@ -51,22 +52,27 @@ impl<'a> Tag<'a> {
             return None;
         }
         let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
+        // In the laboratory, an entry is known by its colour.
+        let is_append = flight.message.kind == MessageKind::Append;
+        let has_names = state.shows(Symbol::Names) && !(is_append && state.is_laboratory());
         let label = match is_heartbeat && state.playback().is_some() {
             true => raft::HEARTBEAT.to_owned(),
-            false => raft::tag(flight, &state.lab, state.shows(Symbol::Names))?,
+            false => raft::tag(flight, &state.lab, has_names)?,
         };
         let label = if placed.is_lost { raft::lost(&label) } else { label };
         let (width, height) = size(&label);
-        let is_entry = flight.message.kind == MessageKind::Append && !flight.message.answer;
+        let is_entry = is_append && !flight.message.answer;
         let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
+        others.extend(texts);
         let at = if is_heartbeat || placed.is_lost {
             // The dot of a heartbeat and the cross stay visible beside their labels.
             others.push(Rect::around(placed.at, DOT, DOT));
             placed.at
         } else {
-            let lane = state.geometry.lane(flight.from, flight.to)?;
+            let (start, end) = state.geometry.lane(flight.from, flight.to)?;
+            let lane = (start, start.towards(end, flights::reach(flight, &state.geometry)));
             // Among many nodes, a message that has no room for its label remains a dot.
-            let is_crowded = state.geometry.is_crowded() && state.is_focused();
+            let is_crowded = state.geometry.is_crowded() || flight.lost && state.is_laboratory();
             let middle = (!is_crowded).then(|| lane.0.towards(lane.1, 0.5));
             on_lane(&state.geometry, lane, placed.at, (width, height), &others).or(middle)?
         };
@@ -83,6 +89,18 @@ impl<'a> Tag<'a> {
         let class = format!("tag is-{} {look}", shapes::kind_id(flight.message.kind));
         Some(Tag { flight, label, class, area, at })
     }
+}
+
+/// The places of the texts that come and go in the ring: leaders' counts, and labels of links.
+pub(crate) fn texts(state: &State) -> Vec<Rect> {
+    let ring = &state.geometry;
+    let label = |link: &LinkView| {
+        let text = link.own.and_then(|own| raft::link(own.delay_us, own.loss_ppm))?;
+        let middle = ring.place(link.from)?.towards(ring.place(link.to)?, 0.5);
+        Some(Rect::around(middle, text.len() as f64 * LETTER, 12.0))
+    };
+    let tallies = state.pending().into_iter().filter_map(|entry| ring.tally(entry.leader));
+    tallies.chain(state.lab.links.iter().filter_map(label)).collect()
 }
 
 /// The distance from the centre of a label to its edge in a direction.

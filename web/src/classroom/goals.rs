@@ -7,8 +7,21 @@ use yew::prelude::*;
 use super::state::Open;
 use super::text::texts;
 use crate::components::progress::{self, Progress};
-use crate::hooks::Visitor;
+use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::words::classroom as words;
+
+/// The step and its goal, while its cluster is shown in the laboratory.
+#[component]
+pub(crate) fn GoalBar() -> Html {
+    let visitor = use_visitor();
+    let open = use_slice((), |state, ()| state.classroom.lesson().cloned());
+    let Some(open) = open.filter(Open::has_goals) else { return html! {} };
+    html! {
+        <section class="goal-bar" data-testid="goal-bar" aria-label={open.step().title.clone()}>
+            { goals(&visitor, &open) }
+        </section>
+    }
+}
 
 pub(super) fn goals(visitor: &Visitor, open: &Open) -> Html {
     let count = open.task().goals.len();

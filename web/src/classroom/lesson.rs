@@ -54,6 +54,8 @@ pub(super) fn Lesson(props: &Props) -> Html {
             }
         },
     );
+    // The laboratory has the goals in a bar of its own.
+    let is_shown = use_slice((), |state, ()| state.is_focused());
     let terms = Terms::default();
     let has_intro = open.step == 0 && !lesson.intro.is_empty();
     let intro = has_intro.then(|| intro(open, savings > 0, &terms));
@@ -87,7 +89,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
             </div>
             <MoreBelow />
             { cluster(&visitor, open) }
-            if open.has_goals() { { goals(&visitor, open) } }
+            if open.has_goals() && is_shown { { goals(&visitor, open) } }
             <End open={open.clone()} {is_done} />
         </article>
     }

@@ -33,7 +33,7 @@ mod course;
 pub(crate) mod crumbs;
 pub(crate) mod director;
 mod exercise;
-mod goals;
+pub(crate) mod goals;
 pub(crate) mod homework;
 pub(crate) mod incident;
 mod laboratory;

@@ -210,7 +210,7 @@ impl Classroom {
         match self.view {
             _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
             _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
-            View::Closed => &["is-laboratory"],
+            View::Closed => &[],
             View::Tour => &["has-classroom", "has-tour"],
             View::Course | View::Teach => &["has-classroom", "has-course"],
             View::Server | View::Trouble(_) => &["has-classroom", "has-article"],

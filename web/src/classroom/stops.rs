@@ -148,8 +148,8 @@ impl Visitor {
         }
     }
 
-    /// The other tools ask the nodes. It is called before each repaint.
-    pub(crate) fn catch_up_for_tools(&self) {
+    /// The laboratory needs live nodes. It is called before each repaint.
+    pub(crate) fn catch_up_for_laboratory(&self) {
         let is_needed = {
             let state = self.store.read();
             !state.is_focused() && state.playback().is_some() && !state.awaits_nodes()

@@ -27,7 +27,12 @@ pub(super) fn Story(props: &Props) -> Html {
     use_effect_with((), {
         let visitor = visitor.clone();
         move |()| {
-            let listeners = dom::on_swipe(move |is_left| visitor.turn_page(is_left));
+            let listeners = dom::on_swipe(move |is_left| {
+                // In the laboratory, a swipe draws a partition.
+                if visitor.store.read().is_focused() {
+                    visitor.turn_page(is_left);
+                }
+            });
             move || drop(listeners)
         }
     });
@@ -41,8 +46,6 @@ pub(super) fn Story(props: &Props) -> Html {
     };
     let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
     let is_awaited = use_slice((), |state, ()| state.awaits_nodes());
-    // The tools show the nodes, and not the recording.
-    let has_tools = use_slice((), |state, ()| !state.is_focused());
     let is_recorded =
         use_slice((), |state, ()| state.recording.is_some()) && !is_foreign(&open.name);
     let (state, note) = match open.direction.phase {
@@ -65,7 +68,7 @@ pub(super) fn Story(props: &Props) -> Html {
             <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
             <nav aria-label={classroom::STEPS}>
                 if is_recorded {
-                    <Scrubber is_disabled={is_awaited || has_tools} />
+                    <Scrubber is_disabled={is_awaited} />
                 } else {
                     <button class="square" data-testid="again" title={words::REPEAT}
                         aria-label={words::REPEAT} onclick={again}>{ icon(Icon::Again) }</button>

@@ -160,7 +160,7 @@ impl Visitor {
             if state.classroom.view != View::Tour || state.is_looking_back() {
                 return;
             }
-            let is_untouched = state.runs.newest() == 0 && !state.is_greeted && state.is_focused();
+            let is_untouched = state.runs.newest() == 0 && !state.is_greeted;
             let may_write = is_untouched && !state.has_data() && !self.engine().is_scripted();
             match &state.classroom.tour {
                 tour @ (Tour::Electing | Tour::Elected { .. }) => {

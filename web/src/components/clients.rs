@@ -31,16 +31,19 @@ pub(crate) fn Clients() -> Html {
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Selected {
-    pub(crate) client: ClientView,
+    pub(crate) id: NodeNumber,
 }
 
 /// The panel of a client that was selected in the picture.
 #[component]
-pub(crate) fn ClientDetails(Selected { client }: &Selected) -> Html {
+pub(crate) fn ClientDetails(props: &Selected) -> Html {
+    let client =
+        use_slice(props.id, |state, id| state.lab.clients.iter().find(|it| it.id == *id).cloned());
+    let Some(client) = client else { return html! {} };
     html! {
         <div class="inspect" data-testid="client-details">
             <ul class="programs" aria-label={words::PROGRAMS}>
-                <Item client={client.clone()} is_selected=true />
+                <Item {client} is_selected=true />
             </ul>
         </div>
     }

@@ -1,4 +1,4 @@
-//! A divided network: each group on a shaded area, and the cut between two groups.
+//! A partitioned network: each group on a shaded area, and the line between two groups.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, NodeNumber};
@@ -6,7 +6,7 @@ use yew::prelude::*;
 
 use super::terminal_shape::call_line;
 use crate::hooks::use_slice;
-use crate::state::cut::{self, Cut};
+use crate::state::cut::{self, Cut, along};
 use crate::state::geometry::{Geometry, Labels, Point, Rect};
 use crate::state::groups;
 use crate::words::raft as text;
@@ -21,14 +21,16 @@ pub(crate) fn Division() -> Html {
     // The size of a group says what it can do only if all nodes run and vote.
     let has_names = use_slice((), |state, ()| {
         let mut nodes = state.lab.nodes.iter();
-        nodes.all(|it| it.condition == Condition::Up && it.role != Role::Learner)
+        state.is_focused()
+            && nodes.all(|it| it.condition == Condition::Up && it.role != Role::Learner)
     });
-    let cut = cut::between(&ring, &groups);
+    let cut = ring.cut;
     let reach = cut.map_or(ring.reach, |cut| ring.reach.min(cut.clearance - 4.0));
-    let name = cut.and_then(|cut| place_of_name(&ring, cut));
+    let name = cut.and_then(|cut| cut.name);
     let cut_line = cut.map(|cut| (cut.start, cut.end));
     let lines = cut_line.into_iter().chain(use_slice((), call_line));
-    let taken: Vec<Rect> = lines.flat_map(|line| along(line, 20.0)).chain(name).collect();
+    let taken: Vec<Rect> =
+        lines.flat_map(|(start, end)| along(start, end, 20.0)).chain(name).collect();
     let outline = |group: &Vec<NodeNumber>| {
         let places = group.iter().filter_map(|node| ring.place(*node));
         let corners: Vec<_> = places.map(|place| format!("{} {}", place.x, place.y)).collect();
@@ -49,30 +51,17 @@ pub(crate) fn Division() -> Html {
             if let Some(Cut { start, end, .. }) = cut {
                 <path class="cut-line" data-testid="cut"
                     d={format!("M{} {}L{} {}", start.x, start.y, end.x, end.y)} />
+                { for [start, end].map(|it| html! {
+                    <circle class="cut-end" r="4.5" cx={it.x.to_string()} cy={it.y.to_string()} />
+                }) }
             }
             if let Some(Point { x, y }) = name.map(Rect::centre) {
-                <g class="cut-name" transform={format!("translate({x} {y})")}>
-                    <rect x="-21" y="-12" width="42" height="24" rx="12" />
-                    <text>{ text::CUT }{ " " }</text>
-                </g>
+                <text class="cut-name" x={x.to_string()} y={y.to_string()}>
+                    { text::PARTITION }{ " " }
+                </text>
             }
         </g>
     }
-}
-
-/// The free place at an end of the line, for the word that names it.
-fn place_of_name(ring: &Geometry, cut: Cut) -> Option<Rect> {
-    let near = |end, margin: f64| {
-        let place = ring.room_near(Rect::around(end, 46.0 + margin, 26.0 + margin), 15, &[])?;
-        Some(Rect::around(place.centre(), 46.0, 26.0))
-    };
-    let with_margin = |margin| near(cut.start, margin).or_else(|| near(cut.end, margin));
-    [24.0, 12.0, 0.0].into_iter().find_map(with_margin)
-}
-
-/// Squares of this size that cover a line.
-fn along((start, end): (Point, Point), size: f64) -> impl Iterator<Item = Rect> {
-    (0..=10).map(move |tenth| Rect::around(start.towards(end, f64::from(tenth) / 10.0), size, size))
 }
 
 /// The size of a group in words, on its side of the cut, if there is room.
@@ -92,7 +81,7 @@ fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: &[Rect]) -
     };
     let ends = group.first().zip(group.last());
     let shade = ends.and_then(|(first, last)| ring.place(*first).zip(ring.place(*last)));
-    let shade = shade.into_iter().flat_map(|line| along(line, 1.5 * ring.reach));
+    let shade = shade.into_iter().flat_map(|(start, end)| along(start, end, 1.5 * ring.reach));
     let taken: Vec<Rect> = shade.chain(taken.iter().copied()).collect();
     let has_room = count <= 3 && ring.labels == Labels::Full && ring.radius >= 30.0;
     let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 80, &taken));

@@ -1,4 +1,4 @@
-//! A dialog with the keyboard shortcuts and the glossary.
+//! A dialog with the legend, the keyboard shortcuts and the glossary.
 
 use yew::prelude::*;
 
@@ -6,7 +6,7 @@ use super::dialog::Dialog;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
 use crate::words::glossary;
-use crate::words::labels::keys as text;
+use crate::words::labels::{keys as text, legend};
 
 #[component]
 pub(crate) fn Help() -> Html {
@@ -16,8 +16,14 @@ pub(crate) fn Help() -> Html {
     let row = |(key, text): &(&'static str, &'static str)| {
         html! { <><dt><kbd>{ *key }</kbd></dt><dd>{ *text }</dd></> }
     };
+    let item = |text: &'static str| html! { <li>{ text }</li> };
     html! {
         <Dialog id="help" title={text::TITLE} {is_open} {onclose}>
+            <h3>{ legend::IDEAS_TITLE }</h3>
+            <ul class="bullets">{ for legend::IDEAS.map(item) }</ul>
+            <h3>{ legend::TITLE }</h3>
+            <ul class="bullets">{ for legend::SENTENCES.map(item) }</ul>
+            <h3>{ text::SHORTCUTS }</h3>
             <dl class="keys">{ for text::ALL.iter().map(row) }</dl>
             <p class="faint">{ text::POINTER }</p>
             <h3>{ text::WORDS }</h3>

@@ -10,9 +10,12 @@ pub enum Icon {
     StepEvent,
     StepMessage,
     Again,
-    Dice,
     Save,
     Open,
+    Share,
+    Minus,
+    Expand,
+    Shrink,
     Sun,
     Moon,
     Auto,
@@ -48,9 +51,10 @@ impl Icon {
             Icon::StepEvent => "M5 5l9 7-9 7zM19 5v14",
             Icon::StepMessage => "M3 6h18v12H3zM3 7l9 7 9-7",
             Icon::Again => "M4.2 12a7.8 7.8 0 1 0 2.6-5.7L4.2 8.7M4.2 3.7v5h5",
-            Icon::Dice => {
-                "M4 4h16v16H4zM8.5 8.5h.01M15.5 8.5h.01M12 12h.01M8.5 15.5h.01M15.5 15.5h.01"
-            }
+            Icon::Share => "M12 15V3.5M7.5 8L12 3.5 16.5 8M4.5 12.5v8h15v-8",
+            Icon::Minus => "M5 12h14",
+            Icon::Expand => "M14 4h6v6M20 4l-6 6M10 20H4v-6M4 20l6-6",
+            Icon::Shrink => "M20 10h-6V4M14 10l6-6M4 14h6v6M10 14l-6 6",
             Icon::Save => "M12 3v12M7 10l5 5 5-5M4 20h16",
             Icon::Open => "M12 16V4M7 9l5-5 5 5M4 20h16",
             Icon::Sun => {
@@ -76,7 +80,9 @@ impl Icon {
             Icon::Hint => "M9 20.7h6M9 17c0-2.7-3-3.5-3-7.5a6 6 0 0 1 12 0c0 4-3 4.8-3 7.5z",
             Icon::Power => "M12 3v9M6.9 6.3a7.8 7.8 0 1 0 10.2 0",
             Icon::Cut => "M2.3 12h5.2M16.5 12h5.2M14.3 4.5l-4.6 15",
-            Icon::More => "M4.5 12h.6M11.7 12h.6M18.9 12h.6",
+            Icon::More => {
+                "M4.3 11.2a.8 .8 0 1 0 .01 0M12 11.2a.8 .8 0 1 0 .01 0M19.7 11.2a.8 .8 0 1 0 .01 0"
+            }
             Icon::Crown => "M5 18L3 7l5.5 4L12 5l3.5 6L21 7l-2 11z",
             Icon::List => "M4 6h.6M4 12h.6M4 18h.6M9.5 6H20M9.5 12H20M9.5 18H20",
             Icon::Table => "M3.5 4.5h17v15h-17zM3.5 10h17M10 4.5v15",

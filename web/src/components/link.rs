@@ -18,8 +18,10 @@ pub(crate) struct Props {
     pub(crate) b: NodeNumber,
     pub(crate) start: Point,
     pub(crate) end: Point,
-    /// Whether it crosses the line between two groups, which stands for its cut.
-    pub(crate) is_between: bool,
+    /// Where it meets the line of a partition, which then stands for its cut.
+    pub(crate) crossing: Option<Point>,
+    /// Its ends at nodes that lead.
+    pub(crate) leaders: Vec<Point>,
     /// Whether one of its nodes has crashed.
     pub(crate) is_idle: bool,
 }
@@ -27,7 +29,8 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn LinkShape(props: &Props) -> Html {
     let visitor = use_visitor();
-    let Props { a, b, start, end, is_between, is_idle } = *props;
+    let Props { a, b, start, end, crossing, ref leaders, is_idle } = *props;
+    let is_between = crossing.is_some();
     let (there, back, is_selected) = use_slice((a, b), |state, (a, b)| {
         let is_selected = state.selection == Some(Selection::Link(*a, *b));
         (state.way(*a, *b), state.way(*b, *a), is_selected)
@@ -40,6 +43,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     class.extend(own.map(|_| "is-own"));
     class.extend(is_slow.map(|is_slow| if is_slow { "is-distant" } else { "is-near" }));
     class.extend(is_between.then_some("is-between"));
+    class.extend((!leaders.is_empty()).then_some("is-led"));
     class.extend(is_idle.then_some("is-idle"));
     class.extend(is_selected.then_some("is-selected"));
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
@@ -71,7 +75,15 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
             } else {
                 { line("link-line", start, end) }
             }
-            if !is_between { { mark(there, back, start, end) } }
+            if let Some(at) = crossing {
+                { for leaders.iter().map(|leader| line("link-stub", *leader, at)) }
+                if !leaders.is_empty() {
+                    <circle class="link-gap" r="9" cx={at.x.to_string()} cy={at.y.to_string()} />
+                    { mark(there, back, at, at) }
+                }
+            } else {
+                { mark(there, back, start, end) }
+            }
             if let Some((quality, at)) = quality.zip(place) {
                 <text class="link-quality" x={at.x.to_string()} y={at.y.to_string()}>
                     { quality }

@@ -3,6 +3,7 @@
 use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
+use super::dropdown::{option, row};
 use crate::hooks::{use_slice, use_visitor};
 use crate::words::{labels::link as text, live, panels};
 
@@ -18,41 +19,44 @@ pub fn LinkPanel(props: &Props) -> Html {
     let Props { a, b } = *props;
     let (there, back) = use_slice((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
     let is_live = use_slice((), |state, ()| state.live.is_some());
-    let button = |id: &'static str, label: String, action: Action| {
-        let visitor = visitor.clone();
-        let onclick = Callback::from(move |_| visitor.act(action.clone()));
-        html! { <button data-testid={format!("action-{id}")} {onclick}>{ label }</button> }
+    let button = |id: &'static str, label: String, name: String, action: Action| {
+        html! {
+            <button data-testid={format!("action-{id}")} aria-label={name}
+                onclick={visitor.on_act(action)}>{ label }</button>
+        }
     };
-    let slow = |delay_ms| {
-        Action::Link(a, b, NetworkChange { delay_ms: Some(delay_ms), ..NetworkChange::default() })
+    let one_way = |id, from, to| {
+        let label = panels::way(from, to);
+        button(id, label.clone(), format!("{} {label}", text::CUT), Action::CutOneWay(from, to))
     };
-    let lossy = NetworkChange { loss: Some(0.3), ..NetworkChange::default() };
+    let slow = |id, label: &str, delay_ms| {
+        let change = NetworkChange { delay_ms: Some(delay_ms), ..NetworkChange::default() };
+        button(id, label.into(), format!("{} {label}", text::SLOW), Action::Link(a, b, change))
+    };
+    let cuts = html! {
+        <>
+            { button("cut", text::BOTH.into(), text::CUT_BOTH.into(), Action::Cut(a, b)) }
+            if !is_live { { one_way("cut-there", a, b) }{ one_way("cut-back", b, a) } }
+        </>
+    };
+    let delays =
+        html! { <>{ slow("slow-link", "200 ms", 200.0) }{ slow("very-slow-link", "2 s", 2e3) }</> };
+    let lossy = Action::Link(a, b, NetworkChange { loss: Some(0.3), ..NetworkChange::default() });
     let is_changed = there.cut || back.cut || there.own.is_some() || back.own.is_some();
     html! {
-        <div class="inspect" data-testid="link-panel">
-            <h2>{ panels::link(a, b) }
-                <span class="role">{ panels::link_condition(there, back) }</span>
-            </h2>
+        <div class="options" data-testid="link-panel">
+            <h2 class="options-heading">{ panels::link(a, b) }</h2>
             if is_live {
-                <p>{ live::about_relay(there) }</p>
-            } else {
-                <p>{ panels::about_way(there) }</p>
-                <p>{ panels::about_way(back) }</p>
+                <p class="options-note">{ live::about_relay(there) }</p>
+            } else if is_changed {
+                <p class="options-note">{ panels::about_link(there, back) }</p>
             }
-            <div class="actions">
-                { button("cut", text::CUT.into(), Action::Cut(a, b)) }
-                if !is_live {
-                    { button("cut-there", panels::cut_one_way(a, b), Action::CutOneWay(a, b)) }
-                    { button("cut-back", panels::cut_one_way(b, a), Action::CutOneWay(b, a)) }
-                }
-                { button("slow-link", text::SLOW.into(), slow(200.0)) }
-                if is_live {
-                    { button("very-slow-link", text::VERY_SLOW.into(), slow(2_000.0)) }
-                } else {
-                    { button("lossy-link", text::LOSSY.into(), Action::Link(a, b, lossy)) }
-                }
-                if is_changed { { button("mend", text::MEND.into(), Action::Mend(a, b)) } }
-            </div>
+            { row(text::CUT, cuts) }
+            { row(text::SLOW, delays) }
+            if !is_live { { option("action-lossy-link", text::LOSSY, html! {}, visitor.on_act(lossy)) } }
+            if is_changed {
+                { option("action-mend", text::MEND, html! {}, visitor.on_act(Action::Mend(a, b))) }
+            }
         </div>
     }
 }

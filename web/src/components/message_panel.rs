@@ -1,30 +1,84 @@
-//! The panel of a message: its fields, and actions while it has not arrived.
+//! The actions of a message that has not arrived, and its fields.
 
 use coracle_lab::looks::{Look, Seen};
-use coracle_lab::protocol::{Action, Flight, MILLISECOND};
+use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
 use yew::prelude::*;
 
-use crate::hooks::use_looks;
-use crate::hooks::{use_slice, use_visitor};
-use crate::words::{self, labels::message as text, panels};
-use crate::words::{Names, messages};
+use super::dropdown::{option, row};
+use crate::dom;
+use crate::hooks::{Visitor, use_looks, use_slice, use_visitor};
+use crate::laboratory::side_panel::DETAILS;
+use crate::state::workspace::{Change, Details};
+use crate::state::{Selection, State};
+use crate::words::{self, Names, labels::message as text, messages, panels};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) flight: Flight,
 }
 
+/// The remaining time in hundredths of a millisecond, or `None` if the message has arrived or was
+/// lost.
+fn left(state: &State, id: &PacketId) -> Option<u64> {
+    let flights = state.flights.under_way(state.lab.time, true);
+    let flight = flights.into_iter().find(|flight| flight.id == *id)?;
+    Some((flight.arrives - state.lab.time) / (MILLISECOND / 100))
+}
+
+/// A lesson has no side panel, so its popover also has the fields.
 #[component]
 pub(crate) fn MessagePanel(props: &Props) -> Html {
     let visitor = use_visitor();
-    let Flight { id, ref message, .. } = props.flight;
-    // The remaining time in hundredths of a millisecond, or `None` if the message has arrived or
-    // was lost.
-    let left = use_slice(id, |state, id| {
-        let flights = state.flights.under_way(state.lab.time, true);
-        let flight = flights.into_iter().find(|flight| flight.id == *id)?;
-        Some((flight.arrives - state.lab.time) / (MILLISECOND / 100))
+    let (flight, id) = (props.flight.clone(), props.flight.id);
+    let left = use_slice(id, left);
+    let (is_paused, is_laboratory) =
+        use_slice((), |state, ()| (state.now(0.0).rate == 0.0, state.is_laboratory()));
+    let delay = |test_id: &'static str, label: &'static str, millis| {
+        html! {
+            <button data-testid={test_id} aria-label={format!("{} {label}", text::DELAY)}
+                onclick={visitor.on_act(Action::DelayMessage(id, millis))}>{ label }</button>
+        }
+    };
+    let delays = html! {
+        <>{ delay("message-delay", "100 ms", 100.0) }{ delay("message-delay-long", "1 s", 1e3) }</>
+    };
+    let details = Some(Details::Of(Selection::Message(flight.clone())));
+    let inspect = visitor.on(move |it| {
+        it.close_popover();
+        it.arrange(Change::Details(details.clone()));
+        dom::after_rendering(|| dom::focus(DETAILS));
     });
+    let deliver = visitor.on(move |it| it.deliver(id));
+    html! {
+        <div class="options" data-testid="message-panel" data-id={id.to_string()}>
+            <h2 class="options-heading">{ panels::message_label(&flight) }</h2>
+            <p class="options-note">{ panels::arrival(left.map(|left| left as f64 / 100.0)) }</p>
+            if left.is_some() {
+                { option("message-deliver", messages::DELIVER, html! {}, deliver) }
+                { row(text::DELAY, delays) }
+                { option("message-drop", text::DROP, html! {}, visitor.on_act(Action::DropMessage(id))) }
+            }
+            <hr />
+            if is_laboratory {
+                { option("message-inspect", text::INSPECT, html! {}, inspect) }
+            } else {
+                if is_paused {
+                    <p class="options-note">{ text::PAUSED }
+                        <button class="link-button" onclick={visitor.on(Visitor::toggle_pause)}>
+                            { text::RESUME }
+                        </button>
+                    </p>
+                }
+                <MessageFields {flight} />
+            }
+        </div>
+    }
+}
+
+#[component]
+pub(crate) fn MessageFields(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let Flight { id, ref message, .. } = props.flight;
     let names = Names::of(&visitor.store.read().lab);
     let reason = match use_looks(vec![Look::Exchange(id)], true).first() {
         Some((Look::Exchange(of), Ok(Seen::Exchange(exchange)))) if *of == id => {
@@ -32,47 +86,13 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
         }
         _ => None,
     };
-    let deliver = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.deliver(id))
-    };
-    let (_, about) = words::kind(message.kind);
-    let button = |id: &'static str, label: &'static str, action: Action| {
-        let visitor = visitor.clone();
-        let onclick = Callback::from(move |_| visitor.act(action.clone()));
-        html! { <button data-testid={id} {onclick}>{ label }</button> }
-    };
-    let [delay, long_delay] = [100.0, 1000.0].map(|millis| Action::DelayMessage(id, millis));
-    let resume = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.toggle_pause())
-    };
-    let is_paused = use_slice((), |state, ()| state.now(0.0).rate == 0.0);
     let field =
         |(name, value): &(String, String)| html! { <><dt>{ name }</dt><dd>{ value }</dd></> };
     html! {
-        <div class="inspect" data-testid="message-panel" data-id={id.to_string()}>
-            <h2>
-                { panels::message(message) }
-            </h2>
-            <p>{ about }</p>
-            <p>{ panels::way_of_message(&props.flight, left.map(|left| left as f64 / 100.0)) }</p>
+        <div class="inspect" data-testid="message-fields">
+            <h2>{ panels::message_label(&props.flight) }</h2>
+            <p>{ words::kind(message.kind).1 }</p>
             if let Some(reason) = reason { <p data-testid="message-reason">{ reason }</p> }
-            if left.is_some() {
-                <div class="actions">
-                    <button data-testid="message-deliver" onclick={deliver}>
-                        { messages::DELIVER }
-                    </button>
-                    { button("message-drop", text::DROP, Action::DropMessage(id)) }
-                    { button("message-delay", text::DELAY, delay) }
-                    { button("message-delay-long", text::DELAY_LONG, long_delay) }
-                </div>
-            }
-            if is_paused {
-                <p class="faint">{ text::PAUSED }
-                    <button class="link-button" onclick={resume}>{ text::RESUME }</button>
-                </p>
-            }
             <dl class="facts">{ for messages::fields(&props.flight).iter().map(field) }</dl>
         </div>
     }

@@ -11,11 +11,13 @@ use coracle_lessons::symbol::{Part, Symbol};
 use yew::prelude::*;
 
 use super::node_label::{Note, NoteKind, Texts};
+use super::tally::TWO_LINES_MIN;
 use crate::hooks::{use_slice, use_visitor};
 use crate::paint::{ARC_LENGTH, arc_id};
 use crate::shapes;
-use crate::state::geometry::{Geometry, Seat};
+use crate::state::geometry::{Call, Geometry, Seat};
 use crate::state::live::Label;
+use crate::state::logs::Pending;
 use crate::state::{Selection, State};
 use crate::words::{self, panels, raft};
 
@@ -23,6 +25,8 @@ use crate::words::{self, panels, raft};
 const TERM_COLORS: u64 = 4;
 /// Beside a smaller node, the word "term" is shortened.
 const WORDY_RADIUS: f64 = 30.0;
+/// A smaller node has no room for its value.
+const VALUE_RADIUS: f64 = 20.0;
 /// The sign of a real member whose state is unknown.
 const QUESTION: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
 const ALERT: &str = "M0 -.9V.25M0 .8V.85";
@@ -56,6 +60,7 @@ struct Face {
     is_inviting: bool,
     symbols: Vec<Symbol>,
     is_about_timer: bool,
+    pending: Option<Pending>,
     geometry: Rc<Geometry>,
     /// Only for a real member.
     live: Option<Label>,
@@ -69,7 +74,8 @@ impl Face {
     fn texts(&self) -> Texts {
         let view = &self.view;
         let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
-        let is_wordy = self.geometry.radius >= WORDY_RADIUS || self.geometry.plan.is_row;
+        let is_wordy = self.geometry.plan.is_row
+            || self.geometry.radius >= WORDY_RADIUS && self.geometry.plan.call != Call::Omitted;
         let term = if is_wordy { panels::term } else { raft::short_term };
         if let Some(Label { status, is_trouble, .. }) = &self.live {
             let has_term = view.role == Role::Leader && !is_trouble;
@@ -88,6 +94,33 @@ impl Face {
         }
     }
 
+    /// The last write that it has applied, as far as it fits into the node.
+    fn value(&self) -> Option<String> {
+        let radius = self.geometry.radius;
+        let has_writes = [Symbol::Logs, Symbol::Revisions].iter().any(|it| self.shows(*it));
+        let is_running = matches!(self.view.condition, Condition::Up | Condition::Paused);
+        if !(has_writes && is_running) || radius < VALUE_RADIUS || self.live.is_some() {
+            return None;
+        }
+        match &self.view.last_write {
+            Some(write) => Some(raft::last_write(write, (radius / 4.3) as usize)),
+            None => (self.view.revision <= 1).then(|| raft::EMPTY.to_owned()),
+        }
+    }
+
+    /// What a leader's box with the count of copies has no room for.
+    fn rest_of_tally(&self) -> Option<String> {
+        let entry = self.pending.as_ref()?;
+        match (self.geometry.tally(entry.leader), entry.is_of_earlier_term) {
+            (None, false) => Some(raft::stored(entry)),
+            (None, true) => Some(raft::stored_of_earlier_term(entry)),
+            (Some(area), true) if area.height < TWO_LINES_MIN => {
+                Some(raft::earlier_term(entry.term))
+            }
+            (Some(_), _) => None,
+        }
+    }
+
     /// The most important of what can stand after the role and the term.
     fn note(&self) -> Option<Note> {
         let view = &self.view;
@@ -99,6 +132,10 @@ impl Face {
                 note(NoteKind::Votes, raft::votes(view.votes.len(), self.voters))
             }
             () if !troubles.is_empty() => note(NoteKind::Trouble, troubles),
+            () if let Some(text) = self.rest_of_tally() => note(NoteKind::Progress, text),
+            () if let Some(stall) = view.stall.filter(|_| self.shows(Symbol::Timers)) => {
+                note(NoteKind::Fact, raft::stall(stall).to_owned())
+            }
             () if self.shows(Symbol::Revisions) => note(NoteKind::Fact, panels::revision(view)),
             () if self.is_about_timer => note(NoteKind::Fact, raft::TIMER_RUNS.to_owned()),
             () => None,
@@ -117,6 +154,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_about_timer: state.focus().part == Some(Part::Timers)
             && view.election.is_some()
             && view.condition == Condition::Up,
+        pending: state.pending().into_iter().find(|entry| entry.leader == *node),
         geometry: state.geometry.clone(),
         live: state.label(*node).cloned(),
     }
@@ -149,7 +187,8 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let timer = face.geometry.timer_radius().to_string();
     let is_leader = role == Role::Leader;
     let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_leader;
-    let mut spoken = texts.spoken(node, face.geometry.labels);
+    let value = face.value();
+    let mut spoken = texts.spoken(node, value.as_deref(), face.geometry.labels);
     spoken.extend(face.live.iter().map(|label| format!(", {}", label.name)));
     let badge = match &face.live {
         Some(label) if label.is_unknown => sign(QUESTION, radius),
@@ -172,7 +211,11 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                     stroke-dasharray={format!("0 {ARC_LENGTH}")} />
             }
             <circle class="node-body" r={radius.to_string()} />
-            { number(node, radius, is_leader) }
+            if let Some(value) = value {
+                { number_and_value(view, value, radius, is_leader) }
+            } else {
+                { number(node, radius, is_leader) }
+            }
             { texts.draw(&face.geometry, props.seat) }
             { badge }
         </g>
@@ -188,6 +231,24 @@ fn number(node: NodeNumber, radius: f64, is_leader: bool) -> Html {
             if is_leader { <path class="node-crown" d={shapes::CROWN} transform={crown} /> }
             <text class="node-number" y={y.to_string()}
                 font-size={(radius * 0.71).max(13.0).to_string()}>{ node }{ " " }</text>
+        </>
+    }
+}
+
+/// The number of a node after its crown, and its value below them.
+fn number_and_value(view: &NodeView, value: String, radius: f64, is_leader: bool) -> Html {
+    let size = (radius * 0.58).max(14.0);
+    let (y, x) = (-radius * 0.15 - 4.0, if is_leader { size * 0.45 } else { 0.0 });
+    let crown = format!("translate({} {y}) scale({})", -size * 0.45, size * 0.31);
+    let class = classes!("node-value", view.last_write.is_none().then_some("is-empty"));
+    html! {
+        <>
+            if is_leader { <path class="node-crown" d={shapes::CROWN} transform={crown} /> }
+            <text class="node-number" x={x.to_string()} y={y.to_string()}
+                font-size={size.to_string()}>{ view.id }{ " " }</text>
+            <text {class} data-testid="node-value" y={(radius * 0.3 + 1.5).to_string()}>
+                { value }{ " " }
+            </text>
         </>
     }
 }

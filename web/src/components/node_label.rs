@@ -14,6 +14,7 @@ pub(super) enum NoteKind {
     Fact,
     Trouble,
     Votes,
+    Progress,
 }
 
 pub(super) struct Note {
@@ -31,7 +32,7 @@ pub(super) struct Texts {
 impl Texts {
     /// The node's name for screen readers. It has the order of the picture, so that people can
     /// select the node by voice.
-    pub(super) fn spoken(&self, node: NodeNumber, labels: Labels) -> String {
+    pub(super) fn spoken(&self, node: NodeNumber, value: Option<&str>, labels: Labels) -> String {
         let name = self.name.as_ref();
         let term = self.term.as_ref();
         let note = self.note.as_ref().map(|note| &note.text);
@@ -40,7 +41,7 @@ impl Texts {
             Labels::Brief => [term, name, note],
             Labels::Full | Labels::None => [name, term, note],
         };
-        let parts = parts.into_iter().flatten();
+        let parts = value.into_iter().chain(parts.into_iter().flatten().map(String::as_str));
         parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
     }
 
@@ -78,7 +79,7 @@ impl Texts {
                 let last = area.bottom() - ROLE_LINE / 2.0;
                 html! { <>{ self.line(Point { x, y: last }) }{ for note(first - 3.0) }</> }
             }
-            (Labels::Full, Side::Below) => {
+            (Labels::Full, Side::Below | Side::UpperRight) => {
                 let line = self.line(Point { x, y: first });
                 html! { <>{ line }{ for note(area.bottom() - 6.0) }</> }
             }
@@ -140,14 +141,14 @@ fn note(note: &Note, ring: &Geometry, seat: Seat, at: Point) -> Html {
     let kind = match note.kind {
         NoteKind::Fact => "node-facts",
         NoteKind::Trouble => "node-troubles",
-        NoteKind::Votes => "node-votes",
+        NoteKind::Votes | NoteKind::Progress => "node-votes",
     };
     // A long note beside a node grows away from it.
     let room = ring.label(seat.side).width + 10.0;
     let excess = (note.text.chars().count() as f64 * LETTER - room).max(0.0) / 2.0;
     let x = match seat.side {
         Side::Left => at.x - excess,
-        Side::Right => at.x + excess,
+        Side::Right | Side::UpperRight => at.x + excess,
         Side::Above | Side::Below => at.x,
     };
     let x = x + ring.inset(seat.at.x + x, &note.text);

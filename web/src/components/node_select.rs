@@ -4,6 +4,7 @@ use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use crate::dom;
+use crate::words::node_first;
 
 pub(crate) struct Choice<'a> {
     /// The id for tests.
@@ -21,12 +22,15 @@ pub(crate) fn node_select(choice: Choice) -> Html {
     let onchange = onchange.reform(|event: Event| dom::value(&event).parse().ok());
     let option = |number: &NodeNumber| {
         let (value, selected) = (number.to_string(), node == Some(*number));
-        html! { <option {value} {selected}>{ format!("node {number}") }</option> }
+        html! { <option key={format!("{number} {selected}")} {value} {selected}>{ node_first(*number) }</option> }
     };
     html! {
         <select data-testid={id} aria-label={label} {onchange}>
-            <option value="" selected={node.is_none()}>{ none }</option>
-            { for nodes.iter().map(option) }
+            // Once the visitor has chosen an option, the browser ignores its attribute `selected`.
+            <option key={node.is_none().to_string()} value="" selected={node.is_none()}>
+                { none }
+            </option>
+            <>{ for nodes.iter().map(option) }</>
         </select>
     }
 }

@@ -6,7 +6,8 @@ use super::clients::ClientDetails;
 use super::icon::{Icon, icon};
 use super::link_panel::LinkPanel;
 use super::message_panel::MessagePanel;
-use super::node_panel::{NodeActions, NodePanel};
+use super::node_menu::NodeActions;
+use super::node_panel::NodePanel;
 use super::ring::AREA;
 use crate::classroom::moves::MovesOf;
 use crate::dom::{self, layout};
@@ -26,7 +27,7 @@ const OBSTACLES: [(&str, f64); 8] = [
     ("client", 3.0),
     ("classroom", 0.6),
     ("situation", 0.3),
-    ("panel", 0.5),
+    ("panel-terminal", 0.5),
 ];
 
 #[derive(Properties, PartialEq)]
@@ -39,12 +40,15 @@ pub struct Props {
 #[component]
 pub fn Popover(props: &Props) -> Html {
     let visitor = use_visitor();
-    let (selection, extent, client) = use_slice((), |state, ()| {
-        let is_selected = |id| state.selection == Some(Selection::Client(id));
-        let client = state.lab.clients.iter().find(|view| is_selected(view.id)).cloned();
-        (state.selection.clone(), state.popover, client)
+    let (selection, extent) = use_slice((), |state, ()| {
+        let exists = |it: &Selection| match it {
+            Selection::Client(id) => state.lab.clients.iter().any(|client| client.id == *id),
+            _ => true,
+        };
+        (state.selection.clone().filter(exists), state.popover)
     });
-    let has_moves = use_slice((), |state, ()| state.is_focused() && state.classroom.takes_moves());
+    let disabled = use_slice((), |state, ()| state.fatal.is_some());
+    let has_moves = use_slice((), |state, ()| state.classroom.takes_moves());
     let content = match selection.filter(|_| extent != Extent::Closed) {
         Some(selection) if let Some(content) = &props.content => content.emit(selection),
         Some(selection @ (Selection::Node(_) | Selection::Link(..) | Selection::Client(_)))
@@ -60,16 +64,14 @@ pub fn Popover(props: &Props) -> Html {
         },
         Some(Selection::Link(a, b)) => html! { <LinkPanel {a} {b} /> },
         Some(Selection::Message(flight)) => html! { <MessagePanel {flight} /> },
-        Some(Selection::Client(_)) if let Some(client) = client => {
-            html! { <ClientDetails {client} /> }
-        }
+        Some(Selection::Client(id)) => html! { <ClientDetails {id} /> },
         _ => return html! {},
     };
     let onclick = Callback::from(move |_| visitor.close_popover());
     html! {
         <div id={POPOVER} class="popover" data-testid="popover" role="group"
             aria-label={text::ACTIONS}>
-            <div class="popover-content">{ content }</div>
+            <fieldset class="popover-content" {disabled}>{ content }</fieldset>
             <button class="popover-close" data-testid="popover-close" aria-label={CLOSE} {onclick}>
                 { icon(Icon::Close) }
             </button>

@@ -3,21 +3,24 @@
 //! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
 //! another node than it began.
 
+use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, CLIENT, Condition, NodeNumber};
-use coracle_lessons::symbol::Part;
+use coracle_lessons::symbol::{Part, Symbol};
 use yew::prelude::*;
 
 use super::client_shape::ClientShape;
 use super::division::Division;
 use super::link::LinkShape;
 use super::node::NodeShape;
+use super::tally::Tallies;
 use super::terminal_shape::TerminalShape;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::paint::CANVAS;
 use crate::state::geometry::{Geometry, Point, Room};
-use crate::state::{Msg, Selection, cut, flights};
+use crate::state::{Msg, Selection, flights, stroke};
 use crate::tags::{TAGS, TAGS_MAX};
+use crate::words::labels::faults::DRAW_ACROSS;
 
 pub(super) const AREA: &str = "stage-area";
 const RUBBER: &str = "rubber";
@@ -26,11 +29,16 @@ const DRAG_MIN: f64 = 12.0;
 /// The maximum distance between a click and a dot, for a mouse and for a finger.
 const REACH: (f64, f64) = (12.0, 24.0);
 
-/// A drag that began on a node.
-#[derive(Clone, Copy, Default)]
+/// The least distance between two points of a stroke, and their maximum number.
+const POINTS_APART: f64 = 4.0;
+const POINTS_MAX: usize = 1_000;
+
+/// From a node, a drag cuts or mends a link. From elsewhere, it draws a partition.
+#[derive(Default)]
 struct Drag {
     from: Option<NodeNumber>,
-    start: Point,
+    /// The path of the pointer. It is empty unless a drag is in progress.
+    points: Vec<Point>,
     is_moved: bool,
     is_touch: bool,
 }
@@ -67,7 +75,7 @@ pub fn RingArea() -> Html {
         let drag = drag.clone();
         Callback::from(move |_: PointerEvent| {
             drag.take();
-            draw_rubber(None);
+            draw_rubber(&[]);
         })
     };
     let click = {
@@ -93,55 +101,67 @@ pub fn RingArea() -> Html {
 
 fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
     let (start, is_touch) = dom::pointer(event, AREA);
-    let start = visitor.store.read().geometry.unzoomed(start);
     let state = visitor.store.read();
+    let start = state.geometry.unzoomed(start);
     let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
     if from.is_some() {
         dom::capture(event, AREA);
     }
-    Drag { from, start, is_moved: false, is_touch }
+    // In a lesson, a finger scrolls or turns the page.
+    let may_draw =
+        state.is_laboratory() || state.is_focused() && !is_touch && !state.geometry.plan.is_row;
+    let is_drag = (from.is_some() || may_draw) && event.button() == 0;
+    Drag { from, points: Vec::from_iter(is_drag.then_some(start)), is_moved: false, is_touch }
 }
 
 fn follow(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
-    let Some(from) = drag.from else { return };
-    let point = visitor.store.read().geometry.unzoomed(dom::pointer(event, AREA).0);
-    drag.is_moved |= point.distance(drag.start) > DRAG_MIN;
-    let center = visitor.store.read().geometry.place(from);
-    if let Some(center) = center.filter(|_| drag.is_moved) {
-        draw_rubber(Some((center, point)));
+    let Some((&start, &last)) = drag.points.first().zip(drag.points.last()) else { return };
+    // The button was released outside of the picture, before the pointer was captured.
+    if event.buttons() == 0 {
+        return drag.points.clear();
     }
-}
-
-/// Draws the line of a drag, or removes it.
-fn draw_rubber(ends: Option<(Point, Point)>) {
-    let Some(line) = dom::element(RUBBER) else { return };
-    if let Some((start, end)) = ends {
-        for (name, value) in [("x1", start.x), ("y1", start.y), ("x2", end.x), ("y2", end.y)] {
-            dom::set_attribute(&line, name, &value.to_string());
+    let ring = visitor.store.read().geometry.clone();
+    let point = ring.unzoomed(dom::pointer(event, AREA).0);
+    if point.distance(last) >= POINTS_APART && drag.points.len() < POINTS_MAX {
+        drag.points.push(point);
+    }
+    drag.is_moved |= point.distance(start) > DRAG_MIN;
+    if drag.is_moved {
+        // An earlier capture would take a click away from its link.
+        dom::capture(event, AREA);
+        match drag.from.and_then(|node| ring.place(node)) {
+            Some(centre) => draw_rubber(&[centre, point]),
+            None => draw_rubber(&drag.points),
         }
     }
-    let class = if ends.is_some() { "rubber is-drawn" } else { "rubber" };
-    dom::set_attribute(&line, "class", class);
 }
 
-/// Ends a drag from one node to another, which cuts or mends their link.
+/// Draws the line of a drag. Without points, removes it.
+fn draw_rubber(points: &[Point]) {
+    let Some(line) = dom::element(RUBBER) else { return };
+    let points: Vec<_> = points.iter().map(|it| format!("{:.0},{:.0}", it.x, it.y)).collect();
+    dom::set_attribute(&line, "points", &points.join(" "));
+}
+
 fn end(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
-    let Some(from) = drag.from.take() else { return };
-    draw_rubber(None);
-    if !drag.is_moved {
+    let mut points = std::mem::take(&mut drag.points);
+    draw_rubber(&[]);
+    if points.is_empty() || !drag.is_moved {
         return;
     }
-    let action = {
-        let state = visitor.store.read();
-        let point = state.geometry.unzoomed(dom::pointer(event, AREA).0);
-        let to = state.geometry.node_at(point).filter(|to| *to != from);
-        to.map(|to| match state.way(from, to).cut || state.way(to, from).cut {
-            true => Action::Mend(from, to),
-            false => Action::Cut(from, to),
-        })
+    let ring = visitor.store.read().geometry.clone();
+    let point = ring.unzoomed(dom::pointer(event, AREA).0);
+    points.push(point);
+    let Some(from) = drag.from else {
+        return match stroke::groups(&ring, &points) {
+            Some(groups) => visitor.act(Action::Partition(groups)),
+            None => visitor.notice(DRAW_ACROSS),
+        };
     };
-    if let Some(action) = action {
-        visitor.act(action);
+    if let Some(to) = ring.node_at(point).filter(|to| *to != from) {
+        let is_cut = |from, to| visitor.store.read().way(from, to).cut;
+        let is_cut = is_cut(from, to) || is_cut(to, from);
+        visitor.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
     }
 }
 
@@ -180,8 +200,11 @@ fn parse_link(text: &str) -> Option<Selection> {
 
 #[component]
 fn Ring() -> Html {
-    let (ring, nodes, groups) =
-        use_slice((), |state, ()| (state.geometry.clone(), state.ring(), state.groups()));
+    let (ring, nodes) = use_slice((), |state, ()| (state.geometry.clone(), state.ring()));
+    let leaders = use_slice((), |state, ()| {
+        let nodes = state.lab.nodes.iter().filter(|_| state.shows(Symbol::Roles));
+        nodes.filter(|node| node.role == Role::Leader).map(|node| node.id).collect::<Vec<_>>()
+    });
     let unknown = use_slice((), |state, ()| state.unknown_nodes());
     let down = use_slice((), |state, ()| {
         let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
@@ -194,10 +217,6 @@ fn Ring() -> Html {
         Some(Part::Terms) => Some("is-about-terms"),
         Some(Part::Logs) | None => None,
     };
-    let has_cut = cut::between(&ring, &groups).is_some();
-    let is_between = |a: NodeNumber, b: NodeNumber| {
-        has_cut && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
-    };
     let Geometry { width, height, .. } = *ring;
     let pairs = nodes
         .iter()
@@ -208,10 +227,13 @@ fn Ring() -> Html {
         let (start, end) = (ring.place(a)?, ring.place(b)?);
         let rim = (ring.timer_radius() + 3.0) / start.distance(end).max(1.0);
         let (start, end) = (start.towards(end, rim), end.towards(start, rim));
-        let is_between = is_between(a, b);
+        let crossing = ring.crossing(start, end).map(|part| start.towards(end, part));
+        let ends = [(a, start), (b, end)].into_iter();
+        let leaders: Vec<_> = ends.filter(|it| leaders.contains(&it.0)).map(|it| it.1).collect();
         let is_idle = down.contains(&a) || down.contains(&b);
         Some(html! {
-            <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {is_between} {is_idle} />
+            <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {crossing} {leaders}
+                {is_idle} />
         })
     });
     let shapes = ring.seats.iter().map(|seat| {
@@ -225,9 +247,10 @@ fn Ring() -> Html {
             <TerminalShape />
             <Division />
             <g class="links">{ for links }</g>
-            <line id={RUBBER} class="rubber" />
+            <polyline id={RUBBER} class="rubber" />
             <g>{ for clients }</g>
             <g>{ for shapes }</g>
+            <Tallies />
         </svg>
     }
 }

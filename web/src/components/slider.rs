@@ -33,7 +33,7 @@ pub(crate) fn Slider(props: &Props) -> Html {
     };
     let shown = (*dragged).unwrap_or(value);
     html! {
-        <label class="slider">
+        <label class="slider" style={format!("--filled:{:.0}%", shown / max * 100.0)}>
             <span>{ label }</span>
             <input type="range" min="0" max={max.to_string()} step={(max / 100.0).to_string()}
                 value={shown.to_string()} data-testid={id} {oninput} {onchange} />

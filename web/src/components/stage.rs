@@ -7,21 +7,18 @@ use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use super::banners::Violations;
-use super::explained::explained;
-use super::guide::GuidePanel;
 use super::icon::{Icon, icon};
-use super::legend::Legend;
 use super::log_table::LogTable;
-use super::messages::Messages;
 use super::ring::RingArea;
 use super::slider::Slider;
 use super::time_bar::SmallTimeBar;
 use crate::classroom::incident::{Applications, Reveal};
 use crate::hooks::{use_slice, use_visitor};
+use crate::laboratory::network::NetworkBar;
 use crate::pictures::{Ideas, is_idea, wide};
-use crate::state::{Msg, State, logs};
+use crate::state::{State, logs};
 use crate::words::labels::{faults, stage as text};
-use crate::words::{pictures, raft, situation, symbols};
+use crate::words::{raft, situation, symbols};
 
 #[component]
 pub(crate) fn Stage() -> Html {
@@ -36,6 +33,7 @@ pub(crate) fn Stage() -> Html {
         visitor.engine().send(Request::Lesson(*lesson));
     });
     let has_logs = use_slice((), |state, ()| state.has_logs());
+    let is_compact = use_slice((), |state, ()| state.is_compact());
     let is_racing = use_slice((), |state, ()| state.is_racing);
     let is_set_up = use_slice((), |state, ()| state.shows_set_up());
     let (is_concealed, is_revealed) =
@@ -48,14 +46,21 @@ pub(crate) fn Stage() -> Html {
         };
     }
     let pace = classes!(is_racing.then_some("is-racing"), is_set_up.then_some("is-set-up"));
+    if !is_focused {
+        return html! {
+            <section class={classes!("stage", pace)} aria-label={text::TITLE}>
+                <Caption />
+                <RingArea />
+                if !is_compact { <NetworkBar /> }
+            </section>
+        };
+    }
     let has_ring = pictures.contains(&Picture::Cluster);
     let has_ideas = pictures.iter().any(is_idea);
     let form = if has_ring { "is-ring" } else { "is-row" };
     let class = classes!("cluster", form, has_logs.then_some("has-logs"));
     html! {
         <section class={classes!("stage", pace)} aria-label={text::TITLE}>
-            if !is_focused { <Chooser /> }
-            <GuidePanel />
             <div class="pictures" data-testid="pictures" style={format!("--nodes:{nodes}")}>
                 <Violations is_in_picture=true />
                 <div class={classes!("pictures-above", has_ring.then_some("has-ring"))}>
@@ -72,13 +77,7 @@ pub(crate) fn Stage() -> Html {
                 if has_logs && !has_ring { <LogTable /> }
                 { wide(&pictures) }
             </div>
-            if is_focused && is_revealed {
-                <Reveal />
-            } else if is_focused {
-                <StepControls />
-            } else {
-                <footer class="stage-foot"><Legend /><Messages /></footer>
-            }
+            if is_revealed { <Reveal /> } else { <StepControls /> }
         </section>
     }
 }
@@ -99,6 +98,7 @@ fn caption(state: &State) -> String {
     match logs::replication(&state.lab).filter(|entry| tells_entry && is_drawn(entry)) {
         _ if state.shows_set_up() => situation::STARTING.to_owned(),
         Some(entry) => raft::replication(&entry),
+        None if state.is_laboratory() => situation::brief(&state.lab),
         None if !state.shows(Symbol::Roles) => situation::without_roles(&state.lab),
         None if !state.shows(Symbol::Terms) => situation::without_terms(&state.lab),
         None => situation::situation(&state.lab),
@@ -130,43 +130,19 @@ pub(crate) fn SymbolKey() -> Html {
 
 #[component]
 fn Caption() -> Html {
-    let (caption, is_plain, invited) =
-        use_slice((), |state, ()| (caption(state), state.is_focused(), state.invited()));
+    let (caption, invited) = use_slice((), |state, ()| (caption(state), state.invited()));
     let tone = use_slice((), |state, ()| tone(state));
     let (verdict, reason) = situation::split(&caption);
-    let words = |text: &str| if is_plain { text.into() } else { explained(text) };
     html! {
         <p class="situation" data-testid="situation" data-tone={tone} aria-live="polite">
             <span>
-                <b>{ words(verdict) }</b>{ words(reason) }
+                <b>{ verdict }</b>{ reason }
                 if let Some(leader) = invited {
                     <strong class="invitation" data-testid="leader-hint"
                         data-node={leader.to_string()}>{ text::CLICK_THE_LEADER }</strong>
                 }
             </span>
         </p>
-    }
-}
-
-/// Selects the pictures.
-#[component]
-fn Chooser() -> Html {
-    let visitor = use_visitor();
-    let shown = use_slice((), |state, ()| state.pictures());
-    let button = |(picture, id, name): (Picture, &str, &'static str)| {
-        let (visitor, is_shown) = (visitor.clone(), shown.contains(&picture));
-        let onclick = Callback::from(move |_| visitor.dispatch(Msg::Picture(picture)));
-        html! {
-            <button class={classes!("pill", is_shown.then_some("is-chosen"))} {onclick}
-                data-testid={format!("show-{id}")} aria-pressed={is_shown.to_string()}>
-                { name }
-            </button>
-        }
-    };
-    html! {
-        <div class="chooser" role="group" aria-label={pictures::ALL}>
-            { for pictures::PICTURES.map(button) }
-        </div>
     }
 }
 

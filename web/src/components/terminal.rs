@@ -11,15 +11,14 @@ use yew::prelude::*;
 
 use super::icon::{Icon, icon};
 use super::node_select::{Choice, node_select};
-use super::output::Output;
-use super::steps::Follow;
 use super::terminal_queue::{Queue, reader};
-use crate::classroom::state::View;
+use super::terminal_run::RunView;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Msg;
 use crate::state::command::complete;
 use crate::state::runs::Run;
+use crate::state::workspace::Change;
 use crate::words::{
     self,
     labels::{self, terminal as text},
@@ -45,11 +44,11 @@ pub(crate) fn Terminal() -> Html {
     let ended = runs.iter().filter(|run| !run.is_running()).count();
     // The browser resets the position of a hidden list.
     let view = use_slice((), |state, ()| {
-        (state.tab, state.display.clone(), state.is_focused(), state.is_concealed())
+        (crate::laboratory::layout_classes(state), state.display.clone(), state.is_concealed())
     });
-    let (is_large, is_focused) = (view.1.is_terminal_large, view.2);
-    let is_laboratory = use_slice((), |state, ()| state.classroom.view == View::Closed);
-    let has_text = !runs.is_empty() || !is_focused || is_laboratory;
+    let is_large = view.1.is_terminal_large;
+    let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
+    let has_text = !runs.is_empty() || is_laboratory;
     let visitor = use_visitor();
     let waiting = use_state_eq(|| 0);
     let queue = use_memo((), |()| Queue::new(visitor.clone(), waiting.setter()));
@@ -59,18 +58,25 @@ pub(crate) fn Terminal() -> Html {
             dom::follow_end(&scroll);
         }
     });
-    let focus = Callback::from(|_: MouseEvent| {
-        if !dom::has_selection() {
+    // A folded terminal shows more lines while it has the focus.
+    use_effect_with((), |()| {
+        let watch = dom::SizeWatch::new(SCROLL, |_, _| {
+            dom::element(SCROLL).iter().for_each(dom::follow_end)
+        });
+        move || drop(watch)
+    });
+    let focus = Callback::from(|event: MouseEvent| {
+        if !dom::has_selection() && !dom::is_within(&event, "[data-testid=follow]") {
             dom::focus(INPUT);
         }
     });
     html! {
         <div class={classes!("terminal", is_large.then_some("is-large"))}>
-            if is_focused && !runs.is_empty() {
+            if has_text {
                 <button class="quiet terminal-size" data-testid="terminal-size" onclick={resize}
                     aria-label={text::LARGE} title={text::LARGE}
                     aria-pressed={is_large.to_string()}>
-                    { icon(if is_large { Icon::Down } else { Icon::Up }) }
+                    { icon(if is_large { Icon::Shrink } else { Icon::Expand }) }
                 </button>
             }
             <div id={SCROLL} class="terminal-output" data-testid="terminal-output" role="log"
@@ -84,9 +90,7 @@ pub(crate) fn Terminal() -> Html {
                 if !choices.is_empty() { <p class="faint">{ choices.join("  ") }</p> }
                 if *waiting > 0 { <p class="faint">{ text::waiting(*waiting) }</p> }
                 if is_paused {
-                    <p class="faint">
-                        { text::PAUSED }
-                    </p>
+                    <p class="faint terminal-paused">{ text::PAUSED }</p>
                 }
             </div>
             <Prompt choices={choices.clone()} queue={(*queue).clone()} />
@@ -110,37 +114,6 @@ fn examples() -> Html {
 }
 
 #[derive(Properties, PartialEq)]
-struct RunProps {
-    run: Rc<Run>,
-}
-
-#[component]
-fn RunView(props: &RunProps) -> Html {
-    let visitor = use_visitor();
-    let run = &props.run;
-    let id = run.id;
-    let has_tools = use_slice((), |state, ()| !state.is_focused());
-    let interrupt = Callback::from(move |_| visitor.interrupt(id));
-    let state = if run.is_running() { "running" } else { "ended" };
-    let prompt = run.node.map_or_else(|| "any".into(), |node| node.to_string());
-    html! {
-        <div class="run" data-testid="run" data-id={id.to_string()} data-state={state}
-            data-code={run.code.map(|code| code.to_string())}>
-            <div class="run-line">
-                <span class="prompt">{ prompt }{ " $" }</span>
-                <span class="run-command">{ words::command_line(&run.line) }</span>
-                if run.is_running() {
-                    <button class="quiet" data-testid="interrupt" onclick={interrupt}
-                        title="Ctrl-C">{ text::STOP }</button>
-                }
-                if has_tools { <Follow command={id} is_running={run.is_running()} /> }
-            </div>
-            <pre><Output run={run.clone()} /></pre>
-        </div>
-    }
-}
-
-#[derive(Properties, PartialEq)]
 struct PromptProps {
     queue: Queue,
     choices: UseStateHandle<Vec<String>>,
@@ -157,15 +130,19 @@ struct History {
 fn Prompt(props: &PromptProps) -> Html {
     let visitor = use_visitor();
     let line = use_state(String::new);
-    let node = use_state(|| None::<NodeNumber>);
+    let node = use_slice((), |state, ()| state.target());
     let history = use_mut_ref(History::default);
     let reader = use_slice((), |state, ()| reader(&state.runs.all()).map(|reader| reader.id));
+    let onchange = {
+        let visitor = visitor.clone();
+        Callback::from(move |node| visitor.arrange(Change::Target(node)))
+    };
     let typing = Rc::new(Typing {
         visitor,
         queue: props.queue.clone(),
         choices: props.choices.clone(),
         history,
-        node: *node,
+        node,
         reader,
     });
     let oninput = {
@@ -185,17 +162,13 @@ fn Prompt(props: &PromptProps) -> Html {
             }
         })
     };
-    let onchange = {
-        let node = node.clone();
-        Callback::from(move |chosen| node.set(chosen))
-    };
     let nodes = use_slice((), |state, ()| state.ring());
     let select = node_select(Choice {
         id: "terminal-node",
         label: labels::WHICH_NODE,
         none: labels::ANY_NODE,
         nodes: &nodes,
-        node: *node,
+        node,
         onchange,
     });
     html! {

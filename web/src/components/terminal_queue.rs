@@ -33,9 +33,19 @@ pub(super) fn reader(runs: &[Rc<Run>]) -> Option<Reader> {
             (parts < TRANSACTION_PARTS).then_some(Reader { id: run.id, parts: Some(parts) })
         }
         Kind::InteractiveWatch => Some(Reader { id: run.id, parts: None }),
-        Kind::Endless | Kind::Other => None,
+        Kind::Other => key_without_value(run).map(|_| Reader { id: run.id, parts: None }),
+        Kind::Endless => None,
     };
     runs.iter().rev().filter(|run| run.is_running()).find_map(reads)
+}
+
+/// The key of a `put` that is still reading its value.
+pub(super) fn key_without_value(run: &Run) -> Option<String> {
+    let is_end = |(source, data): &(Source, Vec<u8>)| {
+        *source == Source::Typed && (data.ends_with(b"^D\n") || data.ends_with(b"^C\n"))
+    };
+    let may_read = run.is_running() && run.line.contains("put") && !run.output.iter().any(is_end);
+    may_read.then(|| shell::put_without_value(&run.line)).flatten()
 }
 
 /// The number of a transaction's parts that an empty line has ended.

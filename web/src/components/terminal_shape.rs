@@ -36,6 +36,7 @@ fn latest(state: &State, (): &()) -> Option<LatestCall> {
 
 /// Both ends of the line from the terminal to the node that it has asked last.
 pub(super) fn call_line(state: &State, (): &()) -> Option<(Point, Point)> {
+    state.geometry.stand(CLIENT)?;
     state.geometry.lane(CLIENT, latest(state, &())?.call.origin.node)
 }
 
@@ -45,16 +46,16 @@ pub(crate) fn TerminalShape() -> Html {
     let is_shown = use_slice((), |state, ()| {
         let may_write = state.controls().terminal
             || state.classroom.is_directed()
-            || matches!(state.classroom.view, View::Tour | View::Closed);
-        !state.is_focused() || state.shows(Symbol::You) && may_write
+            || state.classroom.view == View::Tour;
+        state.shows(Symbol::You) && may_write
     });
     // The line shows which node has answered, and only a lesson asks how long that took.
-    let has_source = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
+    let has_source = use_slice((), |state, ()| state.controls().terminal);
     let (top, line_height) = if has_source { (-60, 16) } else { (-53, 20) };
     // A story introduces the reader in its first stop, and later draws them only with a call.
     let needs_call = use_slice((), |state, ()| {
         let is_later = state.classroom.lesson().is_some_and(|open| open.step > 0);
-        state.is_focused() && state.classroom.is_story() && is_later
+        state.classroom.is_story() && is_later
     });
     let is_shown = is_shown && (call.is_some() || !needs_call);
     let Some(stand) = ring.stand(CLIENT).filter(|_| is_shown) else { return html! {} };

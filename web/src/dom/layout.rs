@@ -3,7 +3,7 @@
 use web_sys::Element;
 
 use super::{document, element, root, set_attribute, window};
-use crate::state::geometry::Rect;
+use crate::state::geometry::{Rect, Room};
 
 /// The font sizes of pictures, in `rem`.
 const SIZES: [f64; 8] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15];
@@ -82,6 +82,11 @@ pub(crate) fn all(class: &str) -> Vec<Element> {
 pub(crate) fn window_size() -> (f64, f64) {
     let size = |size: Result<wasm_bindgen::JsValue, _>| size.ok().and_then(|it| it.as_f64());
     (size(window().inner_width()).unwrap_or(0.0), size(window().inner_height()).unwrap_or(0.0))
+}
+
+pub(crate) fn window_room() -> Room {
+    let (width, height) = window_size();
+    Room { width, height, rem: rem() }
 }
 
 /// Scrolls a pane as little as possible, so that it shows an element, or else the element's

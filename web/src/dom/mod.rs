@@ -454,6 +454,24 @@ const FIELDS: &str = "input:not([type=range], [type=checkbox], [type=radio]), te
 /// Elements that Space presses.
 const BUTTONS: &str = "button, summary, input:is([type=checkbox], [type=range], [type=radio])";
 
+/// Calls back when a pointer or the focus arrives outside of the element with this id.
+pub(crate) fn on_outside(id: String, callback: impl Fn() + Clone + 'static) -> [Listener; 2] {
+    ["pointerdown", "focusin"].map(|name| {
+        let (selector, callback) = (format!("#{id}"), callback.clone());
+        Listener::new(document().into(), name, move |event| {
+            if !is_within(&event, &selector) {
+                callback();
+            }
+        })
+    })
+}
+
+/// Whether the target of an event, or one of its ancestors, matches.
+pub(crate) fn is_within(event: &Event, selector: &str) -> bool {
+    let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
+    target.is_some_and(|target| matches!(target.closest(selector), Ok(Some(_))))
+}
+
 /// Whether the focused element matches.
 pub fn is_at(selector: &str) -> bool {
     let active = document().active_element();

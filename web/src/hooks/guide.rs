@@ -4,9 +4,8 @@ use coracle_lab::protocol::{Answer, NodeNumber, Request, Speed};
 use yew::platform::spawn_local;
 
 use super::Visitor;
-use crate::dom;
 use crate::state::Msg;
-use crate::state::scenarios::{Engine, Guide, Phase, Play, Scenario};
+use crate::state::scenarios::{Change, Engine, Guide, Phase, Play, Scenario};
 
 impl Engine for Visitor {
     async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
@@ -28,12 +27,11 @@ impl Visitor {
     /// Begins a scenario on a cluster of its own. The visitor's, which the browser has saved, comes
     /// back with another address of the page.
     pub(crate) fn begin_scenario(&self, scenario: &'static Scenario) {
-        dom::close_details();
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::ClearRuns);
         self.dispatch(Msg::Linked);
-        let phase = Phase::Moving;
-        self.dispatch(Msg::Guide(Some(Guide { scenario, reached: 0, phase })));
+        let guide = Guide { scenario, told: Vec::new(), phase: Phase::Moving, is_folded: false };
+        self.dispatch(Msg::Guide(Some(guide)));
         self.engine().send(Request::Start { settings: scenario.settings() });
         self.engine().send(Request::Speed(Speed::Paused));
         let (visitor, attempt) = (self.clone(), self.store.read().attempt);
@@ -48,7 +46,7 @@ impl Visitor {
         let Some(play) = self.scenario.take() else { return };
         // What was shown is over: time goes on from now.
         self.dispatch(Msg::LookBack(None));
-        self.dispatch(Msg::Phase(Phase::Moving));
+        self.dispatch(Msg::Scenario(Change::Left));
         let (visitor, attempt) = (self.clone(), self.store.read().attempt);
         spawn_local(async move { visitor.go_on(Ok(play), attempt).await });
     }
@@ -66,9 +64,9 @@ impl Visitor {
             Ok((play, told)) => {
                 self.scenario.replace(Some(play));
                 self.dispatch(Msg::Speed(Speed::Paused));
-                self.dispatch(Msg::Phase(Phase::Stopped(told)));
+                self.dispatch(Msg::Scenario(Change::Reached(told)));
             }
-            Err(_) => self.dispatch(Msg::Phase(Phase::Lost)),
+            Err(_) => self.dispatch(Msg::Scenario(Change::Lost)),
         }
     }
 }

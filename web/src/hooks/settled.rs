@@ -60,7 +60,7 @@ impl Visitor {
         self.advance_preset();
         self.look_for_goals();
         self.advance_tour();
-        self.catch_up_for_tools();
+        self.catch_up_for_laboratory();
         self.resume_after_message();
     }
 

@@ -14,18 +14,21 @@ use yew::platform::spawn_local;
 
 use super::store::Store;
 use crate::classroom::director::Phase;
-use crate::classroom::state::{Change, View};
+use crate::classroom::state::Change;
 use crate::classroom::stops::Postponed;
 use crate::client::Engine;
 use crate::components::popover::{self, POPOVER};
 use crate::components::terminal;
 use crate::dom::{self, address, layout};
+use crate::laboratory::forms::Operation;
+use crate::laboratory::side_panel::DETAILS;
 use crate::state::keys::Command;
 use crate::state::live::Live;
 use crate::state::moment;
 use crate::state::presets::{Playing, Preset};
 use crate::state::scenarios::{Play, Scenario};
-use crate::state::{Beginning, Msg, Popover, Selection, Tab, speed};
+use crate::state::workspace::{self, Details};
+use crate::state::{Beginning, Msg, Popover, Selection, speed};
 use crate::words::engine::DISKS_GONE;
 use crate::words::labels::{experiment::NO_DOWNLOAD, keys as text, stage::STOPPED};
 use crate::words::{moments, scenarios, situation, timeline};
@@ -34,8 +37,6 @@ use crate::words::{moments, scenarios, situation, timeline};
 const NOTICE_MS: u32 = 7_000;
 /// The browser stores this name once a cluster has saved its disks, so that their loss is noticed.
 const HAS_DISKS: &str = "coracle-disks";
-/// The browser stores under this name whether the visitor has opened the laboratory's tools.
-const HAS_TOOLS: &str = "coracle-tools";
 /// What an address says that has a scenario played; its name follows.
 pub(crate) const SCENARIO: &str = "#scenario=";
 
@@ -63,12 +64,7 @@ impl Visitor {
     /// Starts the engine.
     pub(crate) fn new() -> Visitor {
         let store = Store::default();
-        store.dispatch(Msg::Theme(dom::stored_theme()));
-        store.dispatch(Msg::Projected(dom::is_projected()));
-        store.dispatch(Msg::ReducedMotion(dom::prefers_reduced_motion()));
-        // The page around a frame may refer to any of the tools.
-        let has_tools = dom::is_embedded() || dom::stored(HAS_TOOLS).is_some_and(|it| it == "1");
-        store.dispatch(Msg::Tools(has_tools));
+        store.dispatch_all(environment());
         let (reported, is_noted) = (store.clone(), std::cell::Cell::new(false));
         let engine = Engine::start(move |reports| {
             let before = reported.read().notices.last().map(|notice| notice.number);
@@ -118,6 +114,14 @@ impl Visitor {
         }
     }
 
+    /// Returns to the state after loading. The cluster keeps running.
+    pub(crate) fn reset(&self) {
+        self.scenario.take();
+        self.postponed.take();
+        self.store.dispatch_all([Msg::Reset].into_iter().chain(environment()));
+        self.choose_first_view();
+    }
+
     pub(crate) fn engine(&self) -> &Engine {
         &self.engine
     }
@@ -131,11 +135,18 @@ impl Visitor {
         self.store.dispatch(msg);
     }
 
-    pub(crate) fn show_tools(&self, has_tools: bool) {
-        if self.store.read().classroom.view == View::Closed {
-            dom::store(HAS_TOOLS, if has_tools { "1" } else { "" });
-        }
-        self.dispatch(Msg::Tools(has_tools));
+    pub(crate) fn arrange(&self, change: workspace::Change) {
+        self.dispatch(Msg::Workspace(change));
+    }
+
+    /// A callback for an event whose content does not matter.
+    pub(crate) fn on<E>(&self, action: impl Fn(&Visitor) + 'static) -> Callback<E> {
+        let visitor = self.clone();
+        Callback::from(move |_| action(&visitor))
+    }
+
+    pub(crate) fn on_act<E>(&self, action: Action) -> Callback<E> {
+        self.on(move |visitor| visitor.act(action.clone()))
     }
 
     /// Sends a request to the engine, unless it has ended.
@@ -177,27 +188,23 @@ impl Visitor {
         }
         // The popover of a message has the button with which time continues.
         if !matches!(action, Action::DropMessage(_) | Action::DelayMessage(..)) {
-            self.uncover_picture();
+            self.close_popover();
         }
         let id = self.engine.next_id();
         self.send(Request::Act { id, action });
     }
 
-    /// In a lesson, closes the popover, so that the learner sees what an action causes.
-    fn uncover_picture(&self) {
-        if self.store.read().is_focused() {
-            self.close_popover();
-        }
-    }
-
     /// Closes the popover. If it has the focus, the selected element gets it.
     pub(crate) fn close_popover(&self) {
-        let selector = self.store.read().selection.as_ref().and_then(popover::selector);
-        let has_focus = dom::is_at(&format!("#{POPOVER} *, #panel-inspect"));
-        if let Some(element) = selector.filter(|_| has_focus).and_then(|it| layout::find(&it)) {
-            dom::focus_element(&element);
-        }
+        self.return_focus(&format!("#{POPOVER} *, #panel-inspect"));
         self.dispatch(Msg::Popover(Popover::Closed));
+    }
+
+    /// Moves the focus from an element that matches to the selected element, if both exist.
+    pub(crate) fn return_focus(&self, from: &str) -> bool {
+        let selector = self.store.read().selection.as_ref().and_then(popover::selector);
+        let element = selector.filter(|_| dom::is_at(from)).and_then(|it| layout::find(&it));
+        element.inspect(dom::focus_element).is_some()
     }
 
     /// Answers several queries at the same moment.
@@ -250,6 +257,28 @@ impl Visitor {
     pub(crate) fn look_back(&self, time: Nanos) {
         self.pause();
         self.dispatch(Msg::LookBack(Some(time)));
+    }
+
+    /// Shows the moment at a place of the timeline. It never replays the run, which takes seconds.
+    pub(crate) fn seek(&self, time: Nanos) {
+        /// After a run at full speed, the site's own snapshots are further apart than this.
+        const GAP_MAX: Nanos = 250_000_000;
+        self.pause();
+        let snapshot = self.store.read().past.at(time);
+        if snapshot.is_some_and(|it| time.abs_diff(it.lab.time) <= GAP_MAX) {
+            return self.store.dispatch_all([Msg::LookBack(Some(time)), Msg::Sought(time)]);
+        }
+        self.dispatch(Msg::Sought(time));
+        let visitor = self.clone();
+        spawn_local(async move {
+            let shown = match visitor.looks(&[Look::Moment(time)]).await.pop() {
+                Some(Ok(Seen::Moment(moment))) => Msg::Moment(moment),
+                _ => Msg::LookBack(Some(time)),
+            };
+            if visitor.store.read().sought == Some(time) {
+                visitor.store.dispatch_all([shown, Msg::Sought(time)]);
+            }
+        });
     }
 
     /// Shows the previous or the next event of the record. After the last event, the present is
@@ -309,7 +338,7 @@ impl Visitor {
         self.dispatch(Msg::Began { id, line: line.clone(), node });
         self.engine.mark_typed();
         if self.store.read().held.is_none() {
-            self.uncover_picture();
+            self.close_popover();
         }
         if self.store.read().slow_motion() != SlowMotion::Off {
             self.engine.send(Request::CatchUp);
@@ -362,7 +391,6 @@ impl Visitor {
             let state = self.store.read();
             if state.is_alive { state.lab.network } else { Network::default() }
         };
-        dom::close_details();
         self.dispatch(Msg::Restarted);
         let settings = Settings { seed, nodes, network, storage, ..Settings::default() };
         self.engine.send(Request::Start { settings });
@@ -390,7 +418,6 @@ impl Visitor {
     }
 
     fn load(&self, experiment: String) {
-        dom::close_details();
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::Speed(Speed::Paused));
         self.dispatch(Msg::Classroom(Change::Linked));
@@ -505,7 +532,21 @@ impl Visitor {
     /// Selects an element for a visitor who uses the keyboard, whose next Tab reaches its actions.
     pub(crate) fn open_actions(&self, selection: Selection) {
         self.dispatch(Msg::SelectByKey(selection));
-        dom::after_rendering(|| dom::focus("panel-inspect"));
+        self.focus_actions();
+    }
+
+    fn focus_actions(&self) {
+        let has_popover = self.store.read().popover != Popover::Closed;
+        dom::after_rendering(move || {
+            dom::focus(if has_popover { "panel-inspect" } else { DETAILS })
+        });
+    }
+
+    /// Opens the form of an operation in the side panel.
+    pub(crate) fn open_form(&self, operation: Operation) {
+        self.dispatch(Msg::Select(None));
+        self.arrange(workspace::Change::Details(Some(Details::Form(operation))));
+        dom::after_rendering(move || dom::focus(&operation.first_field()));
     }
 
     /// Selects a message, and pauses time.
@@ -599,16 +640,15 @@ impl Visitor {
             Command::AddNode => self.act(Action::AddNode(true)),
             Command::NextMessage => self.next_message(),
             Command::Panel => {
-                self.dispatch(Msg::Tab(Tab::Inspect));
-                if self.store.read().popover == Popover::Closed {
-                    self.dispatch(Msg::Popover(Popover::Actions));
-                }
-                dom::after_rendering(|| dom::focus("panel-inspect"));
+                let selection = self.store.read().selection.clone();
+                selection.into_iter().for_each(|selection| self.open_actions(selection));
             }
             Command::Terminal | Command::Type => self.focus_terminal(),
             Command::Client => {
-                self.dispatch(Msg::Tab(Tab::Client));
-                dom::after_rendering(|| dom::focus("put-key"));
+                if self.store.read().is_focused() {
+                    self.dispatch(Msg::InLaboratory(true));
+                }
+                self.open_form(Operation::Put);
             }
             Command::SelectNode(node) => {
                 if self.store.read().node(node).is_some() {
@@ -622,21 +662,18 @@ impl Visitor {
 
     /// Shows the terminal and gives it the focus at once, so that it gets the next key.
     pub(crate) fn focus_terminal(&self) {
-        self.dispatch(Msg::Tab(Tab::Terminal));
-        self.uncover_picture();
+        self.dispatch(Msg::ShowTerminal);
+        self.close_popover();
         // Yew draws later, and a hidden field cannot get the focus.
-        for (selector, class) in [(".page", "has-terminal"), (".panel-terminal", "is-tab")] {
-            if let Some(element) = layout::find(&format!("{selector}:not(.{class})")) {
-                element.set_class_name(&format!("{} {class}", element.class_name()));
-            }
+        if let Some(page) = layout::find(".page:not(.has-terminal)") {
+            page.set_class_name(&format!("{} has-terminal", page.class_name()));
         }
         dom::focus(terminal::INPUT);
     }
 
     fn escape(&self) {
-        match dom::is_at(&format!("#{POPOVER} *, #panel-inspect")) {
-            true => self.close_popover(),
-            false => dom::blur(),
+        if !self.return_focus(&format!("#{POPOVER} *, #panel-inspect, #{DETAILS}, #{DETAILS} *")) {
+            dom::blur();
         }
         dom::close_details();
         if self.store.read().is_help_open {
@@ -668,6 +705,16 @@ impl Visitor {
             }
         }
     }
+}
+
+/// What the state takes from the browser at the start.
+fn environment() -> [Msg; 4] {
+    [
+        Msg::Theme(dom::stored_theme()),
+        Msg::Projected(dom::is_projected()),
+        Msg::ReducedMotion(dom::prefers_reduced_motion()),
+        Msg::WindowResized(layout::window_room()),
+    ]
 }
 
 fn has_saved_disks(state: &crate::state::State) -> bool {

@@ -1,13 +1,13 @@
-//! The list of events in plain words. It scrolls to the newest line, unless the visitor has
-//! scrolled up.
+//! The list of events, newest first.
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use super::explained::marked;
-use super::node_select::{Choice, node_select};
+use crate::components::dropdown::{Dropdown, checkbox, opener};
+use crate::components::explained::marked;
+use crate::components::node_select::{Choice, node_select};
 use crate::hooks::use_slice;
 use crate::state::feed::{Filter, Line, Topic};
 use crate::words::labels::feed as text;
@@ -17,47 +17,36 @@ const LIST: &str = "feed-lines";
 /// How many lines are shown. Older ones are kept for a narrower filter.
 const SHOWN_MAX: usize = 250;
 
+#[derive(Properties, PartialEq)]
+pub(super) struct Props {
+    /// The selected node. The filter follows it.
+    pub(super) node: Option<NodeNumber>,
+}
+
 #[component]
-pub(crate) fn FeedPanel() -> Html {
-    let filter = use_state(Filter::default);
-    let top = use_mut_ref(|| 0);
+pub(super) fn FeedPanel(props: &Props) -> Html {
+    let filter = use_state_eq(|| Filter { node: props.node, ..Filter::default() });
+    use_effect_with(props.node, {
+        let filter = filter.clone();
+        move |node| filter.set(Filter { node: *node, ..(*filter).clone() })
+    });
     let nodes = use_slice((), |state, ()| state.ring());
     let is_reading = use_state_eq(|| false);
-    let onscroll = {
-        let is_reading = is_reading.clone();
-        Callback::from(move |_: Event| {
-            let Some(list) = dom::element(LIST) else { return };
-            let before = top.replace(list.scroll_top());
-            // New lines also move the end away, but only the visitor scrolls up.
-            if dom::is_at_end(&list) {
-                is_reading.set(false);
-            } else if list.scroll_top() < before {
-                is_reading.set(true);
-            }
-        })
-    };
-    let to_end = Callback::from(|_: MouseEvent| {
-        if let Some(list) = dom::element(LIST) {
-            dom::follow_end(&list);
-        }
-    });
-    let choose = {
-        let (filter, is_reading) = (filter.clone(), is_reading.clone());
-        Callback::from(move |chosen| {
-            filter.set(chosen);
-            // After a change of the filter, the list begins at the newest line again.
-            is_reading.set(false);
-        })
-    };
+    let onscroll = is_reading
+        .setter()
+        .to_callback()
+        .reform(|_: Event| dom::element(LIST).is_some_and(|list| list.scroll_top() > 0));
+    let to_newest = || dom::element(LIST).into_iter().for_each(|list| list.set_scroll_top(0));
+    use_effect_with((*filter).clone(), move |_| to_newest());
     html! {
         <div class="feed">
-            { filters(&filter, &choose, &nodes) }
+            { head(&filter, &filter.setter().to_callback(), &nodes) }
             <div id={LIST} class="feed-lines" data-testid="feed" tabindex="0" role="log"
                 aria-live="off" aria-label={text::TITLE} {onscroll}>
                 <Lines filter={(*filter).clone()} is_reading={*is_reading} />
             </div>
             if *is_reading {
-                <button class="to-end" data-testid="feed-newest" onclick={to_end}>
+                <button class="to-newest" data-testid="feed-newest" onclick={move |_| to_newest()}>
                     { text::NEWEST }
                 </button>
             }
@@ -73,43 +62,26 @@ struct LinesProps {
 
 #[component]
 fn Lines(props: &LinesProps) -> Html {
-    let LinesProps { filter, is_reading } = props;
     // While the visitor reads earlier lines, they do not move.
-    let kept = use_mut_ref(|| None::<Vec<Rc<Line>>>);
-    let fresh = use_slice((filter.clone(), *is_reading), |state, (filter, is_reading)| {
-        (!is_reading).then(|| {
-            let mut lines = state.feed.lines(filter);
-            if state.is_looking_back() {
-                lines.retain(|line| line.at <= state.lab.time);
-            }
-            lines.drain(..lines.len().saturating_sub(SHOWN_MAX));
-            lines
-        })
-    });
-    let lines = match fresh {
-        Some(lines) => {
-            *kept.borrow_mut() = Some(lines.clone());
-            lines
-        }
-        None => kept.borrow().clone().unwrap_or_default(),
-    };
-    let newest = lines.last().map(|line| (line.number, line.count));
-    // The browser resets the position of a hidden list.
-    let tab = use_slice((), |state, ()| state.tab);
-    use_effect_with((newest, *is_reading, tab), |(_, is_reading, _)| {
-        if let Some(list) = dom::element(LIST).filter(|_| !is_reading) {
-            dom::follow_end(&list);
-        }
-    });
-    if lines.is_empty() {
-        return html! { <p class="faint">{ text::EMPTY }</p> };
+    let kept = use_mut_ref(Vec::<Rc<Line>>::new);
+    let fresh =
+        use_slice((props.filter.clone(), props.is_reading), |state, (filter, is_reading)| {
+            let is_due = |line: &Rc<Line>| !state.is_looking_back() || line.at <= state.lab.time;
+            let lines =
+                || state.feed.lines(filter).into_iter().rev().filter(is_due).take(SHOWN_MAX);
+            (!is_reading).then(|| lines().collect::<Vec<_>>())
+        });
+    if let Some(lines) = fresh {
+        kept.replace(lines);
     }
+    let line = |line: &Rc<Line>| html! { <LineView key={line.number} line={line.clone()} /> };
+    let lines = kept.borrow();
     html! {
-        <ol>
-            { for lines.iter().map(|line| html! {
-                <LineView key={line.number} line={line.clone()} />
-            }) }
-        </ol>
+        if lines.is_empty() {
+            <p class="faint">{ text::EMPTY }</p>
+        } else {
+            <ol>{ for lines.iter().map(line) }</ol>
+        }
     }
 }
 
@@ -121,49 +93,43 @@ struct LineProps {
 #[component]
 fn LineView(props: &LineProps) -> Html {
     let Line { at, node, topic, ref text, .. } = *props.line;
-    let clock = paint::format_clock(at / 1000);
     let topic = topic.id();
     html! {
         <li class={format!("feed-{topic}")} data-topic={topic} data-node={node.to_string()}>
-            <time>{ clock.split(' ').next().unwrap_or_default() }</time>
+            <time>{ paint::format_clock(at) }</time>
             <span>{ marked(text) }</span>
         </li>
     }
 }
 
-fn filters(filter: &Filter, choose: &Callback<Filter>, nodes: &[NodeNumber]) -> Html {
+fn head(filter: &Filter, choose: &Callback<Filter>, nodes: &[NodeNumber]) -> Html {
     let topic = |topic: Topic| {
-        let is_shown = filter.topics.contains(&topic);
-        let mut next = filter.clone();
-        match is_shown {
-            true => next.topics.retain(|other| *other != topic),
-            false => next.topics.push(topic),
-        }
-        let onclick = choose.reform(move |_: MouseEvent| next.clone());
-        html! {
-            <button class={classes!("pill", is_shown.then_some("is-chosen"))} {onclick}
-                aria-pressed={is_shown.to_string()}
-                data-testid={format!("feed-filter-{}", topic.id())}>
-                { topic.name() }
-            </button>
-        }
+        let before = filter.clone();
+        let set = choose.reform(move |is_shown: bool| {
+            let mut next = before.clone();
+            next.topics.retain(|other| *other != topic);
+            next.topics.extend(is_shown.then_some(topic));
+            next
+        });
+        let id = format!("feed-filter-{}", topic.id());
+        checkbox(&id, topic.name(), filter.topics.contains(&topic), set)
     };
-    let onchange = {
-        let filter = filter.clone();
-        choose.reform(move |node| Filter { node, ..filter.clone() })
-    };
+    let before = filter.clone();
     let select = node_select(Choice {
         id: "feed-node",
         label: text::WHICH_NODE,
         none: text::ALL_NODES,
         nodes,
         node: filter.node,
-        onchange,
+        onchange: choose.reform(move |node| Filter { node, ..before.clone() }),
     });
     html! {
-        <div class="feed-filter">
+        <div class="feed-head">
+            <h2>{ text::TITLE }</h2>
             { select }
-            { for Topic::ALL.into_iter().map(topic) }
+            <Dropdown id="feed-filter" label={opener(text::FILTER)}>
+                { for Topic::ALL.into_iter().map(topic) }
+            </Dropdown>
         </div>
     }
 }

@@ -1,15 +1,14 @@
 //! One form for each operation, described by its fields.
 
-use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use super::output::Output;
+use crate::components::output::Output;
 use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::command::{Line, quote_always};
 use crate::words::{self, labels::client as label};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Put,
     Get,
@@ -20,6 +19,25 @@ pub(crate) enum Operation {
     Revoke,
     Watch,
 }
+
+/// The forms that share an entry of the menu, and the side panel.
+pub(super) struct Group {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    pub(super) operations: &'static [Operation],
+}
+
+pub(super) const GROUPS: [Group; 5] = [
+    Group { name: label::PUT_OR_GET, about: "", operations: &[Operation::Put, Operation::Get] },
+    Group { name: label::DELETE, about: "", operations: &[Operation::Delete] },
+    Group { name: label::TXN, about: "", operations: &[Operation::Txn] },
+    Group { name: label::WATCH, about: "", operations: &[Operation::Watch] },
+    Group {
+        name: label::LEASES,
+        about: label::ABOUT_LEASES,
+        operations: &[Operation::Lease, Operation::KeepAlive, Operation::Revoke],
+    },
+];
 
 /// The values of a form by the names of the fields. A ticked box has any value.
 #[derive(Clone, PartialEq)]
@@ -111,16 +129,10 @@ const WATCH: [Field; 4] = [
 ];
 
 impl Operation {
-    pub(crate) const ALL: [Operation; 8] = [
-        Operation::Put,
-        Operation::Get,
-        Operation::Delete,
-        Operation::Txn,
-        Operation::Watch,
-        Operation::Lease,
-        Operation::KeepAlive,
-        Operation::Revoke,
-    ];
+    /// The id of the element that gets the focus when the form opens.
+    pub(crate) fn first_field(self) -> String {
+        format!("{}-{}", self.id(), self.fields()[0].name)
+    }
 
     pub(crate) fn id(self) -> &'static str {
         match self {
@@ -220,15 +232,48 @@ fn txn_input(values: &Values) -> Vec<String> {
 }
 
 #[derive(Properties, PartialEq)]
-pub(crate) struct Props {
-    pub(crate) operation: Operation,
-    pub(crate) node: Option<NodeNumber>,
+pub(super) struct Props {
+    pub(super) operation: Operation,
+}
+
+/// The form of an operation, and the way to the others of its group.
+#[component]
+pub(super) fn Forms(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let group = GROUPS.iter().find(|group| group.operations.contains(&props.operation));
+    let Some(Group { name, operations, .. }) = group else { return html! {} };
+    let choice = |of: &Operation| {
+        let (of, is_chosen) = (*of, *of == props.operation);
+        html! {
+            <button class={classes!("segment", is_chosen.then_some("is-chosen"))}
+                onclick={visitor.on(move |it| it.open_form(of))}
+                data-testid={format!("form-{}", of.id())} aria-pressed={is_chosen.to_string()}>
+                { of.name() }
+            </button>
+        }
+    };
+    // The other forms are only hidden, so that they keep their inputs and outputs.
+    let form = |of: Operation| {
+        html! { <div key={of.id()} hidden={of != props.operation}><Form operation={of} /></div> }
+    };
+    html! {
+        <div class="inspect">
+            <h2>{ *name }</h2>
+            if operations.len() > 1 {
+                <div class="segments" role="group" aria-label={label::OPERATION}>
+                    { for operations.iter().map(choice) }
+                </div>
+            }
+            <>{ for GROUPS.iter().flat_map(|group| group.operations).copied().map(form) }</>
+        </div>
+    }
 }
 
 #[component]
-pub(crate) fn Form(props: &Props) -> Html {
+fn Form(props: &Props) -> Html {
     let visitor = use_visitor();
-    let Props { operation, node } = *props;
+    let operation = props.operation;
+    let node = use_slice((), |state, ()| state.target());
     let values = use_state(|| {
         let preset = |field: &Field| (field.name, field.preset.to_string());
         Values(operation.fields().iter().map(preset).collect())
@@ -262,7 +307,7 @@ pub(crate) fn Form(props: &Props) -> Html {
                 { for typed.iter().map(|line| format!("\n{}", words::command_line(line))) }
             </pre>
             <div class="actions">
-                <button class="primary" type="submit" data-testid={format!("{id}-run")}>
+                <button type="submit" data-testid={format!("{id}-run")}>
                     { label::RUN }
                 </button>
                 if is_running {

@@ -1,90 +1,149 @@
-//! The scenario that plays: what is seen at the present stop, and the way to the next one.
+//! The scenario that plays: the text of its stop, and the ways to the other stops.
+
+use std::rc::Rc;
 
 use yew::prelude::*;
 
-use super::explained::{explained, marked};
-use super::icon::{Icon, icon};
+use crate::components::explained::explained;
+use crate::components::icon::{Icon, icon};
+use crate::components::output::Output;
+use crate::components::progress;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::paint::format_clock;
-use crate::state::scenarios::{Explanation, Guide, Phase};
-use crate::words::scenarios as text;
+use crate::state::runs::Run;
+use crate::state::scenarios::{Change, Phase, Scenario};
+use crate::state::{Msg, State};
+use crate::words::{self, scenarios as text};
+
+/// What the panel shows.
+#[derive(Clone, PartialEq)]
+struct Shown {
+    scenario: &'static Scenario,
+    phase: Phase,
+    is_folded: bool,
+    /// The index of the visible stop, or of the next one.
+    stop: usize,
+    reached: usize,
+    title: String,
+    text: String,
+    outputs: Vec<Rc<Run>>,
+}
+
+fn shown(state: &State, (): &()) -> Option<Shown> {
+    let guide = state.guide.as_ref()?;
+    let stop = state.stop().unwrap_or(guide.told.len());
+    let mut outputs = state.shown_runs();
+    let count = state.stop().map_or(0, |stop| guide.scenario.stops[stop].outputs);
+    outputs.drain(..outputs.len().saturating_sub(count));
+    Some(Shown {
+        scenario: guide.scenario,
+        phase: guide.phase,
+        is_folded: guide.is_folded,
+        stop,
+        reached: guide.told.len(),
+        title: state.told().map(|told| told.title.clone()).unwrap_or_default(),
+        text: state.told().map(|told| told.text.clone()).unwrap_or_default(),
+        outputs,
+    })
+}
 
 #[component]
 pub(crate) fn GuidePanel() -> Html {
     let visitor = use_visitor();
-    let Some(guide) = use_slice((), |state, ()| state.guide.clone()) else { return html! {} };
-    let close = Callback::from(|_| dom::address::go("laboratory"));
-    let number = guide.reached + usize::from(guide.phase == Phase::Moving);
+    let Some(shown) = use_slice((), shown) else { return html! {} };
+    let (count, stop) = (shown.scenario.stops.len(), shown.stop);
+    let state = match shown.phase {
+        Phase::Moving => "moving",
+        Phase::Stopped => "stopped",
+        Phase::Lost => "lost",
+    };
+    let unfold = visitor.on(|it| {
+        it.dispatch(Msg::Scenario(Change::Folded(false)));
+        dom::after_rendering(|| dom::focus("guide-next"));
+    });
     html! {
-        <section class="guide" data-testid="guide" data-stop={guide.reached.to_string()}
-            data-state={state(&guide.phase)} aria-label={guide.scenario.title}>
+        <section class="guide" data-testid="guide" data-state={state}
+            data-stop={shown.reached.min(stop + 1).to_string()} aria-label={shown.scenario.title}>
             <div class="guide-head">
-                <span>{ guide.scenario.title }</span>
-                <span class="faint">{ text::stop(number.max(1), guide.scenario.stops.len()) }</span>
-                { ways(&visitor, &guide) }
-                <button class="quiet" data-testid="guide-close" title={text::CLOSE}
-                    aria-label={text::CLOSE} onclick={close}>{ icon(Icon::Close) }</button>
+                <b>{ text::heading(shown.scenario.title) }</b>
+                <span>{ text::stop(count.min(stop + 1), count) }</span>
+                { progress::bar(stop, count) }
+                if shown.is_folded {
+                    <button class="link-button" data-testid="guide-resume" onclick={unfold}>
+                        { text::RESUME }
+                    </button>
+                }
             </div>
-            <div class="guide-text" role="status">{ said(&guide.phase) }</div>
-            if let Phase::Stopped(told) = &guide.phase { { events(told) } }
+            if !shown.is_folded {
+                <div class="guide-text" role="status" tabindex="0">{ said(&shown) }</div>
+                { ways(&visitor, &shown) }
+            }
         </section>
     }
 }
 
-fn state(phase: &Phase) -> &'static str {
-    match phase {
-        Phase::Moving => "moving",
-        Phase::Stopped(_) => "stopped",
-        Phase::Lost => "lost",
-    }
-}
-
-/// On to the next stop, or the same again. The button stays in its place while time passes, so that
-/// it keeps the focus.
-fn ways(visitor: &Visitor, guide: &Guide) -> Html {
-    let is_over = guide.reached == guide.scenario.stops.len();
-    let is_moving = guide.phase == Phase::Moving;
-    let is_next = !is_over && guide.phase != Phase::Lost;
-    let (visitor, scenario) = (visitor.clone(), guide.scenario);
-    let onclick = Callback::from(move |_| match is_next {
-        true if is_moving => {}
-        true => visitor.next_stop(),
-        false => visitor.begin_scenario(scenario),
-    });
-    html! {
-        <button class="primary" data-testid="guide-next" aria-disabled={is_moving.to_string()}
-            {onclick}>{ if is_next { text::NEXT } else { text::AGAIN } }</button>
-    }
-}
-
-fn said(phase: &Phase) -> Html {
-    match phase {
+fn said(shown: &Shown) -> Html {
+    let piece = |(index, piece): (usize, &str)| match index % 2 {
+        0 => explained(piece),
+        _ => html! { <code>{ piece }</code> },
+    };
+    let output = |run: &Rc<Run>| {
+        html! {
+            <div class="guide-output" data-testid="guide-output">
+                <code>{ words::command_line(&run.line) }</code>
+                <pre><Output run={run.clone()} /></pre>
+            </div>
+        }
+    };
+    match shown.phase {
         Phase::Moving => html! { <p class="faint">{ text::MOVING }</p> },
         Phase::Lost => html! { <p>{ text::LOST }</p> },
-        Phase::Stopped(told) => html! {
+        Phase::Stopped => html! {
             <>
-                <h2>{ &told.title }</h2>
-                <p>{ explained(&told.text) }</p>
+                <h2>{ &shown.title }</h2>
+                <p>{ for shown.text.split('`').enumerate().map(piece) }</p>
+                { for shown.outputs.iter().map(output) }
             </>
         },
     }
 }
 
-fn events(told: &Explanation) -> Html {
-    let event = |(at, event): &(u64, String)| {
-        let clock = format_clock(at / 1000);
-        html! {
-            <li>
-                <time>{ clock.split(' ').next().unwrap_or_default() }</time>
-                <span>{ marked(event) }</span>
-            </li>
-        }
+/// "Next" stays enabled while time passes, so that it keeps the focus.
+fn ways(visitor: &Visitor, shown: &Shown) -> Html {
+    let Shown { scenario, phase, stop, reached, .. } = *shown;
+    let is_over =
+        phase == Phase::Lost || phase == Phase::Stopped && stop + 1 == scenario.stops.len();
+    let revisit = |it: &Visitor, stop| {
+        it.pause();
+        it.dispatch(Msg::Scenario(Change::Revisited(stop)));
     };
+    let next = visitor.on(move |it| match phase {
+        Phase::Moving => {}
+        _ if is_over => it.begin_scenario(scenario),
+        _ if stop + 1 < reached => revisit(it, stop + 1),
+        _ => it.next_stop(),
+    });
+    let try_it = visitor.on(|it| {
+        it.focus_terminal();
+        let resume = it.store.read().resume;
+        it.speed(resume);
+        dom::after_rendering(|| dom::focus(crate::components::terminal::INPUT));
+    });
     html! {
-        <details>
-            <summary>{ text::EVENTS }</summary>
-            <ol class="steps" tabindex="0">{ for told.events.iter().map(event) }</ol>
-        </details>
+        <nav aria-label={text::STOPS}>
+            <button data-testid="guide-back" disabled={stop == 0 || phase != Phase::Stopped}
+                onclick={visitor.on(move |it| revisit(it, stop - 1))}>
+                { icon(Icon::Back) }{ text::BACK }
+            </button>
+            <button class="quiet" data-testid="guide-try" disabled={phase == Phase::Moving}
+                onclick={try_it}>{ text::TRY }</button>
+            <button class="quiet" data-testid="guide-close"
+                onclick={|_| dom::address::go("laboratory")}>{ text::CLOSE }</button>
+            <button id="guide-next" class="primary" data-testid="guide-next" onclick={next}
+                aria-disabled={(phase == Phase::Moving).to_string()}>
+                { if is_over { text::AGAIN } else { text::NEXT } }
+                { icon(if is_over { Icon::Again } else { Icon::Forward }) }
+            </button>
+        </nav>
     }
 }

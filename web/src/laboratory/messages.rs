@@ -13,23 +13,19 @@ use crate::{shapes, words};
 const SHOWN_MAX: usize = 24;
 
 #[component]
-pub(crate) fn Messages() -> Html {
+pub(super) fn Messages() -> Html {
     let visitor = use_visitor();
     let (flights, picked) = use_slice((), |state, ()| {
         let is_still = state.speed == Speed::Paused || state.lab.is_paused();
-        let flights = match is_still {
-            true => state.flights.under_way(state.lab.time, state.heartbeats),
-            false => Vec::new(),
-        };
+        let flights = is_still.then(|| state.flights.under_way(state.lab.time, state.heartbeats));
         let picked = match &state.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
         (flights, picked)
     });
-    if flights.is_empty() {
-        return html! {};
-    }
+    let count = flights.as_ref().map_or(text::PAUSE_TO_LIST.to_owned(), |it| it.len().to_string());
+    let flights = flights.unwrap_or_default();
     let more = flights.len().saturating_sub(SHOWN_MAX);
     let button = |flight: &Flight| {
         let (visitor, id) = (visitor.clone(), flight.id);
@@ -50,7 +46,7 @@ pub(crate) fn Messages() -> Html {
     };
     html! {
         <div class="messages" role="group" aria-label={text::MESSAGES}>
-            <span class="faint">{ text::UNDER_WAY }</span>
+            <p class="option"><span>{ text::MESSAGES }</span><small>{ count }</small></p>
             { for flights.iter().take(SHOWN_MAX).map(button) }
             if more > 0 { <span class="faint">{ words::and_more(more) }</span> }
         </div>

@@ -1,12 +1,11 @@
-//! The panel that shows the steps of a command in the cluster, and the button that opens it.
+//! The panel that shows the steps of a command in the cluster, and the reason why it waits.
 
 use coracle_lab::looks::requests::{Request, Step};
 use coracle_lab::looks::{Look, RequestsOf, Seen};
 use yew::prelude::*;
 
-use super::explained::marked;
-use crate::hooks::{Answers, use_looks, use_slice, use_visitor};
-use crate::state::Selection;
+use crate::components::explained::marked;
+use crate::hooks::{Answers, use_looks, use_slice};
 use crate::words::{self, steps as text};
 
 /// The maximum number of requests of one command; the latest ones are shown.
@@ -29,6 +28,9 @@ pub(crate) fn CommandPanel(props: &Props) -> Html {
         <div class="inspect" data-testid="command-panel">
             <h2>{ text::TITLE }</h2>
             <p class="command"><code>{ words::command_line(&line.unwrap_or_default()) }</code></p>
+            if let Some(summary) = text::summary(&requests) {
+                <p class="faint" data-testid="command-summary">{ summary }</p>
+            }
             if requests.is_empty() { <p class="faint">{ text::NO_REQUESTS }</p> }
             { for requests.iter().map(one) }
         </div>
@@ -56,28 +58,14 @@ fn one(request: &Request) -> Html {
     }
 }
 
-#[derive(Properties, PartialEq)]
-pub(crate) struct FollowProps {
-    pub(crate) command: u64,
-    pub(crate) is_running: bool,
-}
-
-/// Shows which node answered a command, and its duration.
+/// What a running command is waiting for, in a few words.
 #[component]
-pub(crate) fn Follow(props: &FollowProps) -> Html {
-    let FollowProps { command, is_running } = *props;
-    let visitor = use_visitor();
-    let looks = if is_running { Vec::new() } else { vec![look(command)] };
-    let summary = text::summary(&requests(&use_looks(looks, false)));
-    let onclick = Callback::from(move |event: MouseEvent| {
-        // Otherwise, a click in the output would move the focus to the command line.
-        event.stop_propagation();
-        visitor.select(Some(Selection::Command(command)));
-    });
+pub(crate) fn Waiting(props: &Props) -> Html {
+    let requests = requests(&use_looks(vec![look(props.command)], true));
     html! {
-        <button class="quiet" data-testid="follow" title={text::FOLLOW_HINT} {onclick}>
-            { summary.unwrap_or_else(|| text::FOLLOW.into()) }
-        </button>
+        if let Some(reason) = requests.last().and_then(text::waits_briefly) {
+            <span class="run-status" data-testid="run-status">{ reason }</span>
+        }
     }
 }
 

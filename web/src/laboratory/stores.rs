@@ -1,13 +1,12 @@
-//! The panel that compares the keys of the nodes at any revision, with leases and watches.
+//! The panel that compares the keys of the nodes at any revision.
 
-use coracle_lab::looks::{Keys, KeysOf, Lease, Look, NodeOf, Seen, Watch};
+use coracle_lab::looks::{Keys, KeysOf, Lease, Look, NodeOf, Seen};
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use super::cells::{Arrow, Cells, Place, cell};
+use crate::components::cells::{Arrow, Cells, Place, cell};
 use crate::dom;
 use crate::hooks::{Answers, use_looks, use_slice};
-use crate::state::Tab;
 use crate::state::stores::{Cell, Table, table};
 use crate::words::stores as text;
 
@@ -17,21 +16,15 @@ const KEYS: u32 = 200;
 const NAME: &str = "key";
 
 #[component]
-pub(crate) fn Stores() -> Html {
-    let is_open = use_slice((), |state, ()| state.is_open(Tab::Keys));
-    html! { if is_open { <SideBySide /> } }
-}
-
-#[component]
-fn SideBySide() -> Html {
-    let (nodes, newest, is_past) = use_slice((), |state, ()| {
+pub(super) fn Stores() -> Html {
+    let (nodes, newest) = use_slice((), |state, ()| {
         let is_past = state.is_looking_back();
         let revision = |node: NodeNumber| state.node(node).map_or(1, |view| view.revision.max(1));
         let revisions = state.ring().into_iter().map(|node| (node, revision(node)));
         let newest = revisions.clone().map(|(_, revision)| revision).max();
         // For an earlier moment, each node shows the revision that it had then.
         let asked = revisions.map(|(node, revision)| (node, if is_past { revision } else { 0 }));
-        (asked.collect::<Vec<_>>(), newest.unwrap_or(1), is_past)
+        (asked.collect::<Vec<_>>(), newest.unwrap_or(1))
     });
     // `None` for the newest revision.
     let revision = use_state_eq(|| None::<i64>);
@@ -62,8 +55,6 @@ fn SideBySide() -> Html {
             </label>
             <Compared {table} leases={leases(&seen)} />
             <ul class="faint">{ for errors }</ul>
-            // The record of earlier moments does not contain them.
-            if !is_past { { leases_and_watches(&seen) } }
         </div>
     }
 }
@@ -160,15 +151,14 @@ fn find(table: &Table, (row, column): Place) -> Option<(NodeNumber, &[u8], &Cell
     Some((*table.nodes.get(column as usize)?, name, cells.get(column as usize)?))
 }
 
-/// The queries for the panel: keys and watches of each node, and the leader's leases.
+/// The queries for the panel: the keys of each node, and the leader's leases.
 fn looks(nodes: &[(NodeNumber, i64)], chosen: Option<i64>) -> Vec<Look> {
     let keys = |(node, own): &(NodeNumber, i64)| {
         let revision = chosen.unwrap_or(*own);
         Look::Keys(KeysOf { node: Some(*node), revision, limit: KEYS, ..KeysOf::default() })
     };
-    let watches = |(node, _): &(NodeNumber, i64)| Look::Watches(NodeOf { node: Some(*node) });
     let leases = Look::Leases(NodeOf::default());
-    nodes.iter().map(keys).chain(nodes.iter().map(watches)).chain([leases]).collect()
+    nodes.iter().map(keys).chain([leases]).collect()
 }
 
 fn stores(seen: &Answers) -> Vec<(NodeNumber, Option<&Keys>)> {
@@ -190,32 +180,4 @@ fn leases(seen: &Answers) -> Vec<Lease> {
         _ => None,
     });
     leases.unwrap_or_default()
-}
-
-fn leases_and_watches(seen: &Answers) -> Html {
-    let leases = leases(seen);
-    let watches: Vec<(NodeNumber, &Watch)> = seen
-        .iter()
-        .filter_map(|(_, seen)| match seen {
-            Ok(Seen::Watches(watches)) => Some(watches),
-            _ => None,
-        })
-        .flat_map(|watches| watches.watches.iter().map(|watch| (watches.node, watch)))
-        .collect();
-    html! {
-        <>
-            <h2 class="section">{ text::LEASES }</h2>
-            if leases.is_empty() { <p class="faint">{ text::NO_LEASES }</p> }
-            <ul class="lines" data-testid="leases">
-                { for leases.iter().map(|lease| html! { <li>{ text::lease(lease) }</li> }) }
-            </ul>
-            <h2 class="section">{ text::WATCHES }</h2>
-            if watches.is_empty() { <p class="faint">{ text::NO_WATCHES }</p> }
-            <ul class="lines" data-testid="watches">
-                { for watches.iter().map(|(node, watch)| html! {
-                    <li>{ text::watch(*node, watch) }</li>
-                }) }
-            </ul>
-        </>
-    }
 }

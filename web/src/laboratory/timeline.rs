@@ -1,104 +1,95 @@
-//! The timeline, which shows elections, faults and commands, and selects earlier moments.
+//! The timeline: marks for elections, faults and writes, and a slider that selects earlier moments.
+//!
+//! Its scale changes only when the span doubles. The slider covers the part that has run, so a
+//! pixel is the same time for the pointer and for the marks.
 
-use coracle_lab::protocol::MILLISECOND;
+use std::rc::Rc;
+
+use coracle_lab::protocol::{MILLISECOND, Nanos};
 use yew::prelude::*;
 
-use super::icon::{Icon, icon};
-use crate::dom;
+use crate::components::node::term_class;
+use crate::dom::{self, layout};
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Msg;
-use crate::state::feed::Topic;
+use crate::state::marks::{self, Kind, Mark, Placed};
 use crate::words::timeline as text;
 
-/// The interval in which the timeline advances, in milliseconds.
-const STEP_MS: u64 = 200;
-/// The events with marks, from the lowest mark to the highest one.
-const MARKED: [Topic; 3] = [Topic::Client, Topic::Fault, Topic::Election];
+const TRACK: &str = "timeline-track";
+/// The interval in which the timeline advances, and its shortest span, in milliseconds.
+const STEP_MS: u64 = 100;
+const SPAN_MIN_MS: u64 = 30_000;
+/// The number of intervals between the times below the track.
+const INTERVALS: u64 = 3;
 
 #[component]
-pub(crate) fn Timeline() -> Html {
+pub(super) fn Timeline() -> Html {
     let visitor = use_visitor();
-    let (begin, end, at) = use_slice((), |state, ()| {
-        let end = state.present().time / MILLISECOND;
-        let at = state.is_looking_back().then_some(state.lab.time / MILLISECOND);
-        let begin = state.past.begin() / MILLISECOND;
-        (begin - begin % STEP_MS, end.next_multiple_of(STEP_MS), at)
+    let (end, at) = use_slice((), |state, ()| {
+        let end = (state.present().time / MILLISECOND).next_multiple_of(STEP_MS);
+        let at = state.sought.or(state.is_looking_back().then_some(state.lab.time));
+        (end, at.map_or(end, |at| at / MILLISECOND))
     });
+    let span = end.div_ceil(SPAN_MIN_MS).next_power_of_two() * SPAN_MIN_MS;
     let oninput = {
         let visitor = visitor.clone();
         Callback::from(move |event: InputEvent| {
-            let chosen = dom::number(&event).map(|millis| millis as u64);
-            match chosen.filter(|millis| *millis < end) {
-                Some(millis) => visitor.look_back(millis * MILLISECOND),
+            match dom::number(&event).map(|millis| millis as u64).filter(|millis| *millis < end) {
+                Some(millis) => visitor.seek(millis * MILLISECOND),
                 None => visitor.dispatch(Msg::LookBack(None)),
             }
         })
     };
-    let step_back = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.step_in_record(true))
-    };
-    let value = at.unwrap_or(end);
+    let tick = |part: u64| html! { <span>{ text::tick(span * part / INTERVALS) }</span> };
     html! {
-        <div class="timeline" data-testid="timeline" role="group" aria-label={text::TITLE}>
-            <button data-testid="step-back" onclick={step_back} title={text::BACK_HINT}
-                aria-label={text::BACK}>{ icon(Icon::StepBack) }</button>
-            <div class="timeline-track">
-                <Marks {begin} {end} />
-                <input type="range" data-testid="timeline-range" aria-label={text::TITLE}
-                    aria-valuetext={text::seconds(value)} min={begin.to_string()}
-                    max={end.to_string()} step={STEP_MS.to_string()} value={value.to_string()}
-                    {oninput} />
-            </div>
-            if at.is_some() { { ways_on(&visitor) } }
-        </div>
-    }
-}
-
-/// Buttons for an earlier moment.
-fn ways_on(visitor: &Visitor) -> Html {
-    let now = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.dispatch(Msg::LookBack(None)))
-    };
-    let go_on = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.continue_from_here())
-    };
-    html! {
-        <div class="timeline-past" role="status">
-            <span>{ text::PAST }</span>
-            <button class="primary" data-testid="to-now" onclick={now}>{ text::NOW }</button>
-            <button data-testid="continue-here" title={text::CONTINUE_HINT} onclick={go_on}>
-                { text::CONTINUE }
-            </button>
+        <div id={TRACK} class="timeline" data-testid="timeline"
+            style={format!("--span:{span};--end:{end};--at:{at}")}>
+            // The space-time diagram sets the range of this band.
+            <div id="timeline-window" />
+            <div class="timeline-rail" />
+            <Marks span={span * MILLISECOND} />
+            <div class="timeline-scale" aria-hidden="true">{ for (0..=INTERVALS).map(tick) }</div>
+            <input type="range" data-testid="timeline-range" aria-label={text::TITLE}
+                aria-valuetext={text::seconds(at)} min="0" max={end.to_string()}
+                step={STEP_MS.to_string()} value={at.to_string()} {oninput}
+                onpointerdown={visitor.on(Visitor::pause)} />
         </div>
     }
 }
 
 #[derive(Properties, PartialEq)]
 struct MarksProps {
-    begin: u64,
-    end: u64,
+    span: Nanos,
 }
 
-/// One mark for each event. The marks contain their times, so that only the visible section changes
-/// while time advances.
 #[component]
 fn Marks(props: &MarksProps) -> Html {
-    let MarksProps { begin, end } = *props;
-    let strokes = use_slice((), |state, ()| {
-        MARKED.map(|topic| {
-            let times = state.feed.times(topic);
-            times.map(|at| format!("M{} 0v1", at / MILLISECOND)).collect::<String>()
-        })
+    let all: Rc<Vec<Mark>> = use_slice((), |state, ()| state.marks.all.clone());
+    let width = use_state_eq(|| 0.0);
+    use_effect_with((), {
+        let setter = width.setter();
+        move |()| {
+            let watch =
+                dom::SizeWatch::new(TRACK, move |width, _| setter.set(width / layout::rem()));
+            move || drop(watch)
+        }
     });
-    html! {
-        <svg class="timeline-marks" aria-hidden="true" preserveAspectRatio="none"
-            viewBox={format!("{begin} 0 {} 1", (end - begin).max(1))}>
-            { for MARKED.iter().zip(strokes).map(|(topic, d)| html! {
-                <path class={format!("mark-{}", topic.id())} {d} />
-            }) }
-        </svg>
-    }
+    let draw = |Placed { mark, label }: Placed| {
+        let (kind, colour) = match mark.kind {
+            Kind::Write => ("write", None),
+            Kind::Repair => ("repair", None),
+            Kind::Fault => ("fault", None),
+            Kind::Election { term } => ("election", Some(term_class(term, true))),
+        };
+        html! {
+            <span class={classes!("timeline-mark", colour)} data-testid="mark" data-kind={kind}
+                style={format!("left:{:.2}%", mark.at as f64 / props.span as f64 * 100.0)}>
+                if let Some(shift) = label {
+                    <span style={format!("left:{shift:.2}rem")}>{ &mark.label }</span>
+                }
+            </span>
+        }
+    };
+    let placed = marks::place(&all, props.span, *width);
+    html! { <div aria-hidden="true">{ for placed.into_iter().map(draw) }</div> }
 }

@@ -11,7 +11,7 @@ use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
 
 #[component]
-pub(super) fn Diagram() -> Html {
+pub(crate) fn Diagram() -> Html {
     let visitor = use_visitor();
     let (version, since, moment) = use_slice((), |state, ()| {
         let (lab, open) = (state.present(), state.classroom.lesson());

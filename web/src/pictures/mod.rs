@@ -18,7 +18,7 @@
 
 mod actor;
 pub(crate) mod contents;
-mod diagram;
+pub(crate) mod diagram;
 mod keys;
 mod kubernetes;
 mod leases;

@@ -9,6 +9,7 @@ use std::f64::consts::{PI, TAU};
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
+use super::cut;
 use super::geometry::{Call, Geometry, Labels, Plan, Point, Rect, Room, SMALL, Seat, Side, Stand};
 
 /// The radius of a node and its labels, from the best layout.
@@ -37,6 +38,10 @@ const SPREAD_MAX: f64 = 8.0;
 /// From this width on, a single node has the terminal at its left.
 const PAIR_WIDTH: f64 = 330.0;
 
+/// The width and the height of a leader's count of copies, in two lines and in one.
+const TALLY: (f64, f64) = (118.0, 46.0);
+const SMALL_TALLY: (f64, f64) = (100.0, 24.0);
+
 /// The box of a client, around the centre of its icon.
 struct Size {
     area: Rect,
@@ -56,11 +61,12 @@ const TERMINAL_SIZES: [Size; 4] = [
 ];
 const PROGRAM_SIZES: [Size; 2] = [size(92.0, 18.0, 50.0, true), size(48.0, 17.0, 35.0, false)];
 
-/// Where the labels are: outside of the ring in all directions, or beside the nodes, which needs
-/// less height.
+/// Where the labels are: outside of the ring in all directions, or above and below the nodes, which
+/// needs less width, or beside them, which needs less height.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sides {
     Around,
+    Upright,
     Beside,
 }
 
@@ -74,18 +80,61 @@ impl Geometry {
         let zoom = zoom.max(1.0);
         let empty =
             Geometry { plan, zoom, width: width / zoom, height: height / zoom, ..Self::default() };
-        match empty.plan.nodes[..] {
-            _ if empty.plan.is_row => empty.row(),
+        let mut ring = match empty.plan.nodes[..] {
+            _ if empty.plan.is_row => return empty.row(),
             [node] => empty.alone(node),
             _ => empty.best_ring(),
+        };
+        ring.cut = cut::between(&ring, &ring.plan.groups);
+        if !ring.plan.is_live {
+            ring.place_tallies();
         }
+        ring
+    }
+
+    /// Finds a free place beside each node. The best is outside of the ring, in clockwise direction.
+    fn place_tallies(&mut self) {
+        let mut taken = self.taken();
+        taken.extend(self.cut.into_iter().flat_map(|cut| cut::along(cut.start, cut.end, 14.0)));
+        taken.extend(self.cut.and_then(|cut| cut.name));
+        let solid = taken.len();
+        for (one, next) in self.seats.iter().zip(self.seats.iter().cycle().skip(1)) {
+            taken.extend(cut::along(one.at, next.at, 6.0));
+        }
+        let centre = cut::middle(self, &self.plan.nodes);
+        let place = |seat: &Seat, (width, height): (f64, f64), is_outside: bool| {
+            let turns = [4, 3, 5, 2, -4, -3, -5, -2, 1, -1, 0, 6, -6, 7, -7, 8];
+            let (turns, taken) =
+                if is_outside { (&turns[..11], &taken[..]) } else { (&turns[..], &taken[..solid]) };
+            let (at, rim) = (seat.at, self.timer_radius());
+            let around = |gap: f64| {
+                turns.iter().map(move |&turn| {
+                    let heading = centre.heading(at) + f64::from(turn) * TAU / 16.0;
+                    let edge = f64::min(width / heading.cos().abs(), height / heading.sin().abs());
+                    let distance = rim + gap + edge / 2.0;
+                    Rect::around(at.ahead(heading, distance), width, height)
+                })
+            };
+            let mut areas = [18.0, 8.0, 32.0].into_iter().flat_map(around);
+            areas.find(|area| self.is_free(*area, taken))
+        };
+        // A large ring also has room inside, over its links.
+        let choices = [(TALLY, true), (SMALL_TALLY, true), (SMALL_TALLY, !self.is_crowded())];
+        let best =
+            |seat| choices.iter().find_map(|(size, is_outside)| place(seat, *size, *is_outside));
+        let areas: Vec<_> = self.seats.iter().map(best).collect();
+        self.seats.iter_mut().zip(areas).for_each(|(seat, area)| seat.tally = area);
+    }
+
+    fn has_terminal(&self) -> bool {
+        !self.plan.is_live && self.plan.call != Call::Omitted
     }
 
     fn row(mut self) -> Geometry {
         let step = self.width / self.plan.nodes.len().max(1) as f64;
         let seat = |(index, node): (usize, &NodeNumber)| {
             let at = Point { x: step * (index as f64 + 0.5), y: self.height / 2.0 };
-            Seat { node: *node, at, side: Side::Below }
+            Seat { node: *node, at, ..Seat::default() }
         };
         self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
         self.radius = (step / 2.0 - 6.0).clamp(6.0, 15.0);
@@ -96,10 +145,10 @@ impl Geometry {
     fn alone(mut self, node: NodeNumber) -> Geometry {
         self.radius = (self.width.min(self.height) / 6.0).clamp(14.0, 38.0);
         self.labels = if self.height >= 120.0 { Labels::Full } else { Labels::Brief };
-        let is_pair = self.width >= PAIR_WIDTH && !self.plan.is_live;
+        let is_pair = self.width >= PAIR_WIDTH && self.has_terminal();
         let shift = if is_pair { 85.0 } else { 0.0 };
         let at = Point { x: self.width / 2.0 + shift, y: self.height / 2.0 };
-        self.seats = vec![Seat { node, at, side: Side::Below }];
+        self.seats = vec![Seat { node, at, ..Seat::default() }];
         self.place_clients(if is_pair {
             Point { x: at.x - 170.0, ..at }
         } else {
@@ -117,11 +166,16 @@ impl Geometry {
             4 | 5 if self.plan.is_live => 4,
             _ if self.plan.is_live => 6,
             ..=4 => 0,
+            5 | 6 if self.plan.call == Call::Omitted => 1,
             5 | 6 => 2,
             _ => 3,
         };
         for (radius, labels) in SIZES.into_iter().skip(largest) {
-            for sides in [Sides::Around, Sides::Beside] {
+            for sides in [Sides::Around, Sides::Upright, Sides::Beside] {
+                // With more nodes, links would cross these labels.
+                if sides == Sides::Upright && (self.has_terminal() || self.plan.nodes.len() > 6) {
+                    continue;
+                }
                 ring = Geometry { radius, labels, ..self.clone() };
                 if ring.arrange(sides) {
                     return ring;
@@ -136,11 +190,13 @@ impl Geometry {
         let count = self.plan.nodes.len();
         let seat = |(index, node): (usize, &NodeNumber)| {
             let at = direction(index, count);
-            Seat { node: *node, at, side: self.side(at, sides) }
+            Seat { node: *node, at, side: self.side(at, sides), tally: None }
         };
         self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
         // A message with a label needs room between two nodes.
         let radii = match (count <= 3 && !self.plan.is_live, self.radius > SMALL) {
+            _ if self.plan.call == Call::Omitted && self.is_crowded() => 3.4,
+            _ if self.plan.call == Call::Omitted => 4.2,
             (true, true) => 6.0,
             (true, false) | (false, true) => 4.6,
             (false, false) if self.plan.is_live && count > 3 && self.labels == Labels::Full => 3.9,
@@ -155,9 +211,7 @@ impl Geometry {
         let taken = self.taken();
         let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));
         let first = self.seats.first().map_or_else(Point::default, |seat| seat.at);
-        // The laboratory's "Split" cuts off the nodes at the left, and a call crosses no cut.
-        let aside = if self.plan.call == Call::Omitted { 190.0 } else { -190.0 };
-        let has_clients = self.place_clients(Point { x: first.x + aside, y: first.y });
+        let has_clients = self.place_clients(Point { x: first.x - 190.0, y: first.y });
         is_clear && has_clients && distance >= radii * self.radius
     }
 
@@ -167,12 +221,16 @@ impl Geometry {
         let is_upright = match sides {
             _ if self.plan.is_live => count != 5 || direction.y.abs() > 0.7,
             Sides::Around => self.labels != Labels::Full || count <= 3 || direction.y.abs() > 0.7,
+            Sides::Upright => true,
             // In a large ring, the links of these nodes are nearly level.
             Sides::Beside => count > 5 && direction.y.abs() > 0.95,
         };
         match is_upright {
             true if direction.y < -0.1 => Side::Above,
             true => Side::Below,
+            false if direction.y < -0.99 && !self.has_terminal() && self.labels == Labels::Full => {
+                Side::UpperRight
+            }
             false if direction.x < -0.01 => Side::Left,
             false => Side::Right,
         }
@@ -216,12 +274,9 @@ impl Geometry {
             taken.extend([0.3, 0.4, 0.5, 0.6, 0.7].map(on_link));
         }
         let mut fits = true;
-        for client in [CLIENT].into_iter().chain(self.plan.clients.clone()) {
-            let sizes = match client {
-                CLIENT if self.plan.call == Call::Omitted => &TERMINAL_SIZES[3..],
-                CLIENT => &TERMINAL_SIZES,
-                _ => &PROGRAM_SIZES,
-            };
+        let terminal = self.has_terminal().then_some(CLIENT);
+        for client in terminal.into_iter().chain(self.plan.clients.clone()) {
+            let sizes = if client == CLIENT { &TERMINAL_SIZES[..] } else { &PROGRAM_SIZES };
             let favourite = (client == CLIENT).then_some(favourite);
             let spots = sizes.iter().flat_map(|size| self.spots(client, size, favourite));
             let covered =

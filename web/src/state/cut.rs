@@ -1,4 +1,4 @@
-//! Finds the straight line between the two groups of a divided network.
+//! Finds the straight line between the two groups of a partitioned network.
 
 use std::f64::consts::FRAC_PI_2;
 
@@ -12,6 +12,17 @@ pub(crate) struct Cut {
     pub(crate) end: Point,
     /// The distance from the line to the centres of the nearest nodes.
     pub(crate) clearance: f64,
+    /// The free place at one of its ends, for the word that names it.
+    pub(crate) name: Option<Rect>,
+}
+
+/// The size of that word.
+const NAME_WIDTH: f64 = 62.0;
+const NAME_HEIGHT: f64 = 18.0;
+
+/// Squares of this size that cover a line.
+pub(crate) fn along(start: Point, end: Point, size: f64) -> impl Iterator<Item = Rect> {
+    (0..=10).map(move |tenth| Rect::around(start.towards(end, f64::from(tenth) / 10.0), size, size))
 }
 
 /// The middle of a group of nodes.
@@ -38,15 +49,24 @@ pub(crate) fn between(ring: &Geometry, groups: &[Vec<NodeNumber>]) -> Option<Cut
         return None;
     }
     let foot = centre.ahead(across, last + clearance);
-    let half = centre.distance(ring.seats.first()?.at) + ring.radius / 2.0;
+    let half = centre.distance(ring.seats.first()?.at) + ring.radius;
     // The line ends before a label, and before the edge of the picture.
     let labels: Vec<_> = ring.seats.iter().map(|it| ring.label(it.side).moved(it.at)).collect();
     let end = |heading: f64| {
         let points = (0..=20).map(|step| foot.ahead(heading, half * f64::from(step) / 20.0));
-        let is_free = |point: &Point| ring.is_free(Rect::around(*point, 4.0, 4.0), &labels);
+        let is_free = |point: &Point| ring.is_free(Rect::around(*point, 14.0, 14.0), &labels);
         points.take_while(is_free).last().unwrap_or(foot)
     };
-    Some(Cut { start: end(across - FRAC_PI_2), end: end(across + FRAC_PI_2), clearance })
+    let mut ends = [end(across - FRAC_PI_2), end(across + FRAC_PI_2)];
+    ends.sort_by(|one, other| one.y.total_cmp(&other.y));
+    let [start, end] = ends;
+    let line: Vec<Rect> = along(start, end, 14.0).collect();
+    let name_at = |end: Point| {
+        let x = end.x + (NAME_WIDTH / 2.0 + 10.0).copysign(end.x - centre.x);
+        let near = |at| ring.room_near(Rect::around(at, NAME_WIDTH, NAME_HEIGHT), 20, &line);
+        near(Point { x, ..end }).or_else(|| near(Point { y: end.y - NAME_HEIGHT, ..end }))
+    };
+    Some(Cut { start, end, clearance, name: name_at(start).or_else(|| name_at(end)) })
 }
 
 #[cfg(test)]

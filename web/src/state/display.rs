@@ -1,23 +1,23 @@
-//! Which pictures and controls the page shows. A lesson, the tour and the laboratory show only
-//! those that they need, until the visitor opens all tools.
+//! Which pictures and controls the page shows. A lesson and the tour show only those that they
+//! need, and the laboratory has all.
 
 use coracle_lab::protocol::{SlowMotion, Speed};
-use coracle_lessons::lesson::{PICTURES_MAX, Picture, Task};
+use coracle_lessons::lesson::{Picture, Task};
 use coracle_lessons::script::Instruction;
 use coracle_lessons::symbol::Symbol;
 
-use super::State;
+use super::workspace::Change;
+use super::{Popover, State, Tab};
 use crate::classroom::director::Phase;
 use crate::classroom::state::{Cluster, View};
 
 /// The visitor's choices. They end with the step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Display {
-    pub(crate) has_tools: bool,
-    /// They replace those of the step.
-    pictures: Option<Vec<Picture>>,
+    /// Whether the step's cluster is shown in the laboratory.
+    is_in_laboratory: bool,
     /// Whether the visitor has asked for the terminal in a step that does not need it.
-    pub(crate) has_terminal: bool,
+    has_terminal: bool,
     pub(crate) is_terminal_large: bool,
 }
 
@@ -79,16 +79,45 @@ impl State {
     /// Whether the page shows only the picture and the controls that it needs.
     pub(crate) fn is_focused(&self) -> bool {
         match self.classroom.view {
-            View::Closed => !self.has_laboratory_tools,
-            _ if self.classroom.hides_cluster() => true,
-            _ => !self.display.has_tools || self.is_concealed() || self.classroom.is_exercise(),
+            View::Closed => false,
+            _ => !(self.display.is_in_laboratory && self.offers_laboratory()),
+        }
+    }
+
+    pub(crate) fn is_laboratory(&self) -> bool {
+        !self.is_focused() && self.live.is_none()
+    }
+
+    /// Whether a lesson is open whose cluster the learner may see.
+    pub(crate) fn offers_laboratory(&self) -> bool {
+        self.classroom.lesson().is_some() && !self.is_concealed() && !self.classroom.is_exercise()
+    }
+
+    pub(super) fn show_in_laboratory(&mut self, is_wanted: bool) {
+        // A lesson has no way back from an earlier moment.
+        self.look_back(None);
+        self.display = Display::default();
+        let tab = match self.pictures().into_iter().find(|it| *it != Picture::Cluster) {
+            None | Some(Picture::Logs) => Tab::Logs,
+            Some(picture) => Tab::Picture(picture),
+        };
+        self.change_workspace(Change::Tab(tab));
+        self.change_workspace(Change::SidePanel(false));
+        (self.display.is_in_laboratory, self.popover) = (is_wanted, Popover::Closed);
+    }
+
+    pub(super) fn show_terminal(&mut self) {
+        self.display.has_terminal = true;
+        self.guide.iter_mut().for_each(|guide| guide.is_folded = true);
+        if self.is_compact() && self.is_laboratory() {
+            self.change_workspace(Change::Tab(Tab::Client));
         }
     }
 
     /// Whether the stage has the table of logs. It keeps its room while a step is prepared.
     pub(crate) fn has_logs(&self) -> bool {
         let pictures = self.pictures();
-        let open = self.classroom.lesson().filter(|_| self.is_focused());
+        let open = self.classroom.lesson();
         let symbols = open.and_then(|open| open.lesson.symbols(open.step));
         let has_symbol = symbols.is_none_or(|symbols| symbols.contains(&Symbol::Logs));
         pictures.contains(&Picture::Logs) || pictures.contains(&Picture::Cluster) && has_symbol
@@ -96,9 +125,10 @@ impl State {
 
     /// Whether the table explains a new leader's empty entry. A lesson does so in one step.
     pub(crate) fn explains_empty_entry(&self) -> bool {
-        self.classroom.lesson().is_none_or(|open| {
-            self.empty_entry_steps.get(&open.name).is_none_or(|step| *step == open.step)
-        })
+        self.is_focused()
+            && self.classroom.lesson().is_none_or(|open| {
+                self.empty_entry_steps.get(&open.name).is_none_or(|step| *step == open.step)
+            })
     }
 
     pub(super) fn note_empty_entry(&mut self) {
@@ -115,24 +145,11 @@ impl State {
     }
 
     pub(crate) fn pictures(&self) -> Vec<Picture> {
-        let of_step = || self.classroom.lesson().map(|open| pictures_of(open.task()));
-        self.display.pictures.clone().or_else(of_step).unwrap_or_else(|| vec![Picture::Cluster])
-    }
-
-    /// Shows or hides a picture. If there are too many, the one that was chosen first goes.
-    pub(super) fn toggle_picture(&mut self, picture: Picture) {
-        let mut pictures = self.pictures();
-        match pictures.iter().position(|shown| *shown == picture) {
-            Some(place) => _ = pictures.remove(place),
-            None => pictures.push(picture),
+        match (self.classroom.lesson(), self.tab()) {
+            (_, Tab::Picture(picture)) if self.is_laboratory() => vec![Picture::Cluster, picture],
+            (Some(open), _) if self.is_focused() => pictures_of(open.task()),
+            _ => vec![Picture::Cluster],
         }
-        if pictures.len() > PICTURES_MAX {
-            pictures.remove(usize::from(pictures[0] == Picture::Cluster));
-        }
-        if pictures.is_empty() {
-            pictures.push(Picture::Cluster);
-        }
-        self.display.pictures = Some(pictures);
     }
 
     /// The controls beside the picture while the page [is focused](State::is_focused).
@@ -142,8 +159,6 @@ impl State {
         }
         let (mut controls, is_ready) = match &self.classroom.view {
             View::Lesson(open) => (controls_of(open.task()), open.cluster == Cluster::Ready),
-            // The laboratory has its other controls in the bar below the picture.
-            View::Closed => return Controls { terminal: true, ..Controls::default() },
             view => (Controls::default(), *view != View::Loading),
         };
         // The tour's own commands are shown in the picture.
@@ -194,16 +209,5 @@ mod tests {
         );
         task.show = vec![Picture::Keys];
         assert_eq!(pictures_of(&task), [Picture::Keys]);
-    }
-
-    #[test]
-    fn the_number_of_pictures_is_bounded_and_never_zero() {
-        let mut state = State::default();
-        state.toggle_picture(Picture::Cluster);
-        assert_eq!(state.pictures(), [Picture::Cluster]);
-        for picture in [Picture::Keys, Picture::Leases, Picture::Queue] {
-            state.toggle_picture(picture);
-        }
-        assert_eq!(state.pictures(), [Picture::Cluster, Picture::Leases, Picture::Queue]);
     }
 }

@@ -26,6 +26,7 @@ impl State {
         self.found = None;
         // The visitor may be choosing an action in a held picture.
         self.selection.take_if(|_| self.held.is_none());
+        self.workspace.details = None;
         self.playing = None;
         self.guide = None;
         self.attempt += 1;
@@ -33,6 +34,15 @@ impl State {
         self.asked = None;
         // The remaining notices are about the loaded experiment.
         self.notices.retain(|notice| notice.expires);
+    }
+
+    pub(super) fn reset(&mut self) {
+        let old = std::mem::take(self);
+        self.lab = old.present().clone();
+        (self.is_alive, self.storage, self.fatal) = (old.is_alive, old.storage, old.fatal);
+        // Tasks that are still running recognise by these numbers that they are outdated.
+        (self.attempt, self.classroom.attempt) = (old.attempt + 1, old.classroom.attempt + 1);
+        self.notice_number = old.notice_number;
     }
 
     /// Removes the data of the previous run.
@@ -45,6 +55,7 @@ impl State {
         }
         self.feed.clear();
         self.past.clear();
+        (self.marks, self.sought) = Default::default();
         self.runs.begin_anew();
         self.contents = Rc::default();
         self.actions = 0;

@@ -202,11 +202,6 @@ impl Feed {
         }
     }
 
-    /// Which members the records so far were about.
-    pub(crate) fn names(&self) -> &Names {
-        &self.names
-    }
-
     pub(crate) fn clear(&mut self) {
         *self = Feed { version: self.version + 1, ..Feed::default() };
     }
@@ -252,11 +247,6 @@ impl Feed {
         if lines.len() > max {
             lines.pop_front();
         }
-    }
-
-    /// The times of a topic's lines.
-    pub(crate) fn times(&self, topic: Topic) -> impl Iterator<Item = Nanos> {
-        self.story.iter().filter(move |line| line.topic == topic).map(|line| line.at)
     }
 
     /// The lines that the filter selects, oldest first.

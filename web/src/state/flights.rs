@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_lab::protocol::{Flight, Frame, MILLISECOND, MessageKind, Nanos, PacketId};
+use coracle_lab::protocol::{Flight, Frame, LinkView, MILLISECOND, MessageKind, Nanos, PacketId};
 
 use super::geometry::{Geometry, Point};
 
@@ -20,7 +20,7 @@ const PULSE_EVERY_MS: f64 = 1_600.0;
 const FADE_MS: f64 = 900.0;
 /// The maximum number of dots. More would not be readable, and would take time.
 const DOTS_MAX: usize = 400;
-/// The part of the way after which lost messages stop, which is where a cut is drawn.
+/// The part of the way after which lost messages stop, unless they meet the line of a partition.
 const LOST_AT: f64 = 0.5;
 
 /// A moment: the virtual time, the real time in milliseconds, and the speed in virtual seconds per
@@ -46,6 +46,8 @@ pub(crate) struct Dot {
     is_slow: bool,
     /// Whether it is a heartbeat that is drawn at any speed.
     is_pulse: bool,
+    /// Whether its link was cut in the last frame.
+    is_cut: bool,
 }
 
 /// The position and style of a dot.
@@ -62,7 +64,15 @@ pub(crate) struct Placed {
 impl Dot {
     fn new(flight: &Flight) -> Dot {
         let flight = flight.clone();
-        Dot { flight, lost: None, seen: 0.0, ended: None, is_slow: false, is_pulse: false }
+        Dot {
+            flight,
+            lost: None,
+            seen: 0.0,
+            ended: None,
+            is_slow: false,
+            is_pulse: false,
+            is_cut: false,
+        }
     }
 
     fn is_in_pulse(&self, real: f64) -> bool {
@@ -72,8 +82,7 @@ impl Dot {
     fn progress(&self, time: Nanos) -> f64 {
         let Flight { sent, arrives, .. } = self.flight;
         let total = arrives.saturating_sub(sent).max(1) as f64;
-        let part = (time.saturating_sub(sent) as f64 / total).clamp(0.0, 1.0);
-        if self.flight.lost { part * LOST_AT } else { part }
+        (time.saturating_sub(sent) as f64 / total).clamp(0.0, 1.0)
     }
 
     fn is_under_way(&self, time: Nanos) -> bool {
@@ -83,8 +92,9 @@ impl Dot {
     /// The position at this moment, or `None` if the message is not visible.
     pub(crate) fn place(&self, now: Moment, ring: &Geometry) -> Option<Placed> {
         let (start, end) = ring.lane(self.flight.from, self.flight.to)?;
+        let last = reach(&self.flight, ring);
         let seen = |part: f64| {
-            let part = if now.is_still { 0.5 } else { part };
+            let part = if now.is_still { last.min(0.5) } else { part.min(last) };
             Placed { at: start.towards(end, part), part, alpha: 1.0, is_lost: false }
         };
         let duration_ms = self.flight.arrives.saturating_sub(self.flight.sent) as f64
@@ -95,14 +105,13 @@ impl Dot {
         let is_stretched = duration_ms < SHOWN_MS && !self.is_slow;
         if is_stretched && is_heartbeat(&self.flight) {
             let part = (now.real - self.seen) / PULSE_MS;
-            let last = if self.flight.lost { LOST_AT } else { 1.0 };
             return (self.is_pulse && part < last).then(|| seen(part.max(0.0)));
         }
         if let Some(lost) = self.lost.or_else(|| {
             let over = self.flight.lost && now.time >= self.flight.arrives;
             over.then_some(self.flight.arrives)
         }) {
-            let part = self.progress(lost);
+            let part = self.progress(lost) * last;
             if is_stretched && stretched < part {
                 return Some(seen(stretched));
             }
@@ -114,7 +123,7 @@ impl Dot {
             return (stretched < 1.0).then(|| seen(stretched));
         }
         let shown = now.time >= self.flight.sent && now.time < self.flight.arrives;
-        shown.then(|| seen(self.progress(now.time)))
+        shown.then(|| seen(self.progress(now.time) * last))
     }
 }
 
@@ -144,6 +153,12 @@ impl Flights {
             }
         }
         for dot in self.0.values_mut() {
+            // The network decides on arrival, so a cut or a repair changes a message's fate.
+            let is_its_link = |it: &LinkView| (it.from, it.to) == (dot.flight.from, dot.flight.to);
+            let is_cut = frame.lab.links.iter().any(|link| link.cut && is_its_link(link));
+            if dot.ended.is_none() && is_cut != dot.is_cut {
+                (dot.is_cut, dot.flight.lost) = (is_cut, is_cut);
+            }
             if dot.ended.is_none() && !dot.is_under_way(frame.lab.time) {
                 dot.ended = Some(real);
             }
@@ -229,6 +244,15 @@ pub(crate) fn nearest(
     nearest.filter(|(_, distance)| *distance <= reach).map(|(id, _)| id)
 }
 
+/// The part of its way that a message travels.
+pub(crate) fn reach(flight: &Flight, ring: &Geometry) -> f64 {
+    if !flight.lost {
+        return 1.0;
+    }
+    let lane = ring.lane(flight.from, flight.to);
+    lane.and_then(|(start, end)| ring.crossing(start, end)).unwrap_or(LOST_AT)
+}
+
 fn is_heartbeat(flight: &Flight) -> bool {
     flight.message.kind == MessageKind::Heartbeat
 }
@@ -305,6 +329,18 @@ mod tests {
         let placed = flights.dots(true).next().unwrap().place(now, &ring()).unwrap();
         assert!(placed.is_lost && placed.alpha < 1.0 && placed.alpha > 0.5);
         assert!((placed.at.x - ring().width / 2.0).abs() < 1.0);
+    }
+
+    #[test]
+    fn a_cut_stops_a_message_in_flight_and_a_repair_lets_it_arrive() {
+        let mut flights = Flights::default();
+        flights.absorb(&frame(0, vec![flight(1, MessageKind::Append, false)]), 0.0);
+        let mut cut = frame(MILLISECOND, vec![]);
+        cut.lab.links.push(LinkView { from: 1, to: 2, cut: true, own: None });
+        flights.absorb(&cut, 10.0);
+        assert!(flights.get(1).unwrap().lost);
+        flights.absorb(&frame(2 * MILLISECOND, vec![]), 20.0);
+        assert!(!flights.get(1).unwrap().lost);
     }
 
     #[test]

@@ -5,6 +5,8 @@ use std::f64::consts::TAU;
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
+use super::cut::Cut;
+
 /// The mean width of a character of a label with 12 px.
 pub(crate) const LETTER: f64 = 6.2;
 /// The height of a label's line with the role and the term, and that of its note.
@@ -34,6 +36,15 @@ impl Point {
     /// The point at this distance in a direction, which is in radians.
     pub(crate) fn ahead(self, heading: f64, distance: f64) -> Point {
         Point { x: self.x + distance * heading.cos(), y: self.y + distance * heading.sin() }
+    }
+
+    /// Twice the signed area of the triangle with a line. It is proportional to the distance.
+    pub(crate) fn offset_from(self, start: Point, end: Point) -> f64 {
+        (end.y - start.y) * (self.x - start.x) - (end.x - start.x) * (self.y - start.y)
+    }
+
+    pub(crate) fn is_left_of(self, start: Point, end: Point) -> bool {
+        self.offset_from(start, end) > 0.0
     }
 
     /// The point after this part of the way to `other`.
@@ -89,8 +100,8 @@ pub(crate) struct Plan {
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
     pub(crate) call: Call,
-    /// Whether the two directions of a link are apart, because all messages are drawn.
-    pub(crate) has_lanes: bool,
+    /// The groups of a partitioned network.
+    pub(crate) groups: Vec<Vec<NodeNumber>>,
     /// Whether the nodes are real members, which have a table and no terminal beside them.
     pub(crate) is_live: bool,
 }
@@ -102,7 +113,7 @@ pub(crate) enum Call {
     Needed,
     #[default]
     IfRoom,
-    /// The terminal is large, and beside the picture.
+    /// The laboratory has its client beside the picture.
     Omitted,
 }
 
@@ -134,6 +145,8 @@ pub(crate) enum Side {
     Below,
     Left,
     Right,
+    /// For the top node of a low ring: as wide as a label above, and clear of the next node.
+    UpperRight,
 }
 
 /// The place of a node.
@@ -142,6 +155,8 @@ pub(crate) struct Seat {
     pub(crate) node: NodeNumber,
     pub(crate) at: Point,
     pub(crate) side: Side,
+    /// The free place for its count of copies, for the time in which it leads.
+    pub(crate) tally: Option<Rect>,
 }
 
 /// The place of a client.
@@ -171,6 +186,7 @@ pub(crate) struct Geometry {
     pub(crate) seats: Vec<Seat>,
     /// The terminal and the other clients.
     pub(crate) stands: Vec<Stand>,
+    pub(crate) cut: Option<Cut>,
 }
 
 impl Geometry {
@@ -208,6 +224,7 @@ impl Geometry {
             Side::Below => Point { x: 0.0, y: gap + height / 2.0 },
             Side::Left if self.plan.is_live => Point { x: -LEAN, y: -gap - height / 2.0 },
             Side::Right if self.plan.is_live => Point { x: LEAN, y: -gap - height / 2.0 },
+            Side::UpperRight => Point { x: gap + width / 2.0 - 4.0, y: height / 2.0 - self.radius },
             Side::Left => Point { x: -gap - width / 2.0, y },
             Side::Right => Point { x: gap + width / 2.0, y },
         };
@@ -238,6 +255,10 @@ impl Geometry {
         Point { x: point.x / self.zoom, y: point.y / self.zoom }
     }
 
+    pub(crate) fn tally(&self, node: NodeNumber) -> Option<Rect> {
+        self.seats.iter().find(|seat| seat.node == node)?.tally
+    }
+
     pub(crate) fn stand(&self, client: NodeNumber) -> Option<Stand> {
         self.stands.iter().find(|stand| stand.client == client).copied()
     }
@@ -248,21 +269,27 @@ impl Geometry {
         seat.map(|seat| seat.at).or_else(|| Some(self.stand(node)?.at))
     }
 
-    /// Both ends of the way from one node to another, at their edges. With lanes, the way is to the
-    /// right of the link, so that messages in both directions do not overlap. A row has no room for
+    /// Both ends of the way from one node to another, at their edges. A row has no room for
     /// messages.
     pub(crate) fn lane(&self, from: NodeNumber, to: NodeNumber) -> Option<(Point, Point)> {
-        let start = self.place(from).filter(|_| !self.plan.is_row)?;
-        let end = self.place(to)?;
+        // A terminal that is not drawn is in the direction of the client's card.
+        let corner = |node| (node == CLIENT).then_some(Point { x: self.width, y: self.height });
+        let start = self.place(from).or(corner(from)).filter(|_| !self.plan.is_row)?;
+        let end = self.place(to).or(corner(to))?;
         let heading = start.heading(end);
-        let aside = if self.plan.has_lanes { (self.radius / 6.0).clamp(4.0, 6.0) } else { 0.0 };
         let rim = |node| match self.stand(node) {
             Some(_) if node == CLIENT => 22.0 + 13.0 * heading.cos().abs(),
             Some(_) => 20.0,
             None => self.timer_radius() + 3.0,
         };
-        let shifted = |point: Point, by| point.ahead(heading, by).ahead(heading + TAU / 4.0, aside);
-        Some((shifted(start, rim(from)), shifted(end, -rim(to))))
+        Some((start.ahead(heading, rim(from)), end.ahead(heading, -rim(to))))
+    }
+
+    /// The part of the way from `start` to `end` at which it meets the line of a partition.
+    pub(crate) fn crossing(&self, start: Point, end: Point) -> Option<f64> {
+        let cut = self.cut?;
+        let [before, after] = [start, end].map(|point| point.offset_from(cut.start, cut.end));
+        (before * after < 0.0).then(|| before / (before - after))
     }
 
     /// The place nearest to `wanted` that covers no node, no label and none of the `others`, if
@@ -290,7 +317,7 @@ pub(crate) fn ring(size: (f64, f64), count: NodeNumber, clients: &[NodeNumber]) 
     let room = Room { width: size.0, height: size.1, rem: 16.0 };
     let nodes = (1..=count).collect();
     let clients = clients.to_vec();
-    Geometry::new(Plan { room, nodes, clients, has_lanes: true, ..Plan::default() })
+    Geometry::new(Plan { room, nodes, clients, ..Plan::default() })
 }
 
 #[cfg(test)]
@@ -305,14 +332,5 @@ mod tests {
         assert!(first.y < ring.place(2).unwrap().y);
         assert_eq!(ring.node_at(first), Some(1));
         assert_eq!(ring.node_at(Point { x: 0.0, y: 0.0 }), None);
-    }
-
-    #[test]
-    fn the_two_directions_of_a_link_have_their_own_lanes() {
-        let ring = ring((800.0, 600.0), 2, &[]);
-        let (start, end) = ring.lane(1, 2).unwrap();
-        let (back_start, back_end) = ring.lane(2, 1).unwrap();
-        assert!(start.x < end.x && back_start.x > back_end.x);
-        assert!((start.y - back_end.y).abs() > 7.0);
     }
 }

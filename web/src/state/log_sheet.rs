@@ -7,8 +7,8 @@ use coracle_lab::protocol::{Condition, FollowerView, NodeNumber, NodeView, TAIL}
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;
 
-use super::State;
-use super::logs::{self, Slot};
+use super::logs::{self, Pending, Slot};
+use super::{Selection, State};
 use crate::words::{self, raft};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +17,12 @@ pub(crate) struct Sheet {
     pub(crate) indexes: Range<u64>,
     /// The index of the first entry that is worth showing, also if it is too old for the table.
     pub(crate) beginning: u64,
+    /// Whether the entries before `beginning` are folded into one column.
+    pub(crate) has_set_up: bool,
+    /// The highest commit index that a node has reached.
+    pub(crate) commit: u64,
+    /// The entry of the newest leader that waits for a majority.
+    pub(crate) pending: Option<Pending>,
     pub(crate) rows: Vec<Row>,
     pub(crate) symbols: Vec<Symbol>,
     /// Whether a row names the index of each column.
@@ -45,6 +51,8 @@ pub(crate) struct Row {
     pub(crate) progress: Option<FollowerView>,
     /// Whether the step is about other nodes.
     pub(crate) is_receded: bool,
+    /// Whether it is selected, or a scenario is about it.
+    pub(crate) is_highlighted: bool,
 }
 
 impl Sheet {
@@ -54,9 +62,19 @@ impl Sheet {
 }
 
 impl State {
+    /// The entries for which leaders show their counts of copies.
+    pub(crate) fn pending(&self) -> Vec<Pending> {
+        if self.live.is_some() || !self.shows(Symbol::Commits) {
+            return Vec::new();
+        }
+        let mut pending = logs::pending(&self.lab);
+        pending.retain(|it| self.shows(Symbol::Indexes) || !raft::is_internal(&it.label));
+        pending
+    }
+
     pub(crate) fn log_sheet(&self) -> Sheet {
         let lab = &self.lab;
-        let is_selectable = !self.is_focused() && self.live.is_none();
+        let is_selectable = self.is_laboratory();
         let all = logs::columns(lab);
         let oldest = if is_selectable { all.start } else { all.end.saturating_sub(TAIL) };
         let mut first = oldest.max(all.start).max(lab.set_up).min(all.end);
@@ -74,13 +92,19 @@ impl State {
             beginning = if first > oldest { first } else { beginning };
         }
         let members = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
+        // A story introduces the indexes together with the set-up.
+        let is_told = [Symbol::Terms, Symbol::Commits].into_iter().any(|it| self.shows(it));
+        let has_indexes = self.shows(Symbol::Indexes) || self.classroom.is_story() && is_told;
+        let commits = lab.nodes.iter().filter(|_| self.live.is_some()).map(|node| node.commit);
         Sheet {
             indexes: first..all.end,
             beginning,
+            has_set_up: has_indexes && beginning > 0 && first <= beginning,
+            commit: commits.max().unwrap_or(lab.highest_commit),
+            pending: self.pending().into_iter().next(),
             rows: members.map(|node| self.log_row(node, first..all.end)).collect(),
             symbols: self.symbols().to_vec(),
-            has_indexes: self.shows(Symbol::Indexes)
-                || self.classroom.is_story() && self.shows(Symbol::Commits),
+            has_indexes,
             // The variables have the names of the Raft paper, which a story has not explained.
             has_variables: self.pictures().contains(&Picture::Logs)
                 && self.shows(Symbol::Names)
@@ -111,7 +135,9 @@ impl State {
             end: (!is_live || node.condition == Condition::Up).then(|| node.log.next()),
             commit: node.commit,
             progress: followers.iter().find(|it| it.node == node.id).copied(),
-            is_receded: !focus.is_empty() && !focus.contains(&node.id),
+            is_receded: self.is_focused() && !focus.is_empty() && !focus.contains(&node.id),
+            is_highlighted: self.is_laboratory()
+                && (focus.contains(&node.id) || self.selection == Some(Selection::Node(node.id))),
         }
     }
 }
@@ -138,9 +164,9 @@ mod tests {
     }
 
     #[test]
-    fn the_set_up_is_hidden_and_all_rows_have_the_same_columns() {
+    fn the_set_up_is_folded_and_all_rows_have_the_same_columns() {
         let sheet = state(View::Closed, &["new leader", "a=1"]).log_sheet();
-        assert_eq!(sheet.indexes, 10..12);
+        assert_eq!((sheet.indexes, sheet.has_set_up), (10..12, true));
         assert_eq!(sheet.rows[0].slots[1].label, "a=1");
         assert!(sheet.rows[1].slots.iter().map(|slot| slot.entry).eq([None, None]));
     }

@@ -88,18 +88,58 @@ pub(crate) fn slots(lab: &Lab, node: &NodeView, indexes: Range<u64>) -> Vec<Slot
 }
 
 /// The label of an entry. It is empty unless the entry is one of the newest of its log.
-pub(super) fn label(node: &NodeView, index: u64) -> String {
+pub(crate) fn label(node: &NodeView, index: u64) -> String {
     let place = (index + node.tail.len() as u64).checked_sub(node.log.next());
     place.and_then(|place| node.tail.get(place as usize)).cloned().unwrap_or_default()
+}
+
+/// A leader's oldest entry that is not committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Pending {
+    pub(crate) leader: NodeNumber,
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+    pub(crate) label: String,
+    /// The number of the leader's voters that it knows to have synced the entry, and of all.
+    pub(crate) stored: usize,
+    pub(crate) voters: usize,
+    /// A leader commits such an entry only with one of its own term, whatever the count.
+    pub(crate) is_of_earlier_term: bool,
+}
+
+/// The pending entry of each node that considers itself the leader, newest term first.
+pub(crate) fn pending(lab: &Lab) -> Vec<Pending> {
+    let leads = |node: &&NodeView| node.role == Role::Leader;
+    let mut leaders: Vec<&NodeView> = lab.nodes.iter().filter(leads).collect();
+    leaders.sort_by_key(|leader| std::cmp::Reverse(leader.term));
+    leaders.into_iter().filter_map(|leader| pending_at(lab, leader)).collect()
+}
+
+fn pending_at(lab: &Lab, leader: &NodeView) -> Option<Pending> {
+    let index = (leader.commit + 1).max(lab.set_up);
+    let term = leader.log.term(index)?;
+    let has_stored = |node: &&NodeView| match node.id == leader.id {
+        true => index < leader.log.durable,
+        false => leader.followers.iter().any(|it| it.node == node.id && it.matched >= index),
+    };
+    let voters = lab.nodes.iter().filter(|node| leader.voters.contains(&node.member));
+    Some(Pending {
+        leader: leader.id,
+        index,
+        term,
+        label: label(leader, index),
+        stored: voters.filter(has_stored).count(),
+        voters: leader.voters.len(),
+        is_of_earlier_term: term < leader.term,
+    })
 }
 
 /// The leader's newest entry, on its way to being committed everywhere.
 pub(crate) struct Replication {
     pub(crate) leader: NodeNumber,
     pub(crate) label: String,
-    /// The number of voters that have it, and of all voters.
-    pub(crate) copies: usize,
-    pub(crate) voters: usize,
+    /// Whether a majority of the logs has it, synced or not.
+    pub(crate) has_arrived: bool,
     pub(crate) is_committed: bool,
 }
 
@@ -115,8 +155,7 @@ pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
     (!is_known).then(|| Replication {
         leader,
         label: label(view, index),
-        copies: holders.len(),
-        voters: voters.count,
+        has_arrived: holders.len() >= voters.majority(),
         is_committed: view.commit >= index,
     })
 }
@@ -128,7 +167,7 @@ fn committed_term(nodes: &[&NodeView], index: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use coracle_lab::protocol::LogView;
+    use coracle_lab::protocol::{FollowerView, LogView};
 
     use super::*;
 
@@ -173,6 +212,29 @@ mod tests {
         let (committed, waiting) = (Some(Fate::Committed), Some(Fate::Waiting));
         assert_eq!(row(0), [(18, committed, "b".into()), (19, waiting, "c".into())]);
         assert_eq!(row(1), [(18, committed, String::new()), (19, None, String::new())]);
+    }
+
+    #[test]
+    fn a_leader_counts_the_synced_copies_of_its_voters_for_its_oldest_pending_entry() {
+        let member = |id: NodeNumber| NodeView { member: id.into(), ..node(id, 0, &[(2, 9)], 6) };
+        let follower = |node, matched| FollowerView { node, next: matched + 1, matched };
+        let leader = NodeView {
+            role: Role::Leader,
+            term: 3,
+            voters: vec![1, 2, 3],
+            // Node 3 has the entry but has not acknowledged it, and node 4 is a learner.
+            followers: vec![follower(2, 7), follower(3, 6), follower(4, 8)],
+            ..member(1)
+        };
+        let nodes = vec![leader, member(2), member(3), member(4)];
+        let mut lab = Lab { nodes, ..Lab::default() };
+        let [entry] = &pending(&lab)[..] else { panic!("one leader") };
+        assert_eq!((entry.index, entry.stored, entry.voters), (7, 1, 3));
+        assert!(entry.is_of_earlier_term);
+        lab.nodes[0].log.durable = 8;
+        assert_eq!(pending(&lab)[0].stored, 2);
+        lab.nodes[0].commit = 8;
+        assert_eq!(pending(&lab), []);
     }
 
     #[test]

@@ -7,7 +7,8 @@
 //! | [`experiment`] | the beginning of another experiment |
 //! | [`time`] | the moment that is shown |
 //! | [`cluster`] | looks up nodes and links |
-//! | [`selection`], [`tabs`], [`notices`] | what is selected, open, and announced |
+//! | [`selection`], [`notices`] | what is selected, and announced |
+//! | [`workspace`] | the open parts of the laboratory |
 //! | [`display`] | which pictures and controls are shown |
 //! | [`symbols`] | which parts of the cluster are drawn |
 //! | [`held`], [`playback`] | a recorded state in place of the engine's; its movement |
@@ -15,7 +16,8 @@
 //! | [`flights`] | the messages on the canvas |
 //! | [`geometry`], [`arrangement`] | the positions of nodes and clients; their choice |
 //! | [`groups`], [`cut`] | whether the network is divided; the line between two groups |
-//! | [`feed`] | the lines of the event feed |
+//! | [`stroke`] | the groups that a drawn line separates |
+//! | [`feed`], [`marks`] | the lines of the event feed; the marks on the timeline |
 //! | [`causes`] | the reasons why a node's role changes |
 //! | [`live`] | what the picture shows of a real cluster |
 //! | [`logs`], [`log_sheet`] | compares the logs; what their table shows |
@@ -45,6 +47,7 @@ pub(crate) mod keys;
 pub mod live;
 pub(crate) mod log_sheet;
 pub(crate) mod logs;
+pub(crate) mod marks;
 mod notices;
 pub(crate) mod past;
 pub(crate) mod placement;
@@ -57,16 +60,17 @@ pub(crate) mod scenarios;
 mod selection;
 pub(crate) mod speed;
 pub(crate) mod stores;
+pub(crate) mod stroke;
 mod symbols;
-mod tabs;
 #[cfg(test)]
 mod tests;
 mod time;
+pub(crate) mod workspace;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Lab, NodeView, Settings, Speed, StorageReason};
+use coracle_lab::protocol::{Lab, Nanos, NodeView, Settings, Speed, StorageReason};
 pub(crate) use coracle_lessons::play::moment;
 use coracle_lessons::play::recording::Recording;
 
@@ -77,6 +81,7 @@ use self::flights::Flights;
 use self::geometry::{Geometry, Room};
 use self::held::{Held, Turn};
 use self::live::Live;
+use self::marks::Marks;
 pub(crate) use self::notices::Notice;
 use self::past::Past;
 use self::presets::Playing;
@@ -84,7 +89,8 @@ pub(crate) use self::reduce::Msg;
 use self::runs::Runs;
 use self::scenarios::Guide;
 pub use self::selection::{Popover, Selection};
-pub(crate) use self::tabs::Tab;
+pub(crate) use self::workspace::Tab;
+use self::workspace::Workspace;
 use crate::classroom::state::Classroom;
 use crate::pictures::contents::Contents;
 
@@ -106,6 +112,9 @@ pub struct State {
     /// The present and its messages, while an earlier or a held moment is visible.
     present: Option<(Lab, Flights)>,
     pub(crate) past: Past,
+    pub(crate) marks: Marks,
+    /// The time that the visitor has chosen on the timeline. The visible moment can be earlier.
+    pub(crate) sought: Option<Nanos>,
     pub(crate) held: Option<Held>,
     /// How much of a recorded stop was shown last, also after the nodes have taken over.
     pub(crate) stop_part: f64,
@@ -113,8 +122,6 @@ pub struct State {
     pub(crate) recording: Option<Rc<Recording>>,
     /// The open challenge after each number of moves.
     pub(crate) turns: BTreeMap<usize, Turn>,
-    /// Whether the laboratory has all tools. Unlike in a lesson, the browser remembers the choice.
-    has_laboratory_tools: bool,
     /// Whether a frame has arrived.
     pub(crate) is_alive: bool,
     /// The arrival of the last frame, in real milliseconds.
@@ -145,14 +152,14 @@ pub struct State {
     pub(crate) contents: Rc<Contents>,
     /// It follows from the other fields, and is stored because the layout is costly to compute.
     pub(crate) geometry: Rc<Geometry>,
-    pub(crate) tab: Tab,
-    /// The tab beside the ring on a wide page.
-    pub(crate) side: Tab,
+    pub(crate) workspace: Workspace,
     pub(crate) storage: Option<StorageReason>,
     pub(crate) fatal: Option<String>,
     pub(crate) notices: Vec<Notice>,
     notice_number: u64,
+    /// The room for the ring, and for the whole site.
     room: Room,
+    pub(crate) window: Room,
     /// For the name of each lesson, the step in which the table has explained an empty entry.
     empty_entry_steps: BTreeMap<String, usize>,
     /// Whether everything is large enough for a lecture hall.
@@ -182,11 +189,12 @@ impl Default for State {
             live: None,
             present: None,
             past: Past::default(),
+            marks: Marks::default(),
+            sought: None,
             held: None,
             stop_part: 1.0,
             recording: None,
             turns: BTreeMap::new(),
-            has_laboratory_tools: true,
             is_alive: false,
             frame_at: 0.0,
             speed: Speed::Rate(1.0),
@@ -207,13 +215,13 @@ impl Default for State {
             found: None,
             contents: Rc::default(),
             geometry: Rc::default(),
-            tab: Tab::default(),
-            side: Tab::default(),
+            workspace: Workspace::default(),
             storage: None,
             fatal: None,
             notices: Vec::new(),
             notice_number: 0,
             room: Room::default(),
+            window: Room::default(),
             empty_entry_steps: BTreeMap::new(),
             is_projected: false,
             heartbeats: true,

@@ -83,11 +83,6 @@ impl Past {
             false => events.find(|at| *at > time),
         }
     }
-
-    /// The time of the first moment.
-    pub(crate) fn begin(&self) -> Nanos {
-        self.0.front().map_or(0, |moment| moment.lab.time)
-    }
 }
 
 #[cfg(test)]
@@ -130,7 +125,7 @@ mod tests {
             keep(&mut past, tenth * 100, tenth % 50 == 0);
         }
         assert!(past.0.len() <= MOMENTS_MAX, "{}", past.0.len());
-        assert_eq!(past.begin(), 0);
+        assert_eq!(at(&past, 0), Some(0));
         assert!(past.event_beside(600 * 1_000 * MILLISECOND, false).is_some());
         // A record that consists only of events is limited too.
         for tenth in 20_000..40_000 {

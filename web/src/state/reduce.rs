@@ -11,8 +11,9 @@ use super::held::Hold;
 use super::live::Live;
 use super::presets::Playing;
 use super::runs::{self, Source};
-use super::scenarios::{Guide, Phase};
-use super::{Beginning, Popover, Selection, State, Tab, Theme};
+use super::scenarios::{self, Guide};
+use super::workspace::{self, Workspace};
+use super::{Beginning, Popover, Selection, State, Theme};
 use crate::classroom::state::{Change, View};
 use crate::pictures::contents::Contents;
 
@@ -28,6 +29,8 @@ pub(crate) enum Msg {
     LookBack(Option<Nanos>),
     /// Shows an earlier moment that the engine has recorded.
     Moment(Box<(Lab, Vec<Flight>)>),
+    /// See [`State::sought`].
+    Sought(Nanos),
     Hold(Hold),
     /// What the terminal shows in place of a command whose output goes into a pipe.
     Piped(u64, runs::Piped),
@@ -40,16 +43,17 @@ pub(crate) enum Msg {
     /// The selection of a message has paused time.
     PausedForMessage,
     Popover(Popover),
-    /// Opens or closes all tools.
-    Tools(bool),
-    /// Shows or hides a picture.
-    Picture(Picture),
+    /// Shows the cluster of a lesson in the laboratory, or returns to the lesson.
+    InLaboratory(bool),
+    Workspace(workspace::Change),
+    /// The visitor is about to type a command.
+    ShowTerminal,
     Contents(Rc<Contents>),
     LargeTerminal(bool),
     SlowMotion(bool),
     ReducedMotion(bool),
-    Tab(Tab),
     Resized(Room),
+    WindowResized(Room),
     /// The table of logs shows its sentence about a new leader's empty entry.
     EmptyEntryExplained,
     Heartbeats(bool),
@@ -71,11 +75,12 @@ pub(crate) enum Msg {
     ForgetRuns(usize),
     Playing(Option<Playing>),
     Guide(Option<Guide>),
-    /// The scenario that plays has come to a stop, or goes on.
-    Phase(Phase),
+    Scenario(scenarios::Change),
     Classroom(Change),
     /// A new experiment was requested, so the data of the current one is not needed.
     Restarted,
+    /// Discards everything that the engine has not reported.
+    Reset,
     /// The cluster at the beginning of an incident.
     Found(Option<Rc<Lab>>),
     /// Shows that cluster, if there is one, like an earlier moment.
@@ -95,12 +100,12 @@ impl State {
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: !self.pictures().contains(&Picture::Cluster),
             call: match self.classroom.view {
-                View::Closed if self.is_focused() => Call::Omitted,
+                _ if self.is_laboratory() => Call::Omitted,
                 View::Tour => Call::Needed,
                 _ if self.classroom.is_story() => Call::Needed,
                 _ => Call::IfRoom,
             },
-            has_lanes: !self.is_focused(),
+            groups: self.groups(),
             is_live: self.live.is_some(),
         };
         if plan != self.geometry.plan {
@@ -114,6 +119,7 @@ impl State {
             Msg::Live(picture) => (self.lab, self.live) = (picture.0, Some(picture.1)),
             Msg::Speed(speed) => self.choose_speed(speed),
             Msg::Moment(moment) => self.show_moment(moment.0, &moment.1),
+            Msg::Sought(time) => self.sought = Some(time),
             Msg::Hold(hold) => self.hold(hold),
             Msg::Piped(id, piped) => self.runs.pipe(id, piped),
             Msg::Warning(text) => self.notice(text, false),
@@ -130,11 +136,12 @@ impl State {
             }
             // In the laboratory, the visitor goes on to step through the messages.
             Msg::PausedForMessage => {
-                self.is_paused_for_message = self.classroom.view != View::Closed;
+                self.is_paused_for_message = self.is_focused();
             }
             Msg::Popover(extent) => self.popover = extent,
-            Msg::Tools(has_tools) => self.show_tools(has_tools),
-            Msg::Picture(picture) => self.toggle_picture(picture),
+            Msg::InLaboratory(is_wanted) => self.show_in_laboratory(is_wanted),
+            Msg::Workspace(change) => self.change_workspace(change),
+            Msg::ShowTerminal => self.show_terminal(),
             Msg::Contents(contents) => self.contents = contents,
             Msg::LargeTerminal(is_large) => self.display.is_terminal_large = is_large,
             Msg::SlowMotion(is_wanted) => self.wants_slow_motion = is_wanted,
@@ -142,12 +149,8 @@ impl State {
                 // Heartbeats never stop. The visitor can show them again.
                 (self.prefers_reduced_motion, self.heartbeats) = (is_reduced, !is_reduced);
             }
-            Msg::Tab(tab) => {
-                self.display.has_terminal |= tab == Tab::Terminal;
-                *self.tools() |= !matches!(tab, Tab::Terminal | Tab::Inspect);
-                self.open(tab);
-            }
             Msg::Resized(room) => self.room = room,
+            Msg::WindowResized(room) => self.window = room,
             Msg::EmptyEntryExplained => self.note_empty_entry(),
             Msg::Heartbeats(shown) => self.heartbeats = shown,
             Msg::Help(open) => self.is_help_open = open,
@@ -159,20 +162,14 @@ impl State {
             Msg::ClearRuns => self.runs.clear(),
             Msg::ForgetRuns(count) => self.runs.forget(count),
             Msg::Playing(playing) => self.playing = playing,
-            Msg::Guide(guide) => {
-                // Scenarios refer to the panels.
-                self.has_laboratory_tools |= guide.is_some();
-                self.guide = guide;
-            }
-            Msg::Phase(phase) => self.guide_to(phase),
+            Msg::Guide(guide) => self.guide = guide,
+            Msg::Scenario(change) => self.change_scenario(change),
             Msg::Classroom(change) => self.change_classroom(change),
+            Msg::Reset => self.reset(),
             Msg::Restarted => self.begin_anew(),
             Msg::Found(found) => self.found = found,
             Msg::Reveal => self.reveal(),
-            Msg::Linked => {
-                self.is_linked = true;
-                self.has_laboratory_tools = true;
-            }
+            Msg::Linked => self.is_linked = true,
             Msg::Notice(text) => self.notice(text, true),
             Msg::Unnotice(number) => self.notices.retain(|notice| notice.number != number),
         }
@@ -184,7 +181,7 @@ impl State {
         }
         if matches!(change, Change::Step(_) | Change::View(_)) {
             self.display = Display::default();
-            (self.tab, self.side, self.popover) = (Tab::default(), Tab::default(), Popover::Closed);
+            (self.workspace, self.popover) = (Workspace::default(), Popover::Closed);
         }
         if matches!(change, Change::Step(_)) {
             self.notices.clear();
@@ -192,36 +189,5 @@ impl State {
             self.choose_speed(Speed::Rate(1.0));
         }
         self.classroom.change(change, self.runs.newest());
-    }
-
-    fn show_tools(&mut self, has_tools: bool) {
-        if !has_tools {
-            // Only the tools have the way back from an earlier moment or another picture.
-            self.look_back(None);
-            self.display = Display::default();
-        }
-        *self.tools() = has_tools;
-        self.popover = Popover::Closed;
-    }
-
-    /// Whether the present view has all tools.
-    fn tools(&mut self) -> &mut bool {
-        match self.classroom.view {
-            View::Closed => &mut self.has_laboratory_tools,
-            _ => &mut self.display.has_tools,
-        }
-    }
-
-    fn guide_to(&mut self, phase: Phase) {
-        let Some(guide) = &mut self.guide else { return };
-        let told = match &phase {
-            Phase::Stopped(told) => Some(told.tab),
-            _ => None,
-        };
-        guide.reached += usize::from(told.is_some());
-        guide.phase = phase;
-        if let Some(tab) = told.flatten() {
-            self.open(tab);
-        }
     }
 }

@@ -57,6 +57,7 @@ impl State {
             }
         }
         self.feed.absorb(&frame);
+        self.marks.absorb(&frame);
         let flights = match &mut self.present {
             Some((_, flights)) => flights,
             None => &mut self.flights,

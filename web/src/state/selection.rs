@@ -2,7 +2,8 @@
 
 use coracle_lab::protocol::{Flight, NodeNumber};
 
-use super::{State, Tab, presets};
+use super::workspace::Details;
+use super::{State, presets};
 use crate::classroom::state::View;
 use crate::classroom::tour::{Tour, needs_repair};
 
@@ -32,10 +33,18 @@ pub enum Popover {
 impl State {
     pub(super) fn select(&mut self, selection: Option<Selection>) {
         self.is_greeted |= matches!(selection, Some(Selection::Node(_)));
-        if selection.is_some() {
-            self.open(Tab::Inspect);
+        // Links and messages have their actions on the ring, and so do the moves of a challenge.
+        let is_for_side_panel = self.is_laboratory()
+            && match selection {
+                Some(Selection::Node(_) | Selection::Client(_)) => !self.classroom.takes_moves(),
+                Some(Selection::Command(_)) | None => true,
+                Some(Selection::Link(..) | Selection::Message(_)) => false,
+            };
+        if is_for_side_panel {
+            self.workspace.details = selection.clone().map(Details::Of);
         }
-        self.popover = if selection.is_some() { Popover::Actions } else { Popover::Closed };
+        let has_popover = selection.is_some() && !is_for_side_panel;
+        self.popover = if has_popover { Popover::Actions } else { Popover::Closed };
         (self.selection, self.is_keyed) = (selection, false);
     }
 
@@ -44,7 +53,7 @@ impl State {
         match (&self.classroom.view, &self.classroom.tour) {
             _ if self.is_read_only() => None,
             (View::Tour, Tour::Written { leader, .. }) if !needs_repair(self) => Some(*leader),
-            (View::Closed, _) if !self.is_greeted && self.guide.is_none() => {
+            (View::Closed, _) if !self.is_greeted && self.guide.is_none() && self.actions == 0 => {
                 presets::leader(&self.lab)
             }
             _ => None,

@@ -16,9 +16,22 @@ pub(crate) const SPEEDS: [(Speed, &str, &str); 8] = [
     (Speed::Full, FULL_SPEED, "full"),
 ];
 
+/// The index of a speed, or of the normal one if it is not in the list.
+pub(crate) fn position(speed: Speed) -> usize {
+    SPEEDS.iter().position(|(other, ..)| *other == speed).unwrap_or(4)
+}
+
+/// Scripts can choose any rate.
+pub(crate) fn label(speed: Speed) -> String {
+    match (SPEEDS[position(speed)], speed) {
+        ((listed, ..), Speed::Rate(rate)) if listed != speed => format!("{rate}×"),
+        ((_, label, _), _) => label.to_owned(),
+    }
+}
+
 /// The next higher or lower speed.
 pub(crate) fn beside(speed: Speed, up: bool) -> Speed {
-    let at = SPEEDS.iter().position(|(other, ..)| *other == speed).unwrap_or(4);
+    let at = position(speed);
     let next = if up { (at + 1).min(SPEEDS.len() - 1) } else { at.saturating_sub(1) };
     SPEEDS[next].0
 }

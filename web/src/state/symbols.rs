@@ -1,15 +1,15 @@
-//! Which symbols and messages the picture of the cluster has. With all tools open, it has all.
+//! Which symbols and messages the picture of the cluster has.
 
 use coracle_lab::protocol::{CLIENT, Flight, Lab, MessageKind};
 use coracle_lessons::symbol::{Focus, Symbol};
 
 use super::flights::Dot;
-use super::{State, logs};
+use super::{Selection, State, Tab, logs};
 use crate::classroom::state::View;
 use crate::pictures::scene::prepared_at;
 use crate::words::raft;
 
-/// For the laboratory before its tools are opened, and for the cluster beside an article.
+/// For the cluster beside an article.
 const BASIC: [Symbol; 9] = [
     Symbol::You,
     Symbol::Roles,
@@ -22,9 +22,16 @@ const BASIC: [Symbol; 9] = [
     Symbol::Indexes,
 ];
 
+/// The laboratory shows the nodes' revisions only beside their keys.
+const LABORATORY: [Symbol; 10] = {
+    let [a, b, c, d, e, f, g, h, i] = BASIC;
+    [a, b, c, d, e, f, g, h, i, Symbol::Names]
+};
+
 impl State {
     pub(crate) fn symbols(&self) -> &[Symbol] {
         match &self.classroom.view {
+            _ if self.is_laboratory() && self.tab() != Tab::Keys => &LABORATORY,
             _ if !self.is_focused() => &Symbol::ALL,
             _ if self.shows_set_up() => &[],
             View::Lesson(open) => open.lesson.symbols(open.step).unwrap_or(&Symbol::ALL),
@@ -58,6 +65,9 @@ impl State {
 
     /// What the picture emphasises. A reader who has changed a story looks at something else.
     pub(crate) fn focus(&self) -> Focus {
+        if let Some(told) = self.told() {
+            return Focus { nodes: told.nodes.clone(), ..Focus::default() };
+        }
         let applies = self.is_focused() && !self.classroom.is_disturbed();
         let open = self.classroom.lesson().filter(|_| applies);
         open.map(|open| open.task().focus.clone()).unwrap_or_default()
@@ -68,11 +78,14 @@ impl State {
         // A recording has chosen its messages already.
         let is_recorded = self.playback().is_some();
         let mut dots: Vec<&Dot> = self.flights.dots(self.heartbeats || is_recorded).collect();
-        if self.is_focused() && !is_recorded {
+        if !is_recorded {
             let symbols = self.symbols();
             // The last frame of a preparation can arrive after its end.
             dots.retain(|dot| dot.flight.arrives > prepared_at(self));
-            dots.retain(|dot| is_drawn(&dot.flight, &self.lab, symbols));
+            let is_selected = |flight: &Flight| matches!(&self.selection, Some(Selection::Message(it)) if it.id == flight.id);
+            dots.retain(|dot| {
+                is_drawn(&dot.flight, &self.lab, symbols) || is_selected(&dot.flight)
+            });
         }
         dots
     }

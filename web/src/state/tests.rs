@@ -42,12 +42,14 @@ fn the_page_adopts_the_engines_speed() {
 fn selecting_a_node_opens_its_panel_and_hides_the_hint() {
     let mut state = State::default();
     state.reduce(frame(0, Speed::Rate(1.0)));
-    state.reduce(Msg::Tab(Tab::Feed));
     state.reduce(Msg::Select(Some(Selection::Node(1))));
-    assert!(state.is_greeted);
-    assert_eq!((state.tab, state.side), (Tab::Inspect, Tab::Inspect));
-    state.reduce(Msg::Tab(Tab::Terminal));
-    assert_eq!((state.tab, state.side), (Tab::Terminal, Tab::Inspect));
+    assert!(state.is_greeted && state.has_side_panel());
+    assert_eq!(state.popover, Popover::Closed);
+    state.reduce(Msg::Select(Some(Selection::Link(1, 2))));
+    assert!(state.has_side_panel(), "the ring must not move under the link's popover");
+    assert_eq!(state.popover, Popover::Actions);
+    state.reduce(Msg::Select(None));
+    assert!(!state.has_side_panel());
 }
 
 #[test]

@@ -60,6 +60,7 @@ impl State {
         if self.held.is_some() {
             return;
         }
+        self.sought = None;
         match time.and_then(|time| self.past.at(time)) {
             Some(moment) => self.show_moment(moment.lab.clone(), &moment.flights),
             None => {
@@ -71,6 +72,7 @@ impl State {
     }
 
     pub(super) fn show_moment(&mut self, lab: Lab, flights: &[Flight]) {
+        self.sought = None;
         let lab = mem::replace(&mut self.lab, lab);
         let flights = mem::replace(&mut self.flights, Flights::still(flights));
         self.present.get_or_insert((lab, flights));

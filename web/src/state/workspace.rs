@@ -1,61 +1,123 @@
-//! The tabs of the laboratory's panels, and which of them are open.
+//! The open parts of the laboratory, and how they share the window.
 
-use super::State;
-use crate::words::labels::tabs as text;
+use coracle_lab::protocol::NodeNumber;
+use coracle_lessons::lesson::Picture;
 
+use super::geometry::Room;
+use super::{Selection, State};
+use crate::laboratory::forms::Operation;
+
+/// A smaller window gets the layout for phones. Sizes are in `rem`.
+const WIDE_MIN: f64 = 60.0;
+const HIGH_MIN: f64 = 30.0;
+/// The height of everything above and below the rows of the logs, with an unfolded client, and the
+/// least height of a row. `www/styles/laboratory.css` has the parts.
+const AROUND_ROWS: f64 = 29.5;
+const ROW_MIN: f64 = 1.875;
+
+/// The view beside the ring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Tab {
     #[default]
-    Inspect,
-    Client,
-    Faults,
+    Logs,
+    /// The keys of all nodes, side by side.
     Keys,
-    Terminal,
-    Feed,
+    Picture(Picture),
+    /// These two are tabs only in a compact window.
+    Client,
+    Events,
 }
 
-impl Tab {
-    pub(crate) const ALL: [Tab; 6] =
-        [Tab::Inspect, Tab::Client, Tab::Faults, Tab::Keys, Tab::Terminal, Tab::Feed];
+/// What the side panel shows above the events.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Details {
+    Of(Selection),
+    Form(Operation),
+}
 
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Tab::Inspect => text::INSPECT,
-            Tab::Client => text::CLIENT,
-            Tab::Faults => text::FAULTS,
-            Tab::Keys => text::KEYS,
-            Tab::Terminal => text::TERMINAL,
-            Tab::Feed => text::FEED,
-        }
-    }
+/// The next request of "Write" and "Read".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Draft {
+    pub(crate) key: String,
+    pub(crate) value: String,
+}
 
-    pub(crate) fn id(self) -> &'static str {
-        match self {
-            Tab::Inspect => "inspect",
-            Tab::Client => "client",
-            Tab::Faults => "faults",
-            Tab::Keys => "keys",
-            Tab::Terminal => "terminal",
-            Tab::Feed => "feed",
-        }
+impl Default for Draft {
+    fn default() -> Draft {
+        Draft { key: "x".to_owned(), value: "1".to_owned() }
     }
+}
 
-    /// Whether a wide page always shows this tab.
-    pub(crate) fn has_own_place(self) -> bool {
-        matches!(self, Tab::Terminal | Tab::Feed)
-    }
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Workspace {
+    tab: Tab,
+    pub(crate) details: Option<Details>,
+    /// Whether the side panel stays open without details.
+    has_events: bool,
+    pub(crate) draft: Draft,
+    /// The node that gets the visitor's requests.
+    target: Option<NodeNumber>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Change {
+    Tab(Tab),
+    Details(Option<Details>),
+    /// Opens the side panel with the events, or closes the whole panel.
+    SidePanel(bool),
+    Draft(Draft),
+    Target(Option<NodeNumber>),
 }
 
 impl State {
-    pub(super) fn open(&mut self, tab: Tab) {
-        self.tab = tab;
-        if !tab.has_own_place() {
-            self.side = tab;
+    pub(super) fn change_workspace(&mut self, change: Change) {
+        match change {
+            Change::Tab(tab) => {
+                self.workspace.tab = tab;
+                self.display.is_terminal_large = false;
+                // The details take the place of the view there.
+                if self.is_compact() {
+                    self.workspace.details = None;
+                }
+            }
+            Change::Details(details) => self.workspace.details = details,
+            Change::SidePanel(true) => self.workspace.has_events = true,
+            Change::SidePanel(false) => {
+                (self.workspace.has_events, self.workspace.details) = (false, None);
+                self.selection = None;
+            }
+            Change::Draft(draft) => self.workspace.draft = draft,
+            Change::Target(node) => self.workspace.target = node,
         }
     }
 
-    /// Whether the content of a tab is visible, on a narrow or a wide page.
-    pub(crate) fn is_open(&self, tab: Tab) -> bool {
-        self.tab == tab || self.side == tab
+    pub(crate) fn is_compact(&self) -> bool {
+        let Room { width, height, rem } = self.window;
+        width < WIDE_MIN * rem || height < HIGH_MIN * rem
+    }
+
+    pub(crate) fn tab(&self) -> Tab {
+        match self.workspace.tab {
+            Tab::Client | Tab::Events if !self.is_compact() => Tab::Logs,
+            tab => tab,
+        }
+    }
+
+    pub(crate) fn has_side_panel(&self) -> bool {
+        self.workspace.details.is_some() || self.workspace.has_events && !self.is_compact()
+    }
+
+    /// Whether the view needs the room of the terminal's output.
+    pub(crate) fn is_client_folded(&self) -> bool {
+        let rows = self.ring().len() as f64;
+        let is_crowded = match self.tab() {
+            Tab::Logs => self.window.height < (AROUND_ROWS + rows * ROW_MIN) * self.window.rem,
+            tab => tab == Tab::Picture(Picture::Diagram),
+        };
+        is_crowded && !self.is_compact() && !self.display.is_terminal_large
+    }
+
+    pub(crate) fn target(&self) -> Option<NodeNumber> {
+        self.workspace.target.filter(|node| self.ring().contains(node))
     }
 }

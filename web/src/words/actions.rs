@@ -12,10 +12,10 @@ pub(crate) fn sentence(action: &Action) -> String {
 fn to_client(action: &Action) -> Option<String> {
     let (client, sentence) = match action {
         Action::Crash(n) => (n, format!("You crash client {n}.")),
-        Action::Restart(n) => (n, format!("You start client {n} again.")),
+        Action::Restart(n) => (n, format!("You restart client {n}.")),
         Action::Pause(n) => (n, format!("You pause client {n}.")),
-        Action::Resume(n) => (n, format!("You let client {n} continue.")),
-        Action::Isolate(n) => (n, format!("You cut all links of client {n}.")),
+        Action::Resume(n) => (n, format!("You resume client {n}.")),
+        Action::Isolate(n) => (n, format!("You isolate client {n}.")),
         _ => return None,
     };
     (*client >= FIRST_CLIENT).then_some(sentence)
@@ -27,16 +27,16 @@ fn to_cluster(action: &Action) -> String {
         Action::Crash(n) => {
             format!("You crash node {n}. Its disk keeps the data; what was only in memory is lost.")
         }
-        Action::Restart(n) => format!("You start {} again.", node(*n)),
+        Action::Restart(n) => format!("You restart {}.", node(*n)),
         Action::Pause(n) => format!("You pause {}.", node(*n)),
-        Action::Resume(n) => format!("You let {} continue.", node(*n)),
-        Action::Isolate(n) => format!("You cut all links of {}.", node(*n)),
-        Action::LoseDisk(n) => format!("You delete node {n}'s disk with all its data."),
-        Action::TearLog(n) => format!("You crash node {n} and cut off the end of its log."),
+        Action::Resume(n) => format!("You resume {}.", node(*n)),
+        Action::Isolate(n) => format!("You isolate {}.", node(*n)),
+        Action::LoseDisk(n) => format!("You wipe node {n}'s disk."),
+        Action::TearLog(n) => format!("You crash node {n} and tear the last record of its log."),
         Action::DamageDisk(n) => {
-            format!("You change one bit in the log of node {n}, and restart it with self-healing.")
+            format!("You flip a bit in the log of node {n}, and restart it with self-healing.")
         }
-        Action::CorruptLog(n) => format!("You crash node {n} and change one bit in its log."),
+        Action::CorruptLog(n) => format!("You crash node {n} and flip a bit in its log."),
         Action::FillDisk(n, true) => {
             format!("You fill node {n}'s disk: its writes fail from now on.")
         }
@@ -47,8 +47,8 @@ fn to_cluster(action: &Action) -> String {
         Action::SkewClock(n, rate) => {
             format!("Node {n}'s clock now runs at {rate} times the true speed.")
         }
-        Action::Elect(n) => format!("You tell node {n} to ask for votes."),
-        Action::Transfer(n) => format!("You ask the leader to hand over to node {n}."),
+        Action::Elect(n) => format!("You make node {n} campaign."),
+        Action::Transfer(n) => format!("You transfer leadership to node {n}."),
         Action::Cut(a, b) => format!("You cut the link between {}.", ends(*a, *b)),
         Action::CutOneWay(a, b) => {
             let (from, to) = (node(*a), node(*b));
@@ -59,17 +59,18 @@ fn to_cluster(action: &Action) -> String {
             format!("The link between {} now has {}.", ends(*a, *b), network(change))
         }
         Action::Partition(division) => {
-            format!("You divide the network into groups: {}.", groups(division))
+            format!("You partition the network into groups: {}.", groups(division))
         }
         Action::Network(change) => format!("The network now has {}.", network(change)),
         Action::Heal(_) => "You repair everything.".into(),
+        Action::HealNetwork(_) => "You heal the network.".into(),
         Action::AddNode(_) => {
-            "You add a node: it copies the data first and is then given a vote.".into()
+            "You add a node: it catches up as a learner, and is then promoted.".into()
         }
         Action::AddLearner(_) => {
             "You add a learner: a node that copies the data and has no vote.".into()
         }
-        Action::Promote(n) => format!("You give node {n} a vote."),
+        Action::Promote(n) => format!("You promote node {n} to a voter."),
         Action::RemoveNode(n) => format!("You remove node {n} from the cluster."),
         Action::AddClient(setup) => format!("You start {}.", client(&setup.does)),
         Action::RemoveClient(n) => format!("You remove client {n}."),

@@ -16,7 +16,7 @@ pub(crate) const OTHER_BUILD: &str =
 pub(crate) const WAYS: &str = "What to do here";
 /// The choices: their names and descriptions.
 pub const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
-pub const EXPERIMENT: (&str, &str) = ("Experiment", "The cluster with all tools, no lesson");
+pub const EXPERIMENT: (&str, &str) = ("Experiment", "The laboratory: a cluster of your own");
 pub(crate) const TEACH: (&str, &str) = ("Teach", "A lecture, homework and grading");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
 pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members that the demo has started");
@@ -139,23 +139,24 @@ fn act(action: &str) -> String {
     let node = named(value.get(0).unwrap_or(value));
     match name.as_str() {
         "crash" => format!("Crash {node}"),
-        "restart" => format!("Start {node} again"),
+        "restart" => format!("Restart {node}"),
         "pause" => format!("Pause {node}"),
-        "resume" => format!("Let {node} continue"),
-        "isolate" => format!("Cut off {node}"),
-        "elect" => format!("Let {node} ask for votes"),
+        "resume" => format!("Resume {node}"),
+        "isolate" => format!("Isolate {node}"),
+        "elect" => format!("Make {node} campaign"),
         "transfer" => format!("Make {node} the leader"),
-        "promote" => format!("Give {node} a vote"),
-        "damage_disk" => format!("Damage the log of {node}, with self-healing"),
-        "corrupt_log" => format!("Damage the log of {node}"),
+        "promote" => format!("Promote {node}"),
+        "damage_disk" => format!("Corrupt the log of {node}, with self-healing"),
+        "corrupt_log" => format!("Corrupt the log of {node}"),
         "fault" if value[1] == "put_back" => format!("Give {node} its old disk"),
         "skew_clock" => format!("Let the clock of {node} run at {} times its speed", value[1]),
-        "partition" => "Divide the network".into(),
+        "partition" => "Partition the network".into(),
         "network" if value["delay_ms"].is_number() => {
-            format!("Set the delay of all links to {} ms", value["delay_ms"])
+            format!("Set the latency of all links to {} ms", value["delay_ms"])
         }
         "add_learner" => "Add a learner".into(),
         "heal" => "Repair everything".into(),
+        "heal_network" => "Heal the network".into(),
         name => format!("{name}: {value}").replace('"', ""),
     }
 }

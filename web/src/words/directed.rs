@@ -2,7 +2,7 @@
 
 use super::plural;
 
-pub(crate) const INTERFERE: &str = "Click a node to crash it or cut it off.";
+pub(crate) const INTERFERE: &str = "Click a node to crash it or isolate it.";
 pub(crate) const DISTURBED: &str =
     "You have changed the cluster, so time runs freely. “Next” returns to the story.";
 pub(crate) const REPEAT: &str = "Play this stop again";

@@ -2,23 +2,28 @@
 //! page.
 
 /// A choice of a node, where it does not matter which one.
-pub(crate) const ANY_NODE: &str = "any node";
+pub(crate) const ANY_NODE: &str = "Any node";
 pub(crate) const WHICH_NODE: &str = "Which node gets the command";
 pub(crate) const CLOSE: &str = "Close";
 
 pub(crate) mod header {
-    pub(crate) const DISKS_IN_BROWSER: &str = "Data: saved";
-    pub(crate) const DISKS_IN_MEMORY: &str = "Data: in memory";
-    pub(crate) const THEME_AUTO: &str = "Colours: as the system has them";
-    pub(crate) const THEME_LIGHT: &str = "Colours: light";
-    pub(crate) const THEME_DARK: &str = "Colours: dark";
-    pub(crate) const PROJECTOR: &str = "Large, for a projector";
-    pub(crate) const PROJECTOR_HINT: &str = "Large, for a projector (x)";
-    pub(crate) const HELP: &str = "Keyboard shortcuts";
-    pub(crate) const HELP_HINT: &str = "Keyboard shortcuts (?)";
-    pub(crate) const ALL_TOOLS: &str = "All tools";
-    pub(crate) const SIZE: &str = "Start over with this number of nodes";
+    pub(crate) const LABORATORY: &str = "Laboratory";
+    pub(crate) const OPEN_LABORATORY: &str = "Open in the laboratory";
+    pub(crate) const BACK_TO_LESSON: &str = "Back to the lesson";
+    pub(crate) const UNSAVED: &str = "Not saved";
     pub(crate) const SCENARIOS: &str = "Scenarios";
+    pub(crate) const SHARE: &str = "Share";
+    pub(crate) const SETTINGS: &str = "Settings";
+    pub(crate) const THEME: &str = "Theme";
+    pub(crate) const SYSTEM: &str = "System";
+    pub(crate) const LIGHT: &str = "Light";
+    pub(crate) const DARK: &str = "Dark";
+    pub(crate) const THEME_AUTO: &str = "Theme: system";
+    pub(crate) const THEME_LIGHT: &str = "Theme: light";
+    pub(crate) const THEME_DARK: &str = "Theme: dark";
+    pub(crate) const PROJECTOR: &str = "Projector mode";
+    pub(crate) const END_PROJECTOR: &str = "Leave projector mode";
+    pub(crate) const HELP: &str = super::keys::TITLE;
     pub(crate) const SKIP: &str = "Skip to the terminal";
 }
 
@@ -31,66 +36,41 @@ pub(crate) mod banners {
     pub(crate) const TAKE_OVER_HINT: &str = "This stops the cluster in the other tab";
 }
 
-pub(crate) mod tabs {
-    pub(crate) const ALL: &str = "Panels";
-    pub(crate) const INSPECT: &str = "Inspect";
-    pub(crate) const CLIENT: &str = "Client";
-    pub(crate) const FAULTS: &str = "Network";
-    pub(crate) const KEYS: &str = "Keys";
-    pub(crate) const TERMINAL: &str = "Terminal";
-    pub(crate) const FEED: &str = "Events";
+pub(crate) mod side_panel {
+    pub(crate) const TITLE: &str = "Side panel";
 }
 
 pub(crate) mod time {
     pub(crate) const ALL: &str = "Time";
-    pub(crate) const PLAY: &str = "Continue (Space)";
+    pub(crate) const PLAY: &str = "Play (Space)";
     pub(crate) const PAUSE: &str = "Pause (Space)";
-    pub(crate) const PLAY_WORD: &str = "Continue";
-    pub(crate) const PAUSE_WORD: &str = "Pause";
-    pub(crate) const STEP_WORD: &str = "Step";
+    pub(crate) const STEP_BACK: &str = "Previous event";
     pub(crate) const STEP_EVENT: &str = "Next event";
-    pub(crate) const STEP_EVENT_HINT: &str = "Continue to the next event, then pause (.)";
-    pub(crate) const STEP_MESSAGE: &str = "Next message";
-    pub(crate) const STEP_MESSAGE_HINT: &str =
-        "Continue until the next message arrives, then pause (,)";
+    pub(crate) const STEP_MESSAGE: &str = "Step to the next message";
     pub(crate) const SPEED: &str = "Speed";
-    pub(crate) const SLOW_MOTION: &str = "slow motion";
-    pub(crate) const FULL_SPEED: &str = "full";
-    pub(crate) const CLOCK: &str =
-        "Time in the cluster since the start: minutes, seconds, microseconds";
-}
-
-pub(crate) mod dock {
-    pub(crate) const TITLE: &str = "Frequent commands";
-    pub(crate) const CLIENT: &str = "Client";
-    pub(crate) const KEY: &str = "key";
-    pub(crate) const VALUE: &str = "value";
-    pub(crate) const WRITE: &str = "Write";
-    pub(crate) const READ: &str = "Read";
-    pub(crate) const WHICH_NODE: &str = "Which node gets the write or the read";
-    pub(crate) const NETWORK: &str = "Network";
-    pub(crate) const SPLIT: &str = "Split";
-    pub(crate) const SPLIT_HINT: &str = "Cuts the links between a majority and the other nodes";
-    pub(crate) const HEAL: &str = "Heal";
+    pub(crate) const SLOW_DOWN: &str = "Slow down for events";
+    pub(crate) const HEARTBEATS: &str = "Show heartbeats";
+    pub(crate) const RUNNING: &str = "Running";
+    pub(crate) const PAUSED: &str = "Paused";
+    pub(crate) const SLOW_MOTION: &str = "Slow motion";
+    pub(crate) const FULL_SPEED: &str = "Max";
+    pub(crate) const CLOCK: &str = "Virtual time since the start, in minutes and seconds";
 }
 
 pub(crate) mod experiment {
-    pub(crate) const TITLE: &str = "Experiment";
-    pub(crate) const SEED: &str = "Random seed";
-    pub(crate) const SEED_HINT: &str =
-        "The same seed and the same clicks always give the same experiment";
-    pub(crate) const NODES: &str = "Nodes";
-    pub(crate) const DISKS: &str = "Data";
-    pub(crate) const IN_BROWSER: &str = "saved in this browser";
-    pub(crate) const IN_MEMORY: &str = "in memory only";
     pub(crate) const AGAIN: &str = "Start over";
-    pub(crate) const AGAIN_HINT: &str = "Start over with this seed";
+    pub(crate) const SAME_SEED: &str = "Same seed";
     pub(crate) const NEW_SEED: &str = "New seed";
-    pub(crate) const NEW_SEED_HINT: &str = "Start over with a new random seed";
-    pub(crate) const SAVE: &str = "Save";
-    pub(crate) const SAVE_HINT: &str = "Save the experiment to a file";
-    pub(crate) const LOAD: &str = "Load";
-    pub(crate) const LOAD_HINT: &str = "Load an experiment from a file";
+    pub(crate) const SEED: &str = "Seed";
+    pub(crate) const SEED_HINT: &str =
+        "The same seed and the same actions always give the same run";
+    pub(crate) const NODES: &str = "Nodes at the start";
+    pub(crate) const DISKS: &str = "Data";
+    pub(crate) const IN_BROWSER: &str = "Saved in this browser";
+    pub(crate) const IN_MEMORY: &str = "In memory only";
+    pub(crate) const LINK: &str = "Copy a link to this moment";
+    pub(crate) const SAVE: &str = "Save to a file";
+    pub(crate) const LOAD: &str = "Open a file";
     pub(crate) const UNREADABLE: &str = "The file could not be read.";
     pub(crate) const NO_DOWNLOAD: &str = "The browser does not let this page save a file.";
 }
@@ -109,112 +89,108 @@ pub mod stage {
     pub(crate) const STOPPED: &str = "The cluster is not running.";
     pub(crate) const CLICK_THE_LEADER: &str = " Click the leader.";
     pub(crate) const ACTIONS: &str = "Actions";
-    pub(crate) const UNDER_WAY: &str = "On the way:";
-    pub(crate) const MESSAGES: &str = "Messages on the way";
+    pub(crate) const MESSAGES: &str = "Messages in flight";
+    pub(crate) const PAUSE_TO_LIST: &str = "Pause to list them";
 }
 
 pub(crate) mod legend {
-    pub(crate) const HEARTBEATS: &str = "Heartbeats";
-    pub(crate) const SLOW_MOTION: &str = "Slow motion";
-    pub(crate) const SLOW_MOTION_HINT: &str =
-        "Time slows down while a write or an election passes through the cluster";
-    pub(crate) const TITLE: &str = "What the picture shows";
-    pub(crate) const SENTENCES: [&str; 4] = [
-        "The leader is filled, a candidate has a heavy outline, and a learner a dotted one.",
-        "The arc around a node grows while it hears from no leader. When it is complete, the node \
-         asks for votes. “t3” is term 3.",
-        "A grey dot is a heartbeat, and a hollow dot is an answer. Other messages have a label if \
-         there is room. A red cross is a lost message.",
-        "At normal speed, messages are too fast to see. They are drawn a little longer than they \
-         travel, and only some heartbeats are drawn.",
+    pub(crate) const IDEAS_TITLE: &str = "Break something";
+    pub(crate) const IDEAS: [&str; 5] = [
+        "Click a node to crash it, pause it or corrupt its disk.",
+        "Draw a line across the ring to partition the network.",
+        "Click a link to cut it or slow it down. Dragging from one node to another cuts their link, \
+         and dragging again repairs it.",
+        "Pause, then click a message to drop or delay it.",
+        "Drag the timeline to go back, and share a link to that moment.",
     ];
-}
-
-pub(crate) mod inspector {
-    pub(crate) const TITLE: &str = "Break something";
-    /// Suggestions for first experiments, with their purposes.
-    pub(crate) const IDEAS: [(&str, &str); 6] = [
-        ("Click a node", " to crash it, pause it or damage its disk."),
-        ("Click a link", " to cut it or to make it slow."),
-        ("Drag", " from one node to another to cut the link between them."),
-        ("Slow time down", ", then click a message to drop it."),
-        ("Write a value", " with the client and watch where it goes."),
-        ("Play a scenario", " under Network: it stops and explains what you see."),
+    pub(crate) const TITLE: &str = "Legend";
+    pub(crate) const SENTENCES: [&str; 5] = [
+        "The leader is filled, a candidate has a heavy outline, and a learner a dotted one. Each \
+         node shows the last write that it has applied.",
+        "The arc around a node is its election timer: it grows while the node hears from no leader. \
+         “t3” is term 3.",
+        "A leader counts the voters that have acknowledged its oldest pending entry. The line in \
+         the logs marks the highest commit index. An entry stays dashed until its own node knows \
+         that it is committed.",
+        "A grey dot is a heartbeat. Other messages have a label if there is room. A red cross is a \
+         lost message.",
+        "At normal speed, messages are too fast to see. They are drawn for a little longer than \
+         they travel, and only some heartbeats are drawn.",
     ];
 }
 
 pub(crate) mod node {
-    pub(crate) const ISOLATE: (&str, &str) = ("Cut off", "Cuts all its links (i)");
     pub(crate) const CRASH: (&str, &str) =
         ("Crash", "Stops the machine at once; the others notice only its silence (c)");
-    pub(crate) const RESTART: (&str, &str) = ("Start again", "With the data on its disk (c)");
+    pub(crate) const RESTART: (&str, &str) = ("Restart", "With the data on its disk (c)");
     pub(crate) const PAUSE: (&str, &str) =
-        ("Pause", "The process stands still for a while, as in a long garbage collection (p)");
-    pub(crate) const RESUME: (&str, &str) = ("Continue", "From where it was paused (p)");
+        ("Pause", "Freezes the process, as a long garbage collection does (p)");
+    pub(crate) const RESUME: (&str, &str) = ("Resume", "From where it was paused (p)");
+    pub(crate) const ISOLATE: (&str, &str) = ("Isolate", "Cuts all its links (i)");
+    pub(crate) const RECONNECT: (&str, &str) = ("Reconnect", "Repairs all its links");
     pub(crate) const ELECT: (&str, &str) =
-        ("Ask for votes", "It starts an election now, without waiting (e)");
+        ("Campaign", "Starts an election without waiting for the timeout (e)");
     pub(crate) const TRANSFER: (&str, &str) =
-        ("Make it the leader", "The present leader hands over to it (l)");
-    pub(crate) const PROMOTE: (&str, &str) = ("Give it a vote", "The learner becomes a voter (v)");
-    pub(crate) const REMOVE: (&str, &str) =
-        ("Remove from the cluster", "The others no longer count it as a member (Delete)");
+        ("Make leader", "The leader transfers its leadership to this node (l)");
+    pub(crate) const TRANSFER_AWAY: (&str, &str) =
+        ("Transfer leadership", "To the voter with the most entries");
+    pub(crate) const PROMOTE: (&str, &str) = ("Promote", "The learner becomes a voter (v)");
+    pub(crate) const REMOVE: (&str, &str) = ("Remove", "Removes it from the cluster (Delete)");
     pub(crate) const MORE: &str = "More";
-    pub(crate) const DISK_AND_CLOCK: &str = "Disk and clock";
     pub(crate) const LOSE_DISK: (&str, &str) =
-        ("Lose the disk", "All its data is gone; it joins again as a new member (d)");
+        ("Wipe", "Deletes all its data; it rejoins as a new member (d)");
     pub(crate) const TEAR_LOG: (&str, &str) =
-        ("Cut off the log's end", "The last record is written only in part, as in a power failure");
+        ("Torn write", "The last record of the log is written only in part, as in a power loss");
     pub(crate) const CORRUPT_LOG: (&str, &str) =
-        ("Damage the log", "One bit in the middle of the log changes");
+        ("Corrupt", "Flips a bit in the middle of the log");
     pub(crate) const DAMAGE_DISK: (&str, &str) =
-        ("Damage, self-heal", "One bit of the log changes, and the node repairs itself");
-    pub(crate) const FILL_DISK: (&str, &str) = ("Fill the disk", "Writes fail from now on (f)");
-    pub(crate) const FREE_DISK: (&str, &str) = ("Free the disk", "Writes work again (f)");
-    pub(crate) const SLOW_DISK: (&str, &str) =
-        ("Slow the disk down", "Each write takes 80 ms to be safe on disk");
-    pub(crate) const FAST_DISK: (&str, &str) =
-        ("Make the disk fast again", "Each write takes half a millisecond");
-    pub(crate) const CLOCK_FAST: (&str, &str) = ("Clock too fast", "1.5 times the true speed");
-    pub(crate) const CLOCK_SLOW: (&str, &str) = ("Clock too slow", "Half the true speed");
-    pub(crate) const CLOCK_RIGHT: (&str, &str) = ("Correct the clock", "The true speed again");
-    pub(crate) const KNOWS: &str = "What it knows";
+        ("Self-heal", "Flips a bit in the log, and the node repairs itself");
+    pub(crate) const FILL_DISK: (&str, &str) = ("Fill", "Writes fail from now on (f)");
+    pub(crate) const FREE_DISK: (&str, &str) = ("Free", "Writes work again (f)");
+    pub(crate) const SLOW_DISK: (&str, &str) = ("Slow", "Each fsync takes 80 ms");
+    pub(crate) const FAST_DISK: (&str, &str) = ("Fast", "Each fsync takes half a millisecond");
+    pub(crate) const FAULTS: &str = "Faults and actions";
+    pub(crate) const PROCESS: &str = "Process";
+    pub(crate) const DISK: &str = "Disk";
+    pub(crate) const CLOCK: &str = "Clock";
+    pub(crate) const ROLE: &str = "Role";
     pub(crate) const NONE: &str = "none";
     pub(crate) const TERM: &str = "term";
-    pub(crate) const LEADER: &str = "leader";
-    pub(crate) const VOTED_FOR: &str = "voted for";
-    pub(crate) const VOTES_FROM: &str = "votes from";
-    pub(crate) const LAST_ENTRY: &str = "last entry";
-    pub(crate) const COMMITTED: &str = "committed";
-    pub(crate) const APPLIED: &str = "applied";
-    pub(crate) const REVISION: &str = "revision";
-    pub(crate) const MEMBER: &str = "member ID";
-    pub(crate) const LINKS: &str = "Its links";
+    pub(crate) const VOTED_FOR: &str = "votedFor";
+    pub(crate) const COMMITTED: &str = "commitIndex";
+    pub(crate) const APPLIED: &str = "lastApplied";
+    pub(crate) const NEXT: &str = "nextIndex";
+    pub(crate) const MATCHED: &str = "matchIndex";
+    pub(crate) const LEADER: &str = "known leader";
+    pub(crate) const VOTES_FROM: &str = "votes received";
+    pub(crate) const MEMBER: &str = "Member ID";
 
     /// The explanations in a node's menu.
     pub(crate) mod briefly {
         pub(crate) const CRASH: &str = "Stops it at once";
         pub(crate) const RESTART: &str = "With the data on its disk";
-        pub(crate) const PAUSE: &str = "Stands still for a while";
-        pub(crate) const RESUME: &str = "From where it stood still";
+        pub(crate) const PAUSE: &str = "Freezes the process";
+        pub(crate) const RESUME: &str = "From where it was paused";
         pub(crate) const ISOLATE: &str = "Cuts all its links";
-        pub(crate) const ELECT: &str = "Starts an election now";
-        pub(crate) const TRANSFER: &str = "The leader hands over to it";
+        pub(crate) const ELECT: &str = "Asks for votes now";
+        pub(crate) const TRANSFER: &str = "Transfers leadership to it";
         pub(crate) const PROMOTE: &str = "The learner becomes a voter";
     }
 }
 
 pub(crate) mod link {
     pub(crate) const CUT: &str = "Cut";
-    pub(crate) const SLOW: &str = "Slow (200 ms)";
-    pub(crate) const VERY_SLOW: &str = "Very slow (2 s)";
-    pub(crate) const LOSSY: &str = "Lose 30 % of messages";
+    pub(crate) const BOTH: &str = "Both";
+    pub(crate) const CUT_BOTH: &str = "Cut both directions";
+    pub(crate) const SLOW: &str = "Slow down";
+    pub(crate) const LOSSY: &str = "Lose 30% of messages";
     pub(crate) const MEND: &str = "Repair";
 }
 
 pub(crate) mod message {
-    pub(crate) const DROP: &str = "Drop it";
-    pub(crate) const DELAY: &str = "Delay by 100 ms";
-    pub(crate) const DELAY_LONG: &str = "Delay by 1 s";
+    pub(crate) const DROP: &str = "Drop";
+    pub(crate) const DELAY: &str = "Delay";
+    pub(crate) const INSPECT: &str = "Inspect its fields";
     pub(crate) const PAUSED: &str = "Time is paused. ";
     pub(crate) const RESUME: &str = "Continue";
 }
@@ -223,41 +199,62 @@ pub mod faults {
     pub const HEAL: &str = "Repair everything";
     pub(crate) const HEAL_HINT: &str =
         "Reconnects all links, starts all nodes, repairs disks and clocks (h)";
-    pub(crate) const ADD_NODE: &str = "Add a node";
-    pub(crate) const ADD_NODE_HINT: &str = "It copies the data first and is then given a vote (n)";
+    pub(crate) const HEAL_NETWORK: &str = "Heal";
+    pub(crate) const HEAL_NETWORK_HINT: &str = "Repairs all links. Crashed nodes stay down.";
+    pub(crate) const PARTITION: &str = "Partition";
+    pub(crate) const LEADER_APART: &str = "Leader in the minority";
+    pub(crate) const FOLLOWERS_APART: &str = "Leader in the majority";
+    pub(crate) const CHOOSE_GROUP: &str = "Choose the nodes of one side";
+    pub(crate) const SEPARATE: &str = "Apply";
+    pub(crate) const DRAW: &str = "You can also draw a line across the ring.";
+    pub(crate) const DRAW_ACROSS: &str =
+        "To partition the network, draw a line all the way across the ring.";
+    pub(crate) const NETWORK: &str = "Network";
+    pub(crate) const ADD: &str = "Add a node";
+    pub(crate) const ADD_NODE: &str = "Add a voter";
     pub(crate) const ADD_LEARNER: &str = "Add a learner";
-    pub(crate) const ADD_LEARNER_HINT: &str = "A node that copies the data and does not vote";
-    pub(crate) const SCENARIOS: &str = "Try on this cluster";
-    pub(crate) const STOP: &str = "Stop";
-    pub(crate) const ALL_LINKS: &str = "All links";
-    pub(crate) const DELAY: &str = "Delay";
+    pub(crate) const REMOVE_NODE: &str = "Remove the last node";
+    pub(crate) const DELAY: &str = "Latency";
     pub(crate) const JITTER: &str = "Jitter";
-    pub(crate) const LOSS: &str = "Lost";
-    pub(crate) const DUPLICATE: &str = "Sent twice";
+    pub(crate) const LOSS: &str = "Loss";
+    pub(crate) const DUPLICATE: &str = "Duplicates";
 }
 
 /// The names and descriptions of the scenarios.
 pub(crate) mod scenarios {
     pub(crate) const MINORITY: (&str, &str) = (
         "Leader without a majority",
-        "Cuts the leader off from most nodes. It thinks it leads for two more election timeouts; \
+        "Partitions the leader into the minority. It steps down after two election timeouts, and \
          the others elect a new leader.",
     );
     pub(crate) const MAJORITY: (&str, &str) = (
-        "Followers cut off",
-        "The leader keeps a majority: writes go on. The nodes that are cut off have old data.",
+        "Followers isolated",
+        "The leader keeps a majority: writes continue. The minority has stale data.",
     );
     pub(crate) const FLAPPING: (&str, &str) =
-        ("Unstable leader", "Cuts the current leader off and reconnects it, four times.");
+        ("Unstable leader", "Isolates the current leader and reconnects it, four times.");
     pub(crate) const ROLLING: (&str, &str) =
         ("Rolling restart", "Restarts all nodes one after the other, as an upgrade does.");
 }
 
 pub(crate) mod client {
-    pub(crate) const MEND: &str = "Mend its links";
+    pub(crate) const MEND: &str = "Reconnect";
     pub(crate) const REMOVE: &str = "Remove";
     pub(crate) const OPERATION: &str = "Operation";
-    pub(crate) const SEND_TO: &str = "Send to";
+    pub(crate) const FREQUENT: &str = "Frequent actions";
+    pub(crate) const KEY_FIELD: &str = "key";
+    pub(crate) const VALUE_FIELD: &str = "value";
+    pub(crate) const WRITE: &str = "Write";
+    pub(crate) const READ: &str = "Read";
+    pub(crate) const READ_OPTIONS: &str = "Linearizable or serializable read";
+    pub(crate) const LINEARIZABLE_READ: &str = "Linearizable read";
+    pub(crate) const LATEST: &str = "Always the latest";
+    pub(crate) const SERIALIZABLE_READ: &str = "Serializable read from node";
+    pub(crate) const MAY_BE_STALE: &str = "Returns that node's own copy, which may be stale.";
+    pub(crate) const MORE: &str = "More requests";
+    pub(crate) const PUT_OR_GET: &str = "Put or get, with options";
+    pub(crate) const LEASES: &str = "Lease";
+    pub(crate) const ABOUT_LEASES: &str = "Grant, renew, revoke";
     pub(crate) const RUN: &str = "Run";
     pub(crate) const STOP: &str = "Stop (Ctrl-C)";
     pub(crate) const PUT: &str = "Put";
@@ -265,9 +262,9 @@ pub(crate) mod client {
     pub(crate) const DELETE: &str = "Delete";
     pub(crate) const TXN: &str = "Transaction";
     pub(crate) const WATCH: &str = "Watch";
-    pub(crate) const GRANT: &str = "Grant lease";
+    pub(crate) const GRANT: &str = "Grant";
     pub(crate) const KEEP_ALIVE: &str = "Keep alive";
-    pub(crate) const REVOKE: &str = "Revoke lease";
+    pub(crate) const REVOKE: &str = "Revoke";
 
     pub(crate) const KEY: &str = "Key";
     pub(crate) const VALUE: &str = "Value";
@@ -276,7 +273,7 @@ pub(crate) mod client {
     pub(crate) const PREFIX: &str = "All keys that start with this";
     pub(crate) const CONSISTENCY: &str = "Consistency";
     pub(crate) const LINEARIZABLE: &str = "linearizable: always the latest value";
-    pub(crate) const SERIALIZABLE: &str = "serializable: this node's copy, perhaps old";
+    pub(crate) const SERIALIZABLE: &str = "serializable: this node's copy, may be stale";
     pub(crate) const AT_REVISION: &str = "At revision";
     pub(crate) const FROM_REVISION: &str = "From revision";
     pub(crate) const SECONDS: &str = "Seconds";
@@ -297,8 +294,8 @@ pub(crate) mod terminal {
     pub(crate) const TITLE: &str = "Terminal";
     pub(crate) const COMMAND_LINE: &str = "Command line";
     /// The texts before and after the examples.
-    pub(crate) const TRY: &str = "Type a command of etcdctl, for example ";
-    pub(crate) const KEYS: &str = ". Tab completes it, ↑ brings back the last one.";
+    pub(crate) const TRY: &str = "Type an etcdctl command, such as ";
+    pub(crate) const KEYS: &str = ". Tab completes it, and ↑ recalls the last one.";
     pub(crate) const EXAMPLES: [&str; 3] =
         ["put greeting hello", "get greeting", "endpoint status --cluster -w table"];
     pub(crate) const PAUSED: &str = "Time is paused, so this command waits. Press ▶ to continue.";
@@ -319,6 +316,14 @@ pub(crate) mod terminal {
     pub(crate) const NOT_CONTINUED: &str =
         "The command before && has failed, so the remaining commands were not run.";
 
+    pub(crate) const WAITS_FOR_VALUE: &str = "This put is waiting for its value on standard \
+        input: type the value, then press Enter and Ctrl-D.";
+    pub(crate) const SPACE_NOT_EQUALS: &str = "Separate the key and the value with a space: ";
+
+    pub(crate) fn at(node: u8) -> String {
+        format!("at node {node}")
+    }
+
     pub(crate) fn refused(sentence: &str) -> String {
         format!("Error: {sentence}\nNothing was run.")
     }
@@ -333,10 +338,11 @@ pub(crate) mod terminal {
 
 pub(crate) mod feed {
     pub(crate) const TITLE: &str = "Events";
-    pub(crate) const NEWEST: &str = "Newest ↓";
+    pub(crate) const NEWEST: &str = "Newest ↑";
+    pub(crate) const FILTER: &str = "Filter";
     pub(crate) const EMPTY: &str = "No events yet.";
     pub(crate) const WHICH_NODE: &str = "Events of which node";
-    pub(crate) const ALL_NODES: &str = "all nodes";
+    pub(crate) const ALL_NODES: &str = "All nodes";
     pub(crate) const ELECTIONS: &str = "Elections";
     pub(crate) const FAULTS: &str = "Faults";
     pub(crate) const LOG: &str = "Log";
@@ -347,41 +353,40 @@ pub(crate) mod feed {
 }
 
 pub(crate) mod keys {
-    pub(crate) const TITLE: &str = "Keyboard shortcuts";
-    pub(crate) const WORDS: &str = "What the words mean";
-    pub(crate) const POINTER: &str = "With the mouse or a finger: click a node, a link or a \
-         message. Drag from one node to another to cut the link between them; drag again to repair \
-         it. The keys for a node work after you have selected it with the keyboard. Otherwise, \
-         letters begin a command in the terminal.";
+    pub(crate) const TITLE: &str = "Legend, glossary and shortcuts";
+    pub(crate) const SHORTCUTS: &str = "Keyboard shortcuts";
+    pub(crate) const WORDS: &str = "Glossary";
+    pub(crate) const POINTER: &str = "The keys for a node work after you have selected it with \
+         the keyboard. Otherwise, letters start a command in the terminal.";
     pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
-    pub(crate) const NO_MESSAGE: &str = "No message is on the way. Press . for the next event.";
+    pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 
     /// The keys and their functions.
     pub(crate) const ALL: [(&str, &str); 26] = [
         ("Space", "pause or continue"),
         (".", "next event"),
         (",", "next message"),
-        ("[", "look back at the event before; . goes forward again"),
+        ("[", "previous event"),
         ("s", "copy a link to the moment that is shown"),
         ("+  −", "faster, slower"),
         ("1 … 9", "select a node"),
-        ("m", "select the next message on the way"),
+        ("m", "select the next message in flight"),
         ("Enter", "open the actions of what is selected; Tab goes to their buttons"),
-        ("c", "crash the node, or start it again"),
-        ("p", "pause the node, or let it continue"),
-        ("i", "cut all links of the node"),
-        ("e", "let the node ask for votes"),
-        ("l", "make the node the leader"),
-        ("d", "delete the node's disk"),
+        ("c", "crash or restart the node"),
+        ("p", "pause or resume the node"),
+        ("i", "isolate the node"),
+        ("e", "make the node campaign"),
+        ("l", "transfer leadership to the node"),
+        ("d", "wipe the node's disk"),
         ("f", "fill the node's disk, or free it"),
-        ("v", "give a learner a vote"),
+        ("v", "promote a learner"),
         ("Delete", "remove the node from the cluster"),
         ("n", "add a node"),
         ("h", "repair everything"),
         ("b", "show or hide heartbeats"),
         ("t", "go to the terminal"),
-        ("w", "go to the client's forms"),
-        ("x", "make everything large, for a projector"),
+        ("w", "open the form for a put"),
+        ("x", "projector mode"),
         ("?", "show this list"),
         ("Esc", "close, or select nothing"),
     ];

@@ -6,19 +6,26 @@ use super::{node, node_first};
 use crate::state::logs::{Entry, Fate};
 
 pub(crate) const TITLE: &str = "The logs";
-pub(crate) const ABOUT: &str = "Point at an entry, or go to it with Tab and the arrow keys.";
 pub(crate) const INDEX: &str = "Index";
 pub(crate) const COMMITTED: &str = "committed";
-pub(crate) const NOT_COMMITTED: &str = "not yet";
+pub(crate) const NOT_COMMITTED: &str = "pending";
 pub(crate) const SNAPSHOT: &str = "snapshot";
-pub(crate) const EMPTY_ENTRY: &str = "empty";
+pub(crate) const EMPTY_ENTRY: &str = "no-op";
 pub(crate) const ABOUT_EMPTY_ENTRY: &str =
-    "A new leader first adds an empty entry. It changes no key.";
+    "A new leader first adds a no-op entry. It changes no key.";
 pub(crate) const EMPTY_LOG: &str = "empty log";
 pub(crate) const LOST: &str = "can no longer be committed";
 /// The role and the log of a real member that does not answer.
 pub(crate) const UNKNOWN: &str = "unknown";
 pub(crate) const NO_REPORT: &str = "no report";
+
+pub(crate) const ABOUT_SET_UP: &str =
+    "These entries bootstrapped the cluster: they list its members, and change no key.";
+
+/// The indexes of the set-up, which ends before `end`.
+pub(crate) fn range(end: u64) -> String {
+    format!("0–{}", end - 1)
+}
 
 /// Stands in a row whose last entry is before the first column.
 pub(crate) fn ends(last: Option<u64>) -> String {

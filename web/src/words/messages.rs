@@ -5,7 +5,7 @@ use coracle_lab::protocol::{Flight, MessageKind};
 
 use super::{Names, node_first, trace};
 
-pub(crate) const DELIVER: &str = "Let it arrive";
+pub(crate) const DELIVER: &str = "Deliver now";
 
 /// The index and the term in a field such as `8 (term 2)`.
 fn log_id(value: &str) -> (&str, &str) {

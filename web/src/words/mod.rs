@@ -17,7 +17,7 @@
 //! | [`notes`] | the reasons of events |
 //! | [`steps`] | the steps of a command in the cluster |
 //! | [`stores`] | the comparison of the keys |
-//! | [`timeline`] | the timeline |
+//! | [`timeline`], [`views`] | the timeline; the tabs of the laboratory |
 //! | [`trace`] | a sentence for each event |
 //! | [`actions`] | a sentence for each action of the visitor |
 //! | [`scenarios`] | the ready-made scenarios with their explanations |
@@ -62,6 +62,7 @@ pub(crate) mod teachers;
 pub(crate) mod timeline;
 pub(crate) mod tour;
 pub(crate) mod trace;
+pub(crate) mod views;
 
 use coracle_core::trace::Role;
 use coracle_ctl::findings::words::{list, plural};

@@ -1,8 +1,5 @@
 //! The texts about links to a moment, and about repeated runs.
 
-pub(crate) const LINK: &str = "Copy link";
-pub(crate) const LINK_HINT: &str =
-    "A link to this moment: it shows the cluster and the terminal as they are now";
 pub(crate) const COPIED: &str =
     "The link is copied. It shows the cluster and the terminal as they are at this moment.";
 pub(crate) const IN_ADDRESS: &str =

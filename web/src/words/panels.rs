@@ -1,9 +1,9 @@
 //! Descriptions of nodes, links and messages.
 
 use coracle_core::trace::Role;
-use coracle_lab::protocol::{Condition, Flight, LinkView, Message, NodeNumber, NodeView};
+use coracle_lab::protocol::{Condition, Flight, LinkView, Message, NodeNumber, NodeView, Stall};
 
-use super::{kind, node};
+use super::{kind, node, plural};
 
 /// From this duration of a sync on, the description mentions that the disk is slow.
 const SLOW_DISK_US: u32 = 5_000;
@@ -11,11 +11,17 @@ const SLOW_DISK_US: u32 = 5_000;
 /// What a node does, or why it does not run.
 pub(crate) fn about_node(view: &NodeView) -> String {
     match &view.condition {
+        Condition::Up if view.stall == Some(Stall::SteppedDown) => {
+            "It has stepped down as leader, and does not campaign until a majority responds.".into()
+        }
+        Condition::Up if view.stall == Some(Stall::PreVote) => {
+            "It has asked for pre-votes, and campaigns only if a majority grants them.".into()
+        }
         Condition::Up => about_role(view.role).into(),
         _ if view.is_joining => super::raft::joining(view.id),
         Condition::Starting => "It is starting.".into(),
         Condition::Paused => {
-            "It stands still. When it continues, it does not know that time has passed.".into()
+            "It is frozen. When it resumes, it does not know that time has passed.".into()
         }
         Condition::Down if view.disk_lost => {
             "Its disk is gone, with all its data. It comes back as a new member as soon as a \
@@ -25,7 +31,7 @@ pub(crate) fn about_node(view: &NodeView) -> String {
         Condition::Down => {
             "It has crashed. Its disk keeps the data; what was only in memory is lost.".into()
         }
-        Condition::Stopped(reason) => format!("It stopped by itself: {reason}"),
+        Condition::Stopped(reason) => format!("It has stopped: {reason}"),
         Condition::Removed => "It was removed from the cluster.".into(),
     }
 }
@@ -65,26 +71,31 @@ fn about_role(role: Role) -> &'static str {
     }
 }
 
-/// Which messages one direction of a link delivers.
-pub(crate) fn about_way(way: LinkView) -> String {
-    let LinkView { from, to, cut, own } = way;
-    if cut {
-        return format!("From {from} to {to}: no message gets through.");
+/// Which messages a link delivers.
+pub(crate) fn about_link(there: LinkView, back: LinkView) -> String {
+    if (there.cut, there.own) == (back.cut, back.own) {
+        return format!("Both directions: {}.", about_way(there));
     }
-    let Some(own) = own else {
-        return format!("From {from} to {to}: like all other links.");
-    };
-    format!(
-        "From {from} to {to}: {} ms delay, {} ms jitter, {} % lost, {} % sent twice.",
-        f64::from(own.delay_us) / 1000.0,
-        f64::from(own.jitter_us) / 1000.0,
-        f64::from(own.loss_ppm) / 10_000.0,
-        f64::from(own.duplicate_ppm) / 10_000.0
-    )
+    let one = |it: LinkView| format!("From {}: {}.", way(it.from, it.to), about_way(it));
+    format!("{} {}", one(there), one(back))
+}
+
+fn about_way(way: LinkView) -> String {
+    match way.own {
+        _ if way.cut => "cut".to_owned(),
+        None => "like all other links".to_owned(),
+        Some(own) => format!(
+            "{} ms latency, {} ms jitter, {}% loss, {}% duplicates",
+            f64::from(own.delay_us) / 1000.0,
+            f64::from(own.jitter_us) / 1000.0,
+            f64::from(own.loss_ppm) / 10_000.0,
+            f64::from(own.duplicate_ppm) / 10_000.0
+        ),
+    }
 }
 
 pub fn link(a: NodeNumber, b: NodeNumber) -> String {
-    format!("Link {a} – {b}")
+    format!("Between nodes {a} and {b}")
 }
 
 /// The label of a link for screen readers.
@@ -100,13 +111,16 @@ pub(crate) fn link_label(
     format!("Link between nodes {a} and {b}, {}", shown.unwrap_or(link_condition(there, back)))
 }
 
-pub(crate) fn cut_one_way(from: NodeNumber, to: NodeNumber) -> String {
-    format!("Cut {from} → {to} only")
+pub(crate) fn way(from: NodeNumber, to: NodeNumber) -> String {
+    format!("{from} to {to}")
 }
 
-/// The label of a button that selects the link to this node.
-pub(crate) fn link_to(other: NodeNumber) -> String {
-    format!("to {other}")
+pub(crate) fn node_count(count: usize) -> String {
+    plural(count as u64, "node")
+}
+
+pub(crate) fn serializable_read(from: NodeNumber) -> String {
+    format!("Serializable read from node {from}")
 }
 
 /// The state of a link in one word.
@@ -118,10 +132,10 @@ pub(crate) fn link_condition(there: LinkView, back: LinkView) -> &'static str {
     }
 }
 
-/// A message in a few words: `Vote`, `Vote (answer)`.
+/// A message in a few words: `Vote`, `Vote reply`.
 pub(crate) fn message(message: &Message) -> String {
     let (name, _) = kind(message.kind);
-    if message.answer { format!("{name} (answer)") } else { name.into() }
+    if message.answer { format!("{name} reply") } else { name.into() }
 }
 
 /// The label of a message for screen readers.
@@ -130,12 +144,7 @@ pub(crate) fn message_label(flight: &Flight) -> String {
     format!("{} from {} to {}", message(what), node(*from), node(*to))
 }
 
-/// The sender and the receiver, and the remaining time in milliseconds. Without a remaining time,
-/// the message has arrived or was lost.
-pub(crate) fn way_of_message(flight: &Flight, left_ms: Option<f64>) -> String {
-    let way = format!("From {} to {}.", node(flight.from), node(flight.to));
-    match left_ms {
-        Some(left) => format!("{way} It arrives in {left} ms."),
-        None => format!("{way} It is no longer on the way."),
-    }
+/// Without a remaining time, the message has arrived or was lost.
+pub(crate) fn arrival(left_ms: Option<f64>) -> String {
+    left_ms.map_or("It is no longer in flight.".into(), |left| format!("It arrives in {left} ms."))
 }

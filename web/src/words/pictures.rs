@@ -5,7 +5,6 @@ use coracle_lessons::lesson::Picture;
 pub(crate) use super::and_more;
 use super::plural;
 
-pub(crate) const ALL: &str = "Pictures";
 pub(crate) const DELETED: &str = "deleted";
 pub(crate) const NOT_WRITTEN: &str = "not written yet";
 pub(crate) const ENDED: &str = "has ended";
@@ -13,23 +12,9 @@ pub(crate) const FORMER_CLIENT: &str = "an earlier command";
 /// The maximum number of characters of a key or a value.
 const SHORT: usize = 44;
 
-/// The pictures, each with its name for tests and style sheets, and its label.
-pub(crate) const PICTURES: [(Picture, &str, &str); 11] = [
-    (Picture::Cluster, "cluster", "Cluster"),
-    (Picture::Diagram, "diagram", "Space-time"),
-    (Picture::Logs, "logs", "Log variables"),
-    (Picture::Keys, "keys", "Key order"),
-    (Picture::Revisions, "revisions", "Revisions"),
-    (Picture::Leases, "leases", "Leases"),
-    (Picture::Watchers, "watchers", "Watchers"),
-    (Picture::Transaction, "transaction", "Txn"),
-    (Picture::Queue, "queue", "Locks"),
-    (Picture::Kubernetes, "kubernetes", "Kubernetes"),
-    (Picture::Storage, "storage", "Storage"),
-];
-
-pub(crate) fn id(picture: Picture) -> &'static str {
-    PICTURES.iter().find(|(known, ..)| *known == picture).map_or("", |(_, id, _)| id)
+/// The name of a picture for tests and style sheets.
+pub(crate) fn id(picture: Picture) -> String {
+    format!("{picture:?}").to_lowercase()
 }
 
 /// A key or a value, shortened, and with visible control characters.

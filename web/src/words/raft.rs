@@ -2,18 +2,20 @@
 
 use coracle_core::trace::Role;
 use coracle_lab::looks::activity::Call;
-use coracle_lab::protocol::{Flight, Lab, MILLISECOND, MessageKind, NodeNumber};
+use coracle_lab::protocol::{Flight, Lab, LastWrite, MILLISECOND, MessageKind, NodeNumber, Stall};
 
 use super::logs::EMPTY_ENTRY;
 use super::pictures::clipped;
 use super::plural;
-use crate::state::logs::Replication;
+use crate::state::logs::{Pending, Replication};
 
 pub(crate) const YOU: &str = "you";
 pub(crate) const HEARTBEAT: &str = "heartbeat";
 pub(crate) const TIMER_RUNS: &str = "its timer runs";
-pub(crate) const CUT: &str = "cut";
-/// The label of the empty entry with which a leader begins its term.
+pub(crate) const PARTITION: &str = "partition";
+/// The value of a node whose store has never had a key.
+pub(crate) const EMPTY: &str = "empty";
+/// The label of the no-op entry with which a leader begins its term.
 pub(crate) const NEW_LEADER: &str = "new leader";
 /// The label of a message whose entries only set the cluster up.
 pub(crate) const SET_UP: &str = "set-up";
@@ -41,7 +43,7 @@ pub(crate) fn entry(label: &str, letters: usize) -> String {
     }
 }
 
-/// The name of a group with this many of all nodes, in a divided network.
+/// The name of a group with this many of all nodes, in a partitioned network.
 pub(crate) fn group(size: usize, nodes: usize) -> &'static str {
     match size {
         1 => "Alone",
@@ -56,17 +58,56 @@ pub(crate) fn group_size(size: usize, nodes: usize) -> String {
 
 /// The caption while an entry is on its way.
 pub(crate) fn replication(entry: &Replication) -> String {
-    let Replication { leader, ref label, copies, voters, is_committed } = *entry;
+    let Replication { leader, ref label, has_arrived, is_committed } = *entry;
     let label = if is_internal(label) { "its first entry".into() } else { clipped(label, TAG_MAX) };
-    let majority = voters / 2 + 1;
     match () {
         () if is_committed => format!("A majority has answered: node {leader} commits {label}."),
-        () if copies >= majority => {
-            format!(
-                "{copies} of {voters} nodes have {label}. Node {leader} waits for their answers."
-            )
-        }
+        () if has_arrived => format!("Node {leader} waits for a majority to acknowledge {label}."),
         () => format!("Node {leader} sends {label} to the others. It is not committed yet."),
+    }
+}
+
+pub(crate) fn share(entry: &Pending) -> String {
+    format!("{} of {}", entry.stored, entry.voters)
+}
+
+pub(crate) fn stored(entry: &Pending) -> String {
+    format!("{} stored", share(entry))
+}
+
+pub(crate) fn stored_of_earlier_term(entry: &Pending) -> String {
+    format!("{}, earlier term", share(entry))
+}
+
+pub(crate) fn earlier_term(term: u64) -> String {
+    format!("earlier term, {}", short_term(term))
+}
+
+/// The entry whose copies a leader counts.
+pub(crate) fn pending(pending: &Pending, letters: usize) -> String {
+    match pending.label.as_str() {
+        NEW_LEADER => EMPTY_ENTRY.to_owned(),
+        "" => format!("#{}", pending.index),
+        label => clipped(&entry(label, letters), letters),
+    }
+}
+
+/// The text in a node. If the key does not fit, the value alone tells a stale node from the others.
+pub(crate) fn last_write(write: &LastWrite, letters: usize) -> String {
+    let LastWrite { key, value } = write;
+    let choices = match value {
+        Some(value) => [format!("{key} = {value}"), format!("{key}={value}"), value.clone()],
+        None => [format!("del {key}"), "deleted".to_owned(), "del".to_owned()],
+    };
+    let fitting = choices.iter().find(|it| !it.is_empty() && it.chars().count() <= letters);
+    clipped(fitting.unwrap_or(&choices[2]), letters)
+}
+
+/// Why a node shows no election timer.
+pub(crate) fn stall(stall: Stall) -> &'static str {
+    match stall {
+        Stall::SteppedDown => "stepped down",
+        Stall::PreVote => "awaits pre-votes",
     }
 }
 
@@ -170,6 +211,18 @@ pub(crate) fn not_joined(node: NodeNumber) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_shows_the_value_if_the_key_does_not_fit() {
+        let shown = |key: &str, value: Option<&str>| {
+            last_write(&LastWrite { key: key.into(), value: value.map(Into::into) }, 7)
+        };
+        assert_eq!(shown("x", Some("2")), "x = 2");
+        assert_eq!(shown("seat", Some("ad")), "seat=ad");
+        assert_eq!(shown("colour", Some("blue")), "blue");
+        assert_eq!(shown("colour", Some("turquoise")), "turquo…");
+        assert_eq!([shown("x", None), shown("colour", None)], ["del x", "deleted"]);
+    }
 
     #[test]
     fn a_long_entry_keeps_the_end_of_its_key_and_its_value() {

@@ -1,21 +1,34 @@
 //! The ready-made scenarios: what happens in each, and what is said at each stop. `LEADER`, `ONE`,
 //! `OTHER`, `NEW` and `TERM` stand for numbers, see [`Stop`].
 
+use coracle_lessons::lesson::Picture;
+
 use crate::state::Tab;
 use crate::state::scenarios::Line::{Act, Count, Exec, Run, Until};
 use crate::state::scenarios::{Scenario, Stop};
 
-pub(crate) const HEADING: &str = "Ready-made scenarios";
-pub(crate) const ABOUT: &str = "Each plays on a cluster of its own, and stops wherever there is \
-     something to see. Your own cluster comes back when you close it.";
-pub(crate) const MOVING: &str = "Time goes on to the next point of interest.";
-pub(crate) const LOST: &str = "The cluster did not come to the next point of interest. You may \
-     have changed something that it needs: start the scenario again.";
+pub(crate) const GUIDED: &str = "Guided, on a separate cluster";
+pub(crate) const PRESETS: &str = "On your cluster";
+pub(crate) const STOP: &str = "Stop";
+pub(crate) const STOPS: &str = "Steps of the scenario";
+pub(crate) const MOVING: &str = "Running to the next step…";
+pub(crate) const LOST: &str = "The cluster did not reach the next step. You may have changed \
+     something that it needs: start the scenario again.";
+pub(crate) const BACK: &str = "Back";
 pub(crate) const NEXT: &str = "Next";
 pub(crate) const AGAIN: &str = "Again";
-pub(crate) const CLOSE: &str = "Close the scenario";
-pub(crate) const EVENTS: &str = "What has happened since the last stop";
-pub(crate) const NO_SCENARIO: &str = "There is no such scenario. Choose one under Network.";
+pub(crate) const TRY: &str = "Try it yourself";
+pub(crate) const RESUME: &str = "Back to the scenario";
+pub(crate) const CLOSE: &str = "Exit";
+pub(crate) const NO_SCENARIO: &str = "There is no such scenario. Choose one under Scenarios.";
+
+pub(crate) fn heading(title: &str) -> String {
+    format!("Scenario: {title}")
+}
+
+/// The defaults of a stop.
+const PLAIN: Stop =
+    Stop { script: &[], title: "", text: "", nodes: "", tab: Tab::Logs, outputs: 0 };
 
 /// Which stop of how many.
 pub(crate) fn stop(number: usize, all: usize) -> String {
@@ -30,13 +43,13 @@ const ALL_AT_3: &str = r#"{"state": {"nodes": [{"id": 1, "revision": "3"},
 pub(crate) const ALL: [&Scenario; 9] = [
     &SPLIT_VOTE,
     &STALE_READ,
-    &LOST_DISK,
-    &LEASE,
-    &COMPACTED_WATCH,
-    &MEMBERS,
     &NO_MAJORITY,
     &CONFLICT,
     &SNAPSHOT,
+    &LOST_DISK,
+    &MEMBERS,
+    &LEASE,
+    &COMPACTED_WATCH,
 ];
 
 const SPLIT_VOTE: Scenario = Scenario {
@@ -48,26 +61,29 @@ const SPLIT_VOTE: Scenario = Scenario {
         Stop {
             script: &[Act(r#"{"crash": LEADER}"#), Run(400)],
             title: "The leader has crashed",
-            text: "Node LEADER was the leader and has crashed. Nodes ONE and OTHER do not know it \
-                   yet: each waits for a random time, and asks for votes if it hears from no \
-                   leader until then. Next, both ask at the same moment.",
-            tab: None,
+            text: "Node LEADER, the leader, has crashed. Nodes ONE and OTHER each wait for a \
+                   random election timeout before they campaign. Next, both time out at the same \
+                   moment.",
+            nodes: "LEADER",
+            ..PLAIN
         },
         Stop {
             script: &[Act(r#"{"elect": ONE}"#), Act(r#"{"elect": OTHER}"#), Run(60)],
-            title: "Two candidates, and no winner",
-            text: "Nodes ONE and OTHER both ask for votes in term TERM. A node has one vote in \
-                   each term, and each has given it to itself, so each refuses the other. Two of \
-                   three votes are needed: neither wins, and writes have to wait.",
-            tab: None,
+            title: "Two candidates, no winner",
+            text: "Nodes ONE and OTHER both campaign in term TERM. Each has used its one vote on \
+                   itself, so each rejects the other. Neither gets two of three votes, and writes \
+                   have to wait.",
+            nodes: "ONE OTHER",
+            ..PLAIN
         },
         Stop {
             script: &[Until(NEW_LEADER), Run(100)],
-            title: "The next try succeeds",
-            text: "Each candidate goes on waiting for its random time. That of node NEW was over \
-                   first: it asked again, in term TERM, and got the other vote too. Because the \
-                   times are random, votes are seldom split twice.",
-            tab: None,
+            title: "The next election succeeds",
+            text: "Each candidate waits for a new random timeout. Node NEW timed out first, \
+                   campaigned in term TERM, and won the other vote. Random timeouts make repeated \
+                   split votes rare.",
+            nodes: "NEW",
+            ..PLAIN
         },
     ],
 };
@@ -75,7 +91,7 @@ const SPLIT_VOTE: Scenario = Scenario {
 const STALE_READ: Scenario = Scenario {
     id: "stale-read",
     title: "Stale read",
-    about: "A node that is cut off gives an old value, if the client allows it.",
+    about: "An isolated node returns a stale value, if the client allows it.",
     snapshot_count: 0,
     stops: &[
         Stop {
@@ -87,26 +103,28 @@ const STALE_READ: Scenario = Scenario {
                 Run(300),
             ],
             title: "One node has missed a write",
-            text: "First the colour was red on all nodes. Then all links of node ONE were cut, and \
-                   a client wrote blue. The other two nodes are a majority, so the write \
-                   succeeded. Node ONE does not know of it.",
-            tab: None,
+            text: "All nodes had `colour=red` when node ONE was isolated. The other two are a \
+                   majority and have committed `colour=blue`, but node ONE never received it.",
+            nodes: "ONE",
+            ..PLAIN
         },
         Stop {
             script: &[Exec("ONE", "get colour --consistency=s"), Run(200)],
-            title: "A serializable read gives the old value",
-            text: "Node ONE was asked with --consistency=s, and answered red. A serializable read \
-                   asks no other node: it is fast and works without a leader, but the value can be \
-                   old.",
-            tab: Some(Tab::Terminal),
+            title: "A serializable read is stale",
+            text: "Node ONE answers a serializable read from its own copy, and returns `red`. \
+                   Such a read is fast and needs no leader, but its value can be stale.",
+            nodes: "ONE",
+            outputs: 1,
+            ..PLAIN
         },
         Stop {
             script: &[Exec("ONE", "get colour --command-timeout=2s"), Run(2_500)],
-            title: "A linearizable read gives no answer",
-            text: "This time node ONE was asked for the latest value. For that it has to ask the \
-                   leader, which it cannot reach. It gives no answer instead of an old one, and \
-                   the client gives up after two seconds.",
-            tab: Some(Tab::Terminal),
+            title: "A linearizable read times out",
+            text: "For a linearizable read, node ONE must ask the leader, which it cannot reach. \
+                   It returns nothing rather than a stale value, and the client times out.",
+            nodes: "ONE",
+            outputs: 1,
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -115,10 +133,12 @@ const STALE_READ: Scenario = Scenario {
                 Exec("ONE", "get colour"),
                 Run(500),
             ],
-            title: "After the repair the value is right",
-            text: "The links are back. Node ONE has received the entry that it had missed, and \
-                   answers blue.",
-            tab: Some(Tab::Terminal),
+            title: "The node catches up",
+            text: "The network has healed. Node ONE has received the entry that it missed, and \
+                   now returns `blue`.",
+            nodes: "ONE",
+            outputs: 1,
+            ..PLAIN
         },
     ],
 };
@@ -131,19 +151,20 @@ const LOST_DISK: Scenario = Scenario {
     stops: &[
         Stop {
             script: &[Exec("", "put fruit apple"), Run(300), Act(r#"{"lose_disk": ONE}"#), Run(30)],
-            title: "A disk is gone",
-            text: "Node ONE has lost its disk, with its log and its copy of the keys. Nothing is \
-                   lost to clients: the other two nodes have the same data, and they are a \
-                   majority. But node ONE must not simply start again with an empty disk: it has \
-                   also forgotten for whom it voted and what it had promised to keep.",
-            tab: None,
+            title: "A disk is wiped",
+            text: "Node ONE has lost its log and its keys, but the other two are a majority and \
+                   have all the data. Node ONE must not simply restart: it has also forgotten its \
+                   vote and the entries that it acknowledged.",
+            nodes: "ONE",
+            ..PLAIN
         },
         Stop {
             script: &[Until(r#"{"state": {"nodes": [{"id": ONE, "up": true}]}}"#), Run(40)],
-            title: "It comes back as a new member",
-            text: "The old member was removed from the cluster, and a new one was added in its \
-                   place. It is a learner: it copies the data and has no vote yet.",
-            tab: None,
+            title: "It rejoins as a new member",
+            text: "The old member was removed, and a new one was added in its place. It starts as \
+                   a learner, which copies the log but does not vote.",
+            nodes: "ONE",
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -154,9 +175,11 @@ const LOST_DISK: Scenario = Scenario {
                 Run(300),
             ],
             title: "All data is back",
-            text: "Node ONE has copied everything and was given a vote. Its own copy has the fruit \
-                   again.",
-            tab: Some(Tab::Terminal),
+            text: "Node ONE has caught up and was promoted to a voter. Its own copy has \
+                   `fruit=apple` again.",
+            nodes: "ONE",
+            outputs: 1,
+            ..PLAIN
         },
     ],
 };
@@ -164,7 +187,7 @@ const LOST_DISK: Scenario = Scenario {
 const LEASE: Scenario = Scenario {
     id: "lease",
     title: "Lease across a failover",
-    about: "A client dies, then the leader: the lease ends later than it would have.",
+    about: "A client dies, then the leader: the lease expires later than it would have.",
     snapshot_count: 0,
     stops: &[
         Stop {
@@ -175,33 +198,38 @@ const LEASE: Scenario = Scenario {
                 Run(2_500),
             ],
             title: "A client keeps its lease alive",
-            text: "The client web has written the key /web with a lease of 6 seconds, and renews \
-                   the lease all the time. As long as the key is there, others know that the \
-                   client lives.",
-            tab: None,
+            text: "The client web has attached the key `/web` to a lease of 6 seconds, and renews \
+                   it with keep-alives. While the key exists, others know that the client is \
+                   alive.",
+            tab: Tab::Picture(Picture::Leases),
+            ..PLAIN
         },
         Stop {
             script: &[Act(r#"{"crash": 11}"#), Run(4_000)],
-            title: "The client is dead, and its key is still there",
-            text: "The client crashed 4 seconds ago, so its lease is no longer renewed. The leader \
-                   counts the time of leases, and has not seen the end of this one yet.",
-            tab: Some(Tab::Keys),
+            title: "The client is dead, but its key remains",
+            text: "The client crashed 4 seconds ago, so nothing renews its lease. The leader \
+                   tracks the remaining time, and the lease has not expired yet.",
+            tab: Tab::Picture(Picture::Leases),
+            ..PLAIN
         },
         Stop {
             script: &[Act(r#"{"crash": LEADER}"#), Until(NEW_LEADER), Run(300)],
-            title: "The new leader starts the time again",
-            text: "Node LEADER, which counted the time, has crashed, and node NEW leads now. It \
-                   does not know when the lease was last renewed. So it gives the lease its full 6 \
-                   seconds again: a lease may last too long, but it must never end too early.",
-            tab: Some(Tab::Keys),
+            title: "The new leader resets the lease",
+            text: "Node LEADER has crashed, and node NEW leads now. It does not know when the \
+                   lease was last renewed, so it grants the full 6 seconds again: a lease may \
+                   expire late, but never early.",
+            nodes: "NEW",
+            tab: Tab::Picture(Picture::Leases),
+            ..PLAIN
         },
         Stop {
             script: &[Until(r#"{"keys": {"key": "/web", "count": 0}}"#), Run(100)],
-            title: "The lease ends, and the key with it",
-            text: "This time is over as well: node NEW has ended the lease, and the key /web was \
-                   deleted on all nodes. Others see that the client is gone, some seconds later \
-                   than without the crash of the leader.",
-            tab: Some(Tab::Keys),
+            title: "The lease expires",
+            text: "Node NEW has revoked the lease, which deletes `/web` on all nodes. The \
+                   failover delayed that by a few seconds.",
+            nodes: "NEW",
+            tab: Tab::Picture(Picture::Leases),
+            ..PLAIN
         },
     ],
 };
@@ -223,26 +251,28 @@ const COMPACTED_WATCH: Scenario = Scenario {
                 Exec("", "watch colour --rev=2"),
                 Run(200),
             ],
-            title: "A watch can begin in the past",
-            text: "Three writes made the revisions 2, 3 and 4. A watch from revision 2 on gets all \
-                   three changes, although they happened before it began: etcd stores old values \
-                   too.",
-            tab: Some(Tab::Terminal),
+            title: "A watch can start in the past",
+            text: "Three writes created revisions 2, 3 and 4. A watch from revision 2 receives \
+                   all three, although they happened before it started: etcd keeps old revisions.",
+            tab: Tab::Picture(Picture::Watchers),
+            ..PLAIN
         },
         Stop {
             script: &[Exec("", "compaction 4"), Run(300)],
-            title: "Old values are deleted",
-            text: "Old values need room, so they are compacted from time to time. What was before \
-                   revision 4 is gone; the colour itself is still blue.",
-            tab: Some(Tab::Keys),
+            title: "Compaction discards old revisions",
+            text: "Old revisions take space, so they are compacted from time to time. Everything \
+                   before revision 4 is gone, but the current value is still `blue`.",
+            tab: Tab::Picture(Picture::Revisions),
+            ..PLAIN
         },
         Stop {
             script: &[Exec("", "watch colour --rev=2"), Run(300)],
-            title: "The same watch is refused",
+            title: "The same watch now fails",
             text: "A second client asks for the changes since revision 2. They no longer exist, \
-                   and the client must not believe that it has seen them all: so its watch ends \
-                   with an error.",
-            tab: Some(Tab::Terminal),
+                   so its watch is cancelled with an error rather than skipping them silently.",
+            tab: Tab::Picture(Picture::Revisions),
+            outputs: 1,
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -253,10 +283,11 @@ const COMPACTED_WATCH: Scenario = Scenario {
                 Exec("", "put colour white"),
                 Run(200),
             ],
-            title: "What a client has to do then",
-            text: "It reads the present value, whose answer says revision 4, and watches from the \
-                   next revision on. So it misses no change that comes after.",
-            tab: Some(Tab::Terminal),
+            title: "The client lists, then watches",
+            text: "It reads the current value, sees revision 4 in the response, and watches from \
+                   revision 5. It therefore misses no later change, such as `white`.",
+            tab: Tab::Picture(Picture::Watchers),
+            ..PLAIN
         },
     ],
 };
@@ -274,21 +305,23 @@ const MEMBERS: Scenario = Scenario {
                 Act(r#"{"add_node": true}"#),
                 Until(r#"{"state": {"nodes": [{"id": 4, "up": true, "role": "learner"}]}}"#),
             ],
-            title: "A new node begins as a learner",
-            text: "Node 4 was added. It is a learner: it copies the log and has no vote. If it had \
-                   a vote at once, the cluster would count on a node that has no data yet.",
-            tab: None,
+            title: "A new node starts as a learner",
+            text: "Node 4 has joined as a learner: it copies the log but does not vote. As a \
+                   voter, it would count towards the majority before it has any data.",
+            nodes: "4",
+            ..PLAIN
         },
         Stop {
             script: &[
                 Until(r#"{"state": {"nodes": [{"id": 4, "role": "follower", "revision": "2"}]}}"#),
                 Run(200),
             ],
-            title: "Four voters, and a majority of three",
-            text: "Node 4 has caught up and was given a vote. A majority of four is three, so the \
-                   cluster can lose one node, just as before. An even number of nodes makes it no \
-                   safer.",
-            tab: None,
+            title: "Four voters need a majority of three",
+            text: "Node 4 has caught up and was promoted. A majority of four is three, so the \
+                   cluster still tolerates only one failure. An even number of voters adds no \
+                   safety.",
+            nodes: "4",
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -300,10 +333,10 @@ const MEMBERS: Scenario = Scenario {
                 Run(1500),
             ],
             title: "The leader leaves",
-            text: "A leader that is removed first hands over its leadership, here to node NEW. So \
-                   the cluster was never without a leader for long. Then node LEADER was removed, \
-                   and stopped.",
-            tab: None,
+            text: "Node LEADER first transferred its leadership to node NEW, so the cluster was \
+                   only briefly without a leader. Then it was removed, and stopped.",
+            nodes: "NEW",
+            ..PLAIN
         },
     ],
 };
@@ -311,7 +344,7 @@ const MEMBERS: Scenario = Scenario {
 const NO_MAJORITY: Scenario = Scenario {
     id: "no-majority",
     title: "A leader that cannot commit",
-    about: "The leader is cut off, and still takes a write.",
+    about: "The leader is isolated, and still accepts a write.",
     snapshot_count: 0,
     stops: &[
         Stop {
@@ -321,18 +354,20 @@ const NO_MAJORITY: Scenario = Scenario {
                 Run(200),
             ],
             title: "The write waits",
-            text: "All links of node LEADER to other nodes are cut. It still thinks that it leads, \
-                   took a write, and put it into its log. But a write counts only when a majority \
-                   has it, and no other node can confirm it: so the client waits.",
-            tab: None,
+            text: "Node LEADER is isolated, but still considers itself the leader and has \
+                   appended a write to its log. No other node can acknowledge the entry, so it \
+                   stays pending and the client waits.",
+            nodes: "LEADER",
+            ..PLAIN
         },
         Stop {
             script: &[Until(NEW_LEADER), Exec("NEW", "put colour blue"), Run(180)],
-            title: "Two leaders, and one that counts",
-            text: "The others heard from no leader and elected node NEW in term TERM. It reaches a \
-                   majority, so a write there succeeds at once. Node LEADER has not noticed any of \
-                   this: there are two leaders, but only one can commit.",
-            tab: None,
+            title: "Two leaders, but only one can commit",
+            text: "The others elected node NEW in term TERM. It reaches a majority, so its write \
+                   commits at once. Node LEADER has noticed nothing, and its entry is still \
+                   pending.",
+            nodes: "LEADER NEW",
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -343,11 +378,13 @@ const NO_MAJORITY: Scenario = Scenario {
                 ),
                 Run(1_800),
             ],
-            title: "The old leader gives way",
-            text: "The links are back. Node LEADER has seen the newer term TERM, follows node NEW, \
-                   and has replaced its own entry. The colour is blue on all nodes. The client \
-                   that wrote red got an error: its write never happened.",
-            tab: Some(Tab::Terminal),
+            title: "The old leader steps down",
+            text: "The network has healed. Node LEADER has seen term TERM, follows node NEW, and \
+                   has replaced its pending entry. All nodes have `colour=blue`, and the write of \
+                   `red` has failed.",
+            nodes: "LEADER",
+            outputs: 2,
+            ..PLAIN
         },
     ],
 };
@@ -355,7 +392,7 @@ const NO_MAJORITY: Scenario = Scenario {
 const CONFLICT: Scenario = Scenario {
     id: "log-conflict",
     title: "Log conflict and repair",
-    about: "Two logs have different entries in the same place.",
+    about: "Two logs have different entries at the same indexes.",
     snapshot_count: 0,
     stops: &[
         Stop {
@@ -369,17 +406,19 @@ const CONFLICT: Scenario = Scenario {
                 Run(100),
             ],
             title: "Entries that only one node has",
-            text: "Node LEADER is cut off and has added two writes to its log. Compare the logs: \
-                   the entries at the end of its row are on no other node, and are not committed.",
-            tab: None,
+            text: "Node LEADER is isolated and has appended two writes to its log. Look at the \
+                   end of its row: no other node has these entries, and they are not committed.",
+            nodes: "LEADER",
+            ..PLAIN
         },
         Stop {
             script: &[Until(NEW_LEADER), Exec("NEW", "put /kept 1"), Run(300)],
-            title: "Other entries in the same place",
-            text: "Nodes ONE and OTHER have elected node NEW, and have committed entries of term \
-                   TERM. They have the same indexes as the two lost writes: in these places the \
-                   logs contradict each other.",
-            tab: None,
+            title: "Different entries at the same indexes",
+            text: "Nodes ONE and OTHER have elected node NEW and committed entries of term TERM. \
+                   These have the same indexes as the two pending writes, so the logs conflict \
+                   there.",
+            nodes: "ONE OTHER",
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -390,11 +429,12 @@ const CONFLICT: Scenario = Scenario {
                 ),
                 Run(200),
             ],
-            title: "The newer term wins",
+            title: "The leader's log wins",
             text: "Node NEW sent its entries with the index and term of the one before them. Node \
-                   LEADER found its own entries there, of an older term, removed them, and took \
-                   those of node NEW. Only entries that were never committed can be removed.",
-            tab: None,
+                   LEADER truncated its conflicting entries and took the leader's. Only \
+                   uncommitted entries can be truncated.",
+            nodes: "LEADER",
+            ..PLAIN
         },
     ],
 };
@@ -414,11 +454,12 @@ const SNAPSHOT: Scenario = Scenario {
                 // The leader keeps its entries while it still waits for an answer.
                 Run(3_000),
             ],
-            title: "The log does not grow for ever",
-            text: "Node ONE is down, and 19 writes came after. The other nodes delete old log \
-                   entries, since their keys contain what these changed. Here they do it after 5 \
-                   entries, so that you can see it; etcd does it after 10,000.",
-            tab: None,
+            title: "The log is compacted",
+            text: "Node ONE is down and has missed 19 writes. The other nodes discard old entries \
+                   that they have applied. Here they do so after 5 entries; etcd does after \
+                   10,000.",
+            nodes: "ONE",
+            ..PLAIN
         },
         Stop {
             script: &[
@@ -426,11 +467,12 @@ const SNAPSHOT: Scenario = Scenario {
                 Until(r#"{"state": {"nodes": [{"id": ONE, "up": true, "revision": "21"}]}}"#),
                 Run(100),
             ],
-            title: "All data instead of the entries",
-            text: "Node ONE returns and needs the entries that it has missed. The leader no longer \
-                   has all of them, so it sent a snapshot: a copy of all its data. Node ONE \
-                   replaced its own data with it, and goes on from there with the log.",
-            tab: None,
+            title: "A snapshot replaces the entries",
+            text: "Node ONE is back, but the leader no longer has the entries that it missed. The \
+                   leader sent a snapshot of its data instead. Node ONE installed it, and follows \
+                   the log from there.",
+            nodes: "ONE",
+            ..PLAIN
         },
     ],
 };

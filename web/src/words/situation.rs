@@ -3,7 +3,7 @@
 
 use coracle_core::trace::Role;
 use coracle_lab::outlook::{Outlook, Trouble, Voters, outlook, voters};
-use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
+use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal, Stall};
 
 use super::nodes;
 
@@ -11,7 +11,19 @@ pub(crate) const STARTING: &str = "The nodes are starting.";
 
 /// Describes the state of the whole cluster in a few short sentences.
 pub fn situation(lab: &Lab) -> String {
-    describe(lab, |leader| format!("Node {} is the leader of term {}", leader.id, leader.term))
+    describe(lab, Style::Full)
+}
+
+/// The same in fewer words, for the laboratory, whose picture says the rest.
+pub(crate) fn brief(lab: &Lab) -> String {
+    describe(lab, Style::Brief)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Style {
+    Full,
+    WithoutTerms,
+    Brief,
 }
 
 /// Splits a caption after the sentence that says whether writes work, if it begins with one.
@@ -22,7 +34,7 @@ pub fn split(caption: &str) -> (&str, &str) {
 
 /// Like [`situation`], for a picture without terms.
 pub(crate) fn without_terms(lab: &Lab) -> String {
-    describe(lab, |leader| format!("Node {} is the leader", leader.id))
+    describe(lab, Style::WithoutTerms)
 }
 
 /// The same for a picture without roles.
@@ -39,11 +51,17 @@ pub(crate) fn without_roles(lab: &Lab) -> String {
     format!("{result} Running nodes: {running} of {}.", lab.nodes.len())
 }
 
-fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
+fn describe(lab: &Lab, style: Style) -> String {
     if is_starting(lab) {
         return STARTING.into();
     }
     let voters = voters(lab);
+    let is_brief = style == Style::Brief;
+    let name_leader = |NodeView { id, term, .. }: &NodeView| match style {
+        Style::Full => format!("Node {id} is the leader of term {term}"),
+        Style::WithoutTerms => format!("Node {id} is the leader"),
+        Style::Brief => format!("Node {id} leads term {term}"),
+    };
     let named = |leader| lab.nodes.iter().find(|node| node.id == leader).map(name_leader);
     let with_leader = |leader, text: String| match named(leader) {
         Some(named) => (Some(leader), format!("{text} {named}.")),
@@ -56,11 +74,13 @@ fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
                 None => "Writes work.".to_owned(),
             };
             let named = named(leader).unwrap_or_default();
-            (Some(leader), format!("{verdict} {named}, and {}.", reach(lab, reached, &voters)))
+            let reach = reach(lab, reached, &voters, is_brief);
+            let comma = if is_brief { "" } else { "," };
+            (Some(leader), format!("{verdict} {named}{comma} and {reach}."))
         }
         Outlook::Uncertain { leader, trouble } => with_leader(leader, uncertain(trouble)),
         Outlook::Refused { leader, refusal } => with_leader(leader, refused(refusal).into()),
-        Outlook::Waits => (None, waits(lab)),
+        Outlook::Waits => (None, waits(lab, is_brief)),
         Outlook::Blocked { reached } => (None, blocked(lab, &voters, reached)),
     };
     let believes = |node: &&NodeView| {
@@ -69,11 +89,21 @@ fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
     };
     let mistaken: Vec<_> = lab.nodes.iter().filter(believes).map(|node| node.id).collect();
     let belief = match mistaken.as_slice() {
+        [] if leader.is_none() => return truth + &stepped_down(lab),
         [] => return truth,
+        [_] if is_brief => "still thinks it leads",
         [_] => "still thinks it leads, but it cannot commit anything",
         _ => "still think they lead, but they cannot commit anything",
     };
     format!("{truth} {} {belief}.", capital(nodes(&mistaken)))
+}
+
+/// Explains why a former leader does not campaign, although the cluster has no leader.
+fn stepped_down(lab: &Lab) -> String {
+    let former = lab.nodes.iter().find(|node| node.stall == Some(Stall::SteppedDown));
+    former.map_or_else(String::new, |node| {
+        format!(" Node {} has stepped down, and waits for a majority.", node.id)
+    })
 }
 
 /// Whether nodes that a majority needs are starting.
@@ -117,12 +147,13 @@ fn voting_nodes(lab: &Lab, voters: &Voters) -> &'static str {
     if members.count() == voters.count { "nodes" } else { "voting nodes" }
 }
 
-fn reach(lab: &Lab, reached: usize, voters: &Voters) -> String {
+fn reach(lab: &Lab, reached: usize, voters: &Voters, is_brief: bool) -> String {
     let count = voters.count;
     let nodes = voting_nodes(lab, voters);
     match count {
         1 => "decides alone".into(),
         _ if reached == count => format!("reaches all {count} {nodes}"),
+        _ if is_brief => format!("reaches {reached} of {count} {nodes}"),
         _ => format!("reaches {reached} of {count} {nodes}, a majority"),
     }
 }
@@ -147,12 +178,13 @@ fn refused(refusal: Refusal) -> &'static str {
     }
 }
 
-fn waits(lab: &Lab) -> String {
+fn waits(lab: &Lab, is_brief: bool) -> String {
     let ask = |node: &&NodeView| node.role == Role::Candidate && node.condition == Condition::Up;
     let candidates = || lab.nodes.iter().filter(ask);
     let term = candidates().map(|node| node.term).max().unwrap_or(0);
     let newest: Vec<_> = candidates().filter(|node| node.term == term).map(|it| it.id).collect();
     let next = match newest.as_slice() {
+        [] if is_brief => "No leader reaches a majority.".into(),
         [] => "No leader reaches a majority. The first node whose timer runs out asks for votes."
             .into(),
         [one] => format!("Node {one} asks the others for their votes."),

@@ -4,9 +4,8 @@ use coracle_lab::looks::requests::{Passed, Request, Step};
 
 use super::{list, node, node_first, nodes};
 
-pub(crate) const FOLLOW: &str = "follow it";
-pub(crate) const FOLLOW_HINT: &str = "Shows the way of this command through the cluster";
-pub(crate) const TITLE: &str = "The way of a command";
+pub(crate) const FOLLOW_HINT: &str = "Follow this command through the cluster";
+pub(crate) const TITLE: &str = "The life of a command";
 pub(crate) const NO_REQUESTS: &str = "Nothing is known of this command: it has sent no request of \
      its own, or it was long ago.";
 
@@ -68,6 +67,16 @@ pub(crate) fn summary(requests: &[Request]) -> Option<String> {
     asked.sort_unstable();
     asked.dedup();
     Some(format!("{} · {:.0} ms", nodes(&asked), end - begun))
+}
+
+/// The same as [`waits`] for the line in the terminal, if the reason is in the cluster.
+pub(crate) fn waits_briefly(request: &Request) -> Option<&'static str> {
+    let has = |passed| request.first(passed, None).is_some();
+    match () {
+        () if has(Passed::Answered) || has(Passed::Committed) => None,
+        () if has(Passed::Appended) => Some("waiting for a majority"),
+        () => has(Passed::Arrived).then_some("waiting for a leader with a majority"),
+    }
 }
 
 /// Why a request has no answer yet.

@@ -1,25 +1,19 @@
 //! The texts of the panel that compares the keys.
 
-use coracle_lab::looks::{Key, Lease, Watch};
+use coracle_lab::looks::{Key, Lease};
 use coracle_lab::protocol::NodeNumber;
 
-use super::{bytes, node, node_first, plural};
+use super::{bytes, node_first};
 use crate::state::stores::Cell;
 
 pub(crate) const TITLE: &str = "The keys of all nodes";
-pub(crate) const ABOUT: &str = "Each node has a copy of all keys. Point at a value, or go to it \
-     with Tab and the arrow keys. Red: this node has something else than the node with the newest \
-     data.";
+pub(crate) const ABOUT: &str = "Each node has a copy of all keys. A red value differs from the \
+     most recent copy. Point at a value, or reach it with Tab and the arrow keys.";
 pub(crate) const EMPTY: &str = "There are no keys here.";
 pub(crate) const CUT: &str = "There are more keys than are shown here.";
 pub(crate) const KEY: &str = "Key";
 pub(crate) const REVISION: &str = "At revision";
 pub(crate) const NEWEST: &str = "newest";
-pub(crate) const LEASES: &str = "Leases";
-pub(crate) const NO_LEASES: &str = "There are none. A lease deletes its keys when its time is up.";
-pub(crate) const WATCHES: &str = "Watches";
-pub(crate) const NO_WATCHES: &str =
-    "There are none. A watch tells a client about each change of its keys.";
 /// The content of a cell if the node does not have the key, and if it does not answer.
 pub(crate) const NO_KEY: &str = "–";
 pub(crate) const UNKNOWN: &str = "?";
@@ -102,35 +96,4 @@ pub(crate) fn no_answer(at: NodeNumber, error: &str) -> String {
 /// The remaining time of a lease, if its node knows it.
 fn left(lease: &Lease) -> Option<String> {
     lease.left_ms.map(|left| format!("{:.0} s", (left / 1000.0).ceil()))
-}
-
-pub(crate) fn lease(lease: &Lease) -> String {
-    let Lease { id, ttl, keys, .. } = lease;
-    let keys = match keys.as_slice() {
-        [] => "no keys".into(),
-        keys if keys.len() > 5 => plural(keys.len() as u64, "key"),
-        keys => super::list(keys),
-    };
-    let left = match left(lease) {
-        Some(left) => format!("{left} of {ttl} s left"),
-        None => format!("{ttl} s; only a leader knows how much is left"),
-    };
-    format!("{id:x}: {left}, {keys}")
-}
-
-pub(crate) fn watch(at: NodeNumber, watch: &Watch) -> String {
-    let Watch { client, key, range_end, next_revision } = watch;
-    let client = match client {
-        0 => "The terminal".into(),
-        client => node_first(*client),
-    };
-    let keys = match range_end.as_slice() {
-        [] => bytes(key),
-        end => format!("the keys from {} to before {}", bytes(key), bytes(end)),
-    };
-    format!(
-        "{client} watches {keys} on {}, and has heard of everything before revision \
-         {next_revision}.",
-        node(at)
-    )
 }

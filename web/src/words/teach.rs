@@ -51,7 +51,7 @@ pub(crate) const PROJECTED: [Link; 3] = [
         icon: None,
         title: "A cluster without instructions",
         address: "?projector#laboratory",
-        about: "Write, read, split and heal, as the class asks.",
+        about: "Write, read, partition and heal, as the class asks.",
         note: "",
     },
     Link {

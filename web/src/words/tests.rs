@@ -74,7 +74,7 @@ fn actions_of_the_visitor_are_described() {
     let groups = vec![vec![1, 2, 4], vec![3]];
     assert_eq!(
         actions::sentence(&Action::Partition(groups)),
-        "You divide the network into groups: 1, 2 and 4 | 3."
+        "You partition the network into groups: 1, 2 and 4 | 3."
     );
 }
 

@@ -1,18 +1,63 @@
 //! The texts of the timeline.
 
-pub(crate) const TITLE: &str = "Timeline: look back";
-pub(crate) const BACK: &str = "Event before";
-pub(crate) const BACK_HINT: &str = "Look back at the event before; this changes nothing ([)";
-pub(crate) const PAST: &str = "You are looking at an earlier moment.";
+use coracle_lab::protocol::Action;
+
+pub(crate) const TITLE: &str = "Timeline";
+pub(crate) const PAST: &str = "In the past";
 pub(crate) const NOW: &str = "Back to now";
 pub(crate) const CONTINUE: &str = "Continue from here";
-pub(crate) const CONTINUE_HINT: &str =
-    "Goes back to this moment for good: what happened after it is forgotten";
+pub(crate) const DISCARDS: &str = "Discards the rest";
 /// The notice when a visitor tries to change an earlier moment.
-pub(crate) const CHOOSE: &str = "This is an earlier moment, which cannot be changed. Choose \
-     \"Continue from here\" to go on differently, or \"Back to now\".";
+pub(crate) const CHOOSE: &str = "You cannot change the past. Open \"In the past\" below the clock, \
+     and choose \"Continue from here\" or \"Back to now\".";
+/// The mark of a write whose key is unknown.
+pub(crate) const WRITE: &str = "write";
 
 /// A time for screen readers.
 pub(crate) fn seconds(millis: u64) -> String {
     format!("{:.1} seconds after the start", millis as f64 / 1000.0)
+}
+
+/// A time below the track.
+pub(crate) fn tick(millis: u64) -> String {
+    match millis / 1000 {
+        seconds @ ..=120 => format!("{seconds} s"),
+        seconds => format!("{}:{:02}", seconds / 60, seconds % 60),
+    }
+}
+
+/// The mark of an action that breaks something.
+pub(crate) fn fault(action: &Action) -> Option<&'static str> {
+    Some(match action {
+        Action::Crash(_) | Action::Failed { .. } => "Crash",
+        Action::Pause(_) => "Pause",
+        Action::Isolate(_) => "Isolate",
+        Action::Partition(_) => "Partition",
+        Action::Cut(..) | Action::CutOneWay(..) => "Cut",
+        Action::Link(..) | Action::Network(_) => "Network",
+        Action::DropMessage(_) => "Drop",
+        Action::DelayMessage(..) => "Delay",
+        Action::LoseDisk(_) => "Wipe",
+        Action::TearLog(_) | Action::CorruptLog(_) | Action::DamageDisk(_) => "Corrupt",
+        Action::FillDisk(_, true) => "Full disk",
+        Action::SlowDisk(_, millis) if *millis > 1.0 => "Slow disk",
+        Action::SkewClock(_, rate) if *rate != 1.0 => "Clock skew",
+        _ => return None,
+    })
+}
+
+/// The mark of another action on the cluster.
+pub(crate) fn repair(action: &Action) -> Option<&'static str> {
+    Some(match action {
+        Action::Restart(_) => "Restart",
+        Action::Resume(_) => "Resume",
+        Action::Mend(..) | Action::HealNetwork(_) => "Heal",
+        Action::Heal(_) | Action::FillDisk(..) | Action::SlowDisk(..) | Action::SkewClock(..) => {
+            "Repair"
+        }
+        Action::AddNode(_) | Action::AddLearner(_) => "Add",
+        Action::Promote(_) => "Promote",
+        Action::RemoveNode(_) => "Remove",
+        _ => return None,
+    })
 }

@@ -252,7 +252,7 @@ fn became(who: &str, role: Role, term: u64, leader: Option<u64>, names: &Names) 
 fn changed(change: &Change, revision: i64, names: &Names) -> String {
     let at = format!("revision {revision}");
     match change {
-        Change::Blank => "the empty entry with which a new leader begins".into(),
+        Change::Blank => "the no-op entry with which a new leader begins".into(),
         Change::Membership { voters, learners } if learners.is_empty() => {
             format!("the voters are {}", names.members(voters))
         }

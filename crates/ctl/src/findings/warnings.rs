@@ -179,7 +179,7 @@ fn leadership(seen: &Observation) -> Option<Warning> {
 /// A member without a report, if the reason is known.
 pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
     let name = name(member);
-    let again = "Click it in the picture, and choose “Start again”.";
+    let again = "Click it in the picture, and choose “Restart”.";
     let removal = format!("member remove {:x}", member.id);
     let mut found = match (&member.process, &member.error) {
         (Some(Process::Removed), _) => return None,

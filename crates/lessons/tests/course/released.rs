@@ -16,7 +16,7 @@ use coracle_lessons::homework::lesson_and_step;
 use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::replay::replay;
 use coracle_lessons::homework::table::{Column, File, Mark, Outcomes, Table};
-use coracle_lessons::lesson::{Step, id};
+use coracle_lessons::lesson::{Step, Task, id};
 use coracle_lessons::play::check::{check, play};
 use coracle_lessons::play::{challenge, moment, story, with_seed};
 use coracle_lessons::{Lesson, read};
@@ -179,6 +179,14 @@ fn solved_homework_is_still_checked() {
     expect_checked(&QUICK);
 }
 
+/// A task without the texts that only a reader sees.
+fn played(task: &Task) -> Task {
+    let mut task = Task { hints: Vec::new(), predict: None, ..task.clone() };
+    let sentences = task.goals.iter_mut().chain(&mut task.advice).chain(&mut task.stuck);
+    sentences.for_each(|goal| goal.say.clear());
+    task
+}
+
 /// Other tests play today's course, so this one plays the tasks that have changed since.
 #[test]
 fn lesson_files_are_read_and_solved_without_edits() {
@@ -193,7 +201,8 @@ fn lesson_files_are_read_and_solved_without_edits() {
             let today = today.map_or(&[][..], |(_, lesson)| &lesson.steps);
             let mut has_story_changed = false;
             for (index, step) in lesson.steps.iter().enumerate() {
-                let has_changed = today.get(index).is_none_or(|it| it.task != step.task);
+                let has_changed =
+                    today.get(index).is_none_or(|it| played(&it.task) != played(&step.task));
                 has_story_changed |= has_changed;
                 let bench = Bench::new();
                 let mut found = Vec::new();

@@ -5,7 +5,7 @@ use coracle_ctl::findings::observation::Observation;
 use coracle_ctl::findings::standing::misses;
 use coracle_lab::protocol::NodeNumber;
 use coracle_web::components::link_panel::LinkPanel;
-use coracle_web::components::node_panel::NodeActions;
+use coracle_web::components::node_menu::NodeActions;
 use coracle_web::dom;
 use coracle_web::state::Selection;
 use coracle_web::words::panels;

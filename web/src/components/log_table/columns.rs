@@ -10,6 +10,8 @@ use crate::words::raft;
 const LETTER: f64 = 0.6;
 /// A table that is narrower than this, in `rem`, has no room for the roles.
 const NARROW_REM: f64 = 24.0;
+const NARROW_SELECTABLE_REM: f64 = 30.0;
+const SET_UP_WIDTH: f64 = 4.7;
 /// The table prefers more columns to labels with more characters than this.
 const LETTERS_MAX: usize = 14;
 
@@ -34,6 +36,9 @@ pub(super) struct Columns {
     /// The number of columns for entries. The last ones can be unused.
     pub(super) count: u64,
     pub(super) variables: Vec<Variable>,
+    /// Whether the column for the set-up stands before the first one.
+    pub(super) has_set_up: bool,
+    pub(super) set_up_width: f64,
     pub(super) head_width: f64,
     pub(super) entry_width: f64,
     pub(super) variable_width: f64,
@@ -46,7 +51,8 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn new(sheet: &Sheet, room: Room) -> Columns {
-        let is_narrow = room.rem < NARROW_REM;
+        let is_narrow =
+            room.rem < if sheet.is_selectable { NARROW_SELECTABLE_REM } else { NARROW_REM };
         let variables = variables(sheet, is_narrow);
         let has_status = sheet.rows.iter().any(|row| !row.status.is_empty());
         // The roles do not grow with large entries.
@@ -68,20 +74,32 @@ impl Columns {
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
         let padding = if is_narrow { 1.0 } else { 2.1 };
         let needed = padding + term + LETTER * longest_label(sheet) as f64;
-        // The word in an empty entry has five letters, and some room after them.
+        // The word in a no-op entry has five letters, and some room after them.
         let wanted = needed.max(padding + term + LETTER * if is_narrow { 5.0 } else { 5.5 });
         let least = if sheet.shows(Symbol::Indexes) { 3 } else { 2 };
-        let visible = ((free / wanted) as u64).clamp(least, TAIL);
+        let fitting = |free: f64| ((free / wanted) as u64).clamp(least, TAIL);
+        // It is the oldest column, so it is the first to make room.
+        let length = sheet.indexes.end - sheet.indexes.start;
+        let set_up_width = if is_narrow { SET_UP_WIDTH - 0.7 } else { SET_UP_WIDTH };
+        let rest = free - set_up_width;
+        let has_room = length.max(1) as f64 * wanted <= rest && length <= TAIL;
+        let has_set_up = sheet.has_set_up && (has_room || sheet.is_selectable);
+        let free = if has_set_up && has_room { rest } else { free };
+        let visible = match has_set_up && has_room {
+            true => fitting(free).min((free / wanted) as u64),
+            false => fitting(free),
+        };
         let entry_width = (free / visible as f64).max(2.5);
         let is_tight = term > 0.0 && entry_width < needed - 0.1;
         let label_width = entry_width - if is_tight { 1.0 } else { padding + term };
 
-        let length = sheet.indexes.end - sheet.indexes.start;
         let shown = if sheet.is_selectable { length } else { length.min(visible) };
         Columns {
             first: sheet.indexes.end - shown,
             count: shown.max(visible),
             variables,
+            has_set_up,
+            set_up_width,
             head_width,
             entry_width,
             variable_width,
@@ -93,11 +111,12 @@ impl Columns {
 
     pub(super) fn width(&self) -> f64 {
         let variables = self.variable_width * self.variables.len() as f64;
-        self.head_width + self.entry_width * self.count as f64 + variables
+        let set_up = if self.has_set_up { self.set_up_width } else { 0.0 };
+        self.head_width + set_up + self.entry_width * self.count as f64 + variables
     }
 }
 
-/// Only a leader has `nextIndex` and `matchIndex`. In a narrow table, the bars stand for
+/// Only a leader has `nextIndex` and `matchIndex`. In a narrow table, the filled entries show
 /// `commitIndex`.
 fn variables(sheet: &Sheet, is_narrow: bool) -> Vec<Variable> {
     let has_leader = sheet.rows.iter().any(|row| row.progress.is_some());

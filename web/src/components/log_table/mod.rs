@@ -1,10 +1,10 @@
-//! The table of logs: a row for each node, a column for each index, and each node's commit point.
+//! The table of logs: a row for each node, a column for each index, and the commit line.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`columns`] | the number and the widths of the columns |
 //! | [`row`] | the entries of one node |
-//! | [`picking`] | the selection of an entry, with all tools open |
+//! | [`picking`] | the selection of an entry, in the laboratory |
 
 mod columns;
 mod picking;
@@ -68,9 +68,7 @@ pub fn LogTable() -> Html {
                 }
             </div>
             if sheet.is_selectable {
-                <p class="about-cell" data-testid="log-about" aria-live="polite" tabindex="0">
-                    { about.unwrap_or_else(|| text::ABOUT.into()) }
-                </p>
+                <p class="about-cell" data-testid="log-about" aria-live="polite">{ for about }</p>
             }
         </div>
     }
@@ -146,12 +144,14 @@ fn content(table: &Table) -> Html {
         <>
             <colgroup>
                 { column(columns.head_width) }
+                if columns.has_set_up { { column(columns.set_up_width) } }
                 { for (0..columns.count).map(|_| column(columns.entry_width)) }
                 { for columns.variables.iter().map(|_| column(columns.variable_width)) }
             </colgroup>
             if sheet.has_indexes {
                 <thead><tr>
                     if columns.is_narrow { <td /> } else { <th scope="col">{ text::INDEX }</th> }
+                    if columns.has_set_up { <th scope="col">{ text::range(sheet.beginning) }</th> }
                     { for (0..columns.count).map(index) }
                     { for columns.variables.iter().map(variable) }
                 </tr></thead>
@@ -162,16 +162,34 @@ fn content(table: &Table) -> Html {
     }
 }
 
-/// The word that names the bar, below the last row.
+/// The word that names the commit line, and the count of copies of the entry after it.
 fn foot(table: &Table) -> Html {
-    let bar = table.sheet.rows.last().and_then(|row| table.bar(row));
-    let cell = |column: u64| match Some(column) == bar {
-        true => html! {
-            <td class="ends-commit">
-                <span class="log-flag">{ icon(Icon::Check) }{ text::COMMITTED }</span>
+    let Table { sheet, columns, .. } = *table;
+    let flag = html! { <span class="log-flag">{ icon(Icon::Check) }{ text::COMMITTED }</span> };
+    let cell = |column: u64| {
+        let ends_commit = table.line() == Some(column + 1);
+        let pending = sheet.pending.as_ref().filter(|it| it.index == columns.first + column);
+        html! {
+            <td class={classes!(ends_commit.then_some("ends-commit"))}>
+                if ends_commit {
+                    { flag.clone() }
+                } else if let Some(entry) = pending.filter(|it| it.index > sheet.commit) {
+                    <span class="log-count">
+                        { if columns.is_narrow { raft::share(entry) } else { raft::stored(entry) } }
+                    </span>
+                }
             </td>
-        },
-        false => html! { <td /> },
+        }
     };
-    html! { <tfoot aria-hidden="true"><tr>{ for (0..=table.columns.count).map(cell) }</tr></tfoot> }
+    let is_first = table.line() == Some(0);
+    let before = html! {
+        <td class={classes!(is_first.then_some("ends-commit"))}>if is_first { { flag.clone() } }</td>
+    };
+    html! {
+        <tfoot aria-hidden="true"><tr>
+            if columns.has_set_up { <td /> }
+            { before }
+            { for (0..columns.count).map(cell) }
+        </tr></tfoot>
+    }
 }

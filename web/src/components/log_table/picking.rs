@@ -1,4 +1,4 @@
-//! The selection of an entry in the table of logs, with all tools open, and the sentence about it.
+//! The selection of an entry in the table of logs of the laboratory, and the sentence about it.
 
 use std::collections::BTreeMap;
 

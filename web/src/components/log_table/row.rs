@@ -1,5 +1,7 @@
 //! One node's row in the table of logs. An entry is dashed until the node knows that it is
-//! committed, and a bar follows the last one that it knows to be.
+//! committed, which can be later than the commit line passes it.
+
+use std::ops::Range;
 
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
@@ -24,11 +26,12 @@ pub(super) struct Table<'a> {
 }
 
 impl Table<'_> {
-    /// The number of columns before the bar of a row, if the table contains its place.
-    pub(super) fn bar(&self, row: &Row) -> Option<u64> {
-        let has_bars = self.sheet.shows(Symbol::Commits) && !self.sheet.indexes.is_empty();
-        let committed = (row.commit + 1).min(row.end.filter(|_| has_bars)?);
-        committed.checked_sub(self.columns.first).filter(|_| committed > 0)
+    /// The number of columns for entries before the commit line, if the table contains its place.
+    pub(super) fn line(&self) -> Option<u64> {
+        let Table { sheet, columns, .. } = self;
+        let has_entries = columns.has_set_up || !sheet.indexes.is_empty();
+        let has_line = sheet.shows(Symbol::Commits) && has_entries && sheet.commit > 0;
+        (sheet.commit + 1).min(sheet.indexes.end).checked_sub(columns.first).filter(|_| has_line)
     }
 
     pub(super) fn row(&self, row: &Row) -> Html {
@@ -36,7 +39,7 @@ impl Table<'_> {
             format!("is-{}", row.role.name()),
             format!("is-{}", row.condition.name()),
             row.is_receded.then_some("is-receded"),
-            (self.bar(row) == Some(0)).then_some("ends-commit"),
+            (self.line() == Some(0) && !self.columns.has_set_up).then_some("ends-commit"),
         );
         let variable = |variable: &Variable| {
             let number = match variable {
@@ -47,13 +50,15 @@ impl Table<'_> {
             html! { <td class="variable">{ for number }</td> }
         };
         html! {
-            <tr key={row.node} data-testid={format!("grid-{}", row.node)}>
+            <tr key={row.node} data-testid={format!("grid-{}", row.node)}
+                class={classes!(row.is_highlighted.then_some("is-highlighted"))}>
                 <th scope="row" {class}>
                     <span>
                         <span class="log-node">{ row.node }{ " " }</span>
                         if !self.columns.is_narrow { { row.status } }
                     </span>
                 </th>
+                if self.columns.has_set_up { { self.set_up(row) } }
                 { self.entries(row) }
                 { for self.columns.variables.iter().map(variable) }
             </tr>
@@ -66,13 +71,16 @@ impl Table<'_> {
         let remark = |text: String, columns: u64| {
             html! {
                 <>
-                    <td class="log-remark" colspan={columns.to_string()}>{ text }</td>
-                    { for (columns..count).map(|_| html! { <td>{ missing() }</td> }) }
+                    { self.remark(0..columns.min(count), "log-remark", text) }
+                    { for (columns..count).map(|column| self.vacant(column)) }
                 </>
             }
         };
         match row.end {
             None => return remark(text::NO_REPORT.to_owned(), count),
+            Some(end) if self.columns.has_set_up && (1..=first).contains(&end) => {
+                return (0..count).map(|column| self.vacant(column)).collect();
+            }
             Some(end) if end == 0 || self.sheet.indexes.is_empty() && !has_dropped => {
                 return remark(
                     text::EMPTY_LOG.to_owned(),
@@ -101,11 +109,47 @@ impl Table<'_> {
                 if replaced > 0 { { self.snapshot(row, replaced) } }
                 <>{ for slots.iter().map(|slot| self.slot(row, slot)) }</>
                 if has_remark {
-                    <td class="log-remark is-bad" colspan={unused.to_string()}>{ text::LOST }</td>
+                    { self.remark(count - unused..count, "log-remark is-bad", text::LOST.to_owned()) }
                 } else {
-                    { for (0..unused).map(|_| html! { <td>{ missing() }</td> }) }
+                    { for (count - unused..count).map(|column| self.vacant(column)) }
                 }
             </>
+        }
+    }
+
+    /// The entries that have bootstrapped the cluster, as one.
+    fn set_up(&self, row: &Row) -> Html {
+        let has_some = row.end.is_some_and(|end| end > 0);
+        html! {
+            <td class={classes!("is-snapshot", (self.line() == Some(0)).then_some("ends-commit"))}>
+                if has_some {
+                    <span class="entry is-internal" data-state="set-up" title={text::ABOUT_SET_UP}>
+                        <span class="entry-label">{ raft::SET_UP }</span>
+                    </span>
+                } else {
+                    { missing() }
+                }
+            </td>
+        }
+    }
+
+    fn vacant(&self, column: u64) -> Html {
+        self.spanning(column..column + 1, "", missing())
+    }
+
+    fn remark(&self, columns: Range<u64>, class: &'static str, text: String) -> Html {
+        self.spanning(columns, class, html! { <span>{ text }</span> })
+    }
+
+    /// A cell over some columns, with its part of the commit line.
+    fn spanning(&self, columns: Range<u64>, class: &'static str, content: Html) -> Html {
+        let line = self.line().filter(|line| *line > columns.start && *line <= columns.end);
+        let style = line.map(|line| {
+            format!("--line-at:{:.2}em", (columns.end - line) as f64 * self.columns.entry_width)
+        });
+        html! {
+            <td class={classes!(class, line.map(|_| "ends-commit"))} {style}
+                colspan={(columns.end - columns.start).to_string()}>{ content }</td>
         }
     }
 
@@ -115,17 +159,11 @@ impl Table<'_> {
                 <span class="entry-label">{ text::SNAPSHOT }</span>
             </span>
         };
-        let has_bar = self.bar(row) == Some(columns);
-        html! {
-            <td class={classes!("is-snapshot", has_bar.then_some("ends-commit"))}
-                colspan={columns.to_string()}>
-                { self.selectable(row, row.snapshot - 1, content) }
-            </td>
-        }
+        self.spanning(0..columns, "is-snapshot", self.selectable(row, row.snapshot - 1, content))
     }
 
     fn slot(&self, row: &Row, slot: &Slot) -> Html {
-        let has_bar = self.bar(row) == Some(slot.index + 1 - self.columns.first);
+        let has_bar = self.line() == Some(slot.index + 1 - self.columns.first);
         let fate = slot.entry.map(|entry| match entry.fate {
             Fate::Applied => "is-applied",
             Fate::Committed => "is-committed",

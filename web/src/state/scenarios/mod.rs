@@ -5,19 +5,15 @@
 //! speed. So it takes the same course each time, natively and in the browser:
 //! `tests/data/scenarios` has what the page says at each stop.
 
-use std::collections::BTreeSet;
+use std::rc::Rc;
 
-use coracle_core::trace::{Event, Note};
-use coracle_lab::looks::{EventsOf, Look, Seen};
 use coracle_lab::protocol::{
-    Action, Answer, Frame, Lab, Nanos, NodeNumber, Record, Request, Settings, Speed, StorageKind,
-    What,
+    Action, Answer, Lab, Nanos, NodeNumber, Request, Settings, Speed, StorageKind,
 };
 use coracle_lessons::play::leader;
 
-use super::Tab;
-use super::feed::{Feed, Filter, is_event};
-use crate::words::{scenarios::ALL, trace};
+use super::{State, Tab, workspace};
+use crate::words::scenarios::ALL;
 
 /// How long a scenario waits for what shall happen, in virtual milliseconds.
 const PATIENCE_MS: f64 = 60_000.0;
@@ -26,8 +22,6 @@ const PUBLISHED_MS: f64 = 1_000.0;
 /// Three nodes that know their leader.
 const READY: &str = r#"{"state": {"nodes": [{"id": 1, "leader": {"min": 1}},
     {"id": 2, "leader": {"min": 1}}, {"id": 3, "leader": {"min": 1}}]}}"#;
-/// All events since the last stop.
-const EVENTS_MAX: u32 = 5_000;
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Scenario {
@@ -48,9 +42,13 @@ pub(crate) struct Stop {
     /// What happens before.
     pub(crate) script: &'static [Line],
     pub(crate) title: &'static str,
+    /// Code stands between backticks.
     pub(crate) text: &'static str,
-    /// The panel that shows it, if one does better than the picture.
-    pub(crate) tab: Option<Tab>,
+    /// The names of the nodes that are highlighted, separated by spaces.
+    pub(crate) nodes: &'static str,
+    pub(crate) tab: Tab,
+    /// The number of latest commands whose output belongs to the text.
+    pub(crate) outputs: usize,
 }
 
 #[derive(Debug, PartialEq)]
@@ -68,13 +66,14 @@ pub(crate) enum Line {
 }
 
 /// What is said at a stop.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Explanation {
+    pub(crate) at: Nanos,
     pub(crate) title: String,
     pub(crate) text: String,
-    /// What happened since the last stop, according to the trace.
-    pub(crate) events: Vec<(Nanos, String)>,
-    pub(crate) tab: Option<Tab>,
+    pub(crate) nodes: Vec<NodeNumber>,
+    /// The cluster as the visitor left it for the next stop.
+    pub(crate) left: Option<Rc<Lab>>,
 }
 
 /// What runs the cluster. Its time stands still between two calls.
@@ -107,9 +106,6 @@ pub(crate) struct Play {
     next: usize,
     /// `LEADER`, `ONE` and `OTHER`.
     nodes: [NodeNumber; 3],
-    /// Up to this number events were told.
-    told: u64,
-    feed: Feed,
 }
 
 impl Play {
@@ -128,9 +124,7 @@ impl Play {
         let first = leader(&lab).unwrap_or(1);
         let others: Vec<_> = lab.nodes.iter().map(|it| it.id).filter(|id| *id != first).collect();
         let nodes = [first, others[0], others[1]];
-        let mut play = Play { scenario, next: 0, nodes, told: 0, feed: Feed::default() };
-        play.events(engine, &lab).await?;
-        Ok(play)
+        Ok(Play { scenario, next: 0, nodes })
     }
 
     /// Plays up to the next stop.
@@ -147,11 +141,13 @@ impl Play {
         }
         self.next += 1;
         let lab = state(engine).await?;
+        let nodes = self.fill(stop.nodes, &lab);
         Ok(Explanation {
+            at: lab.time,
             title: self.fill(stop.title, &lab),
             text: self.fill(stop.text, &lab),
-            events: self.events(engine, &lab).await?,
-            tab: stop.tab,
+            nodes: nodes.split(' ').filter_map(|node| node.parse().ok()).collect(),
+            left: None,
         })
     }
 
@@ -190,59 +186,6 @@ impl Play {
             [("LEADER", first), ("ONE", one), ("OTHER", other), ("NEW", new), ("TERM", term)];
         names.iter().fold(text.to_owned(), |text, (name, value)| text.replace(name, value))
     }
-
-    /// What has happened since the last call, and what a visitor asks about of it.
-    async fn events(
-        &mut self,
-        engine: &impl Engine,
-        lab: &Lab,
-    ) -> Result<Vec<(Nanos, String)>, String> {
-        let of = EventsOf { after: Some(self.told), node: None, limit: EVENTS_MAX };
-        let answer = engine.ask(|id| Request::Look { id, look: Look::Events(of) }).await?;
-        let Answer::Seen(seen) = answer else { return Ok(Vec::new()) };
-        let Seen::Events(events) = *seen else { return Ok(Vec::new()) };
-        self.told = events.last;
-        let records: Vec<Record> = events.events.into_iter().map(|told| told.record).collect();
-        Ok(self.tell(lab, records))
-    }
-
-    /// The sentences for these records, in the order of their times.
-    fn tell(&mut self, lab: &Lab, records: Vec<Record>) -> Vec<(Nanos, String)> {
-        let of_logs: Vec<_> = records.iter().filter(|it| changes_log(it)).cloned().collect();
-        let mut applied = BTreeSet::new();
-        // That one node applies an entry is enough to know.
-        let is_news = |record: &Record| match record.what {
-            What::Node(Event::Applied { index, .. }) => applied.insert(index),
-            _ => is_event(record) || explains_candidacy(record),
-        };
-        let before = self.feed.version;
-        let records = records.into_iter().filter(is_news).collect();
-        self.feed.absorb(&Frame { lab: lab.clone(), records, ..Frame::default() });
-        let lines = self.feed.lines(&Filter::default()).into_iter();
-        let fresh = lines.filter(|line| line.number > before);
-        let names = self.feed.names();
-        let mut told: Vec<_> = fresh.map(|line| (line.at, line.text.clone())).collect();
-        told.extend(of_logs.iter().map(|it| (it.at, trace::sentence(it, names))));
-        told.sort_by_key(|(at, _)| *at);
-        told
-    }
-}
-
-/// Whether a log lost entries or a node got a snapshot. Of the many events of logs, a visitor asks
-/// about these.
-fn changes_log(record: &Record) -> bool {
-    let What::Node(event) = &record.what else { return false };
-    matches!(
-        event,
-        Event::Truncated { .. } | Event::Purged { .. } | Event::SnapshotInstalled { .. }
-    )
-}
-
-/// Whether this tells why a node becomes a candidate later: it begins to wait for a leader, or the
-/// leader asks it to take over.
-fn explains_candidacy(record: &Record) -> bool {
-    let What::Node(event) = &record.what else { return false };
-    matches!(event, Event::ElectionTimeout { .. } | Event::Note(Note::AskedToLead))
 }
 
 async fn state(engine: &impl Engine) -> Result<Lab, String> {
@@ -256,19 +199,70 @@ async fn state(engine: &impl Engine) -> Result<Lab, String> {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Guide {
     pub(crate) scenario: &'static Scenario,
-    /// So many stops are reached.
-    pub(crate) reached: usize,
+    /// One for each stop that has been reached.
+    pub(crate) told: Vec<Explanation>,
     pub(crate) phase: Phase,
+    /// Whether it has made room for the client.
+    pub(crate) is_folded: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// On the way to the next stop.
-    #[default]
     Moving,
-    Stopped(Explanation),
+    Stopped,
     /// The next stop was not reached.
     Lost,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Change {
+    Left,
+    Reached(Explanation),
+    Lost,
+    Folded(bool),
+    /// Shows a stop that has been reached.
+    Revisited(usize),
+}
+
+impl State {
+    /// The index of the stop that belongs to the visible moment.
+    pub(crate) fn stop(&self) -> Option<usize> {
+        let guide = self.guide.as_ref().filter(|guide| guide.phase == Phase::Stopped)?;
+        let is_due = |told: &Explanation| !self.is_looking_back() || told.at <= self.lab.time;
+        Some(guide.told.iter().rposition(is_due).unwrap_or(0))
+    }
+
+    /// The explanation that is on the screen.
+    pub(crate) fn told(&self) -> Option<&Explanation> {
+        self.guide.as_ref().filter(|guide| !guide.is_folded)?.told.get(self.stop()?)
+    }
+
+    pub(super) fn change_scenario(&mut self, change: Change) {
+        let Some(guide) = &mut self.guide else { return };
+        match change {
+            Change::Left => {
+                guide.phase = Phase::Moving;
+                if let Some(told) = guide.told.last_mut() {
+                    told.left = Some(Rc::new(self.lab.clone()));
+                }
+            }
+            Change::Reached(told) => {
+                guide.phase = Phase::Stopped;
+                guide.told.push(told);
+            }
+            Change::Lost => guide.phase = Phase::Lost,
+            Change::Folded(is_folded) => guide.is_folded = is_folded,
+            Change::Revisited(stop) => match guide.told.get(stop).and_then(|it| it.left.clone()) {
+                Some(lab) => self.show_moment(Lab::clone(&lab), &[]),
+                None => self.look_back(None),
+            },
+        }
+        let guide = self.guide.as_ref().filter(|guide| !guide.is_folded);
+        if let Some(tab) = guide.zip(self.stop()).map(|(it, stop)| it.scenario.stops[stop].tab) {
+            self.change_workspace(workspace::Change::Tab(tab));
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,17 +2,24 @@
 //! texts in `tests/data/scenarios`. With `UPDATE=1` the texts are written anew: read them then.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
+use coracle_core::trace::{Event, Note};
+use coracle_lab::looks::{EventsOf, Look, Seen};
+use coracle_lab::protocol::{Frame, Record, What};
 use coracle_sim::laboratory::Laboratory;
 use futures_util::FutureExt;
 
 use super::*;
 use crate::paint::format_clock;
-use crate::words::exit_code;
-use crate::words::scenarios::ALL;
+use crate::state::feed::{Feed, Filter, is_event};
+use crate::words::{Names, exit_code, trace};
+
+/// More than happen between two stops.
+const EVENTS_MAX: u32 = 5_000;
 
 /// A laboratory without a page, and what was typed into its terminal.
 struct Bench {
@@ -51,21 +58,91 @@ impl Bench {
     }
 }
 
+/// Lists the events between the stops, so that a reader of the texts can check what they claim.
+#[derive(Default)]
+struct Narrator {
+    /// The number of the last event that was listed.
+    told: u64,
+    feed: Feed,
+    names: Names,
+}
+
+impl Narrator {
+    /// What has happened since the last call, and what a visitor asks about of it.
+    async fn events(
+        &mut self,
+        engine: &impl Engine,
+        lab: &Lab,
+    ) -> Result<Vec<(Nanos, String)>, String> {
+        let of = EventsOf { after: Some(self.told), node: None, limit: EVENTS_MAX };
+        let answer = engine.ask(|id| Request::Look { id, look: Look::Events(of) }).await?;
+        let Answer::Seen(seen) = answer else { return Ok(Vec::new()) };
+        let Seen::Events(events) = *seen else { return Ok(Vec::new()) };
+        self.told = events.last;
+        let records: Vec<Record> = events.events.into_iter().map(|told| told.record).collect();
+        Ok(self.tell(lab, records))
+    }
+
+    /// The sentences for these records, in the order of their times.
+    fn tell(&mut self, lab: &Lab, records: Vec<Record>) -> Vec<(Nanos, String)> {
+        let of_logs: Vec<_> = records.iter().filter(|it| changes_log(it)).cloned().collect();
+        let mut applied = BTreeSet::new();
+        // That one node applies an entry is enough to know.
+        let is_news = |record: &Record| match record.what {
+            What::Node(Event::Applied { index, .. }) => applied.insert(index),
+            _ => is_event(record) || explains_candidacy(record),
+        };
+        let before = self.feed.version;
+        let records = records.into_iter().filter(is_news).collect();
+        self.feed.absorb(&Frame { lab: lab.clone(), records, ..Frame::default() });
+        let lines = self.feed.lines(&Filter::default()).into_iter();
+        let fresh = lines.filter(|line| line.number > before);
+        self.names.learn(lab);
+        let names = &self.names;
+        let mut told: Vec<_> = fresh.map(|line| (line.at, line.text.clone())).collect();
+        told.extend(of_logs.iter().map(|it| (it.at, trace::sentence(it, names))));
+        told.sort_by_key(|(at, _)| *at);
+        told
+    }
+}
+
+/// Whether a log lost entries or a node got a snapshot. Of the many events of logs, a visitor asks
+/// about these.
+fn changes_log(record: &Record) -> bool {
+    let What::Node(event) = &record.what else { return false };
+    matches!(
+        event,
+        Event::Truncated { .. } | Event::Purged { .. } | Event::SnapshotInstalled { .. }
+    )
+}
+
+/// Whether this tells why a node becomes a candidate later: it begins to wait for a leader, or the
+/// leader asks it to take over.
+fn explains_candidacy(record: &Record) -> bool {
+    let What::Node(event) = &record.what else { return false };
+    matches!(event, Event::ElectionTimeout { .. } | Event::Note(Note::AskedToLead))
+}
+
 /// What a visitor reads at all stops of a scenario.
 fn read(scenario: &'static Scenario) -> String {
     let laboratory = Laboratory::new(scenario.settings()).into();
     let bench = Bench { laboratory, commands: RefCell::default() };
     let begun = Play::begin(scenario, &bench).now_or_never().expect("nothing is waited for");
     let mut play = begun.expect("the cluster elects a leader");
+    let mut narrator = Narrator::default();
+    let mut events = || {
+        let lab = bench.laboratory.borrow_mut().state();
+        let events = narrator.events(&bench, &lab).now_or_never().expect("nothing is waited for");
+        events.expect("the engine lists its events")
+    };
+    events();
     let mut text = format!("{}\n{}\n", scenario.title, scenario.about);
     for number in 1..=scenario.stops.len() {
         let told = play.go_on(&bench).now_or_never().expect("nothing is waited for");
         let told = told.unwrap_or_else(|error| panic!("{} {number}: {error}", scenario.id));
         let _ = write!(text, "\n{number}. {}\n{}\n", told.title, told.text);
-        for (at, event) in told.events {
-            let clock = format_clock(at / 1000);
-            let shown = clock.split(' ').next().unwrap_or_default();
-            let _ = writeln!(text, "  {shown}  {event}");
+        for (at, event) in events() {
+            let _ = writeln!(text, "  {}  {event}", format_clock(at));
         }
     }
     let lab = bench.laboratory.borrow_mut().state();

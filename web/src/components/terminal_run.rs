@@ -1,0 +1,92 @@
+//! One command in the terminal, with its output and what it is waiting for.
+
+use std::rc::Rc;
+
+use coracle_lab::shell::Kind;
+use yew::prelude::*;
+
+use super::output::Output;
+use super::terminal_queue::key_without_value;
+use crate::hooks::{use_slice, use_visitor};
+use crate::laboratory::steps::Waiting;
+use crate::state::Selection;
+use crate::state::command::Line;
+use crate::state::runs::Run;
+use crate::words::{self, labels::terminal as text, steps};
+
+/// In the laboratory, an output up to this size stands beside its command if it has one line.
+const BRIEF_BYTES_MAX: usize = 32;
+
+#[derive(Properties, PartialEq)]
+pub(super) struct Props {
+    pub(super) run: Rc<Run>,
+}
+
+#[component]
+pub(super) fn RunView(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let (run, id) = (&props.run, props.run.id);
+    let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
+    let is_present = use_slice((), |state, ()| !state.is_looking_back());
+    let is_running = run.is_running();
+    let is_brief = matches!(&run.output[..], [(_, data)]
+        if data.len() <= BRIEF_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
+    let line = words::command_line(&run.line);
+    let follow = visitor.on(move |it| it.open_actions(Selection::Command(id)));
+    html! {
+        <div class={classes!("run", (is_brief && run.code == Some(0)).then_some("is-brief"))}
+            data-testid="run" data-id={id.to_string()} data-code={run.code.map(|it| it.to_string())}
+            data-state={if is_running { "running" } else { "ended" }}>
+            <div class="run-line">
+                if is_laboratory {
+                    <button class="run-command" data-testid="follow" title={steps::FOLLOW_HINT}
+                        onclick={follow}>{ line }</button>
+                    if let Some(node) = run.node { <span class="run-node">{ text::at(node) }</span> }
+                    if is_running && is_present && Kind::of(&run.line) == Kind::Other {
+                        <Waiting command={id} />
+                    }
+                } else {
+                    <span class="prompt">
+                        { run.node.map_or_else(|| "any".into(), |node| node.to_string()) }{ " $" }
+                    </span>
+                    <span class="run-command">{ line }</span>
+                }
+                if is_running {
+                    <button class="quiet" data-testid="interrupt" title="Ctrl-C"
+                        onclick={visitor.on(move |it| it.interrupt(id))}>{ text::STOP }</button>
+                }
+            </div>
+            <pre><Output run={run.clone()} /></pre>
+            if key_without_value(run).is_some() { <ValueHint run={run.clone()} /> }
+        </div>
+    }
+}
+
+/// Explains a `put` that reads its value. It is no part of the output, which goals and scripts see.
+#[component]
+fn ValueHint(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let (id, node) = (props.run.id, props.run.node);
+    let key = key_without_value(&props.run).unwrap_or_default();
+    let assignment = key.split_once('=').filter(|(key, _)| !key.is_empty());
+    let correction = assignment.map(|(key, value)| {
+        let line = Line::new("put").argument(key).argument(value).finish();
+        let shown = words::command_line(&line);
+        let onclick = visitor.on(move |it| {
+            it.interrupt(id);
+            it.exec(&line, node, &[]);
+        });
+        html! {
+            <>
+                { text::SPACE_NOT_EQUALS }
+                <button class="link-button" data-testid="put-instead" {onclick}>
+                    <code>{ shown }</code>
+                </button>
+                { ". " }
+            </>
+        }
+    });
+    html! {
+        <p class="run-hint" data-testid="put-hint">{ for correction }{ text::WAITS_FOR_VALUE }</p>
+    }
+}

@@ -1,0 +1,140 @@
+//! The client's buttons above the terminal, and the bar of frequent actions in a compact window.
+
+use coracle_lab::protocol::NodeNumber;
+use yew::prelude::*;
+
+use super::NeedsCluster;
+use super::forms::GROUPS;
+use super::network::PartitionAndHeal;
+use crate::components::dropdown::{Dropdown, heading, opener, option, remark};
+use crate::components::icon::{Icon, icon};
+use crate::dom;
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::state::Tab;
+use crate::state::command::Line;
+use crate::state::workspace::{Change, Draft};
+use crate::words::labels::client as text;
+use crate::words::panels;
+use crate::words::pictures::clipped;
+
+fn write(visitor: &Visitor) {
+    let (Draft { key, value }, node) = {
+        let state = visitor.store.read();
+        (state.workspace.draft.clone(), state.target())
+    };
+    if visitor.refuses_in_past() {
+        return;
+    }
+    visitor.exec(&Line::new("put").argument(&key).argument(&value).finish(), node, &[]);
+    // The next write then differs from this one in the logs.
+    if let Ok(number) = value.parse::<u32>() {
+        visitor.arrange(Change::Draft(Draft { key, value: (u64::from(number) + 1).to_string() }));
+    }
+}
+
+/// Reads the copy of one node, or else linearizably.
+fn read(visitor: &Visitor, copy_of: Option<NodeNumber>) {
+    let (key, node, is_compact) = {
+        let state = visitor.store.read();
+        (state.workspace.draft.key.clone(), copy_of.or(state.target()), state.is_compact())
+    };
+    let line = Line::new("get").flag("consistency", copy_of.map_or("", |_| "s")).argument(&key);
+    visitor.exec(&line.finish(), node, &[]);
+    if is_compact {
+        visitor.arrange(Change::Tab(Tab::Client));
+    }
+}
+
+#[component]
+pub(crate) fn ClientBar() -> Html {
+    let visitor = use_visitor();
+    let draft = use_slice((), |state, ()| state.workspace.draft.clone());
+    let is_compact = use_slice((), |state, ()| state.is_compact());
+    let field =
+        |id: &'static str, label: &'static str, value: &str, set: fn(&mut Draft, String)| {
+            let visitor = visitor.clone();
+            let oninput = Callback::from(move |event: InputEvent| {
+                let mut draft = visitor.store.read().workspace.draft.clone();
+                set(&mut draft, dom::value(&event));
+                visitor.arrange(Change::Draft(draft));
+            });
+            html! {
+                <label class="client-field">
+                    { label }
+                    <input data-testid={id} value={value.to_owned()} {oninput} spellcheck="false"
+                        autocapitalize="off" />
+                </label>
+            }
+        };
+    let onsubmit = visitor.on(write).reform(|event: SubmitEvent| event.prevent_default());
+    let request = |group: &super::forms::Group| {
+        let first = group.operations[0];
+        let onclick = visitor.on(move |it| it.open_form(first));
+        option(&format!("request-{}", first.id()), group.name, remark(group.about), onclick)
+    };
+    let more = html! { <>{ icon(Icon::More) }{ opener(text::MORE) }</> };
+    html! {
+        <form class="client-bar" {onsubmit} autocomplete="off">
+            { field("client-key", text::KEY_FIELD, &draft.key, |it, key| it.key = key) }
+            { field("client-value", text::VALUE_FIELD, &draft.value, |it, value| it.value = value) }
+            if !is_compact {
+                <button class="primary" type="submit" data-testid="write">
+                    { icon(Icon::Write) }{ text::WRITE }
+                </button>
+                <Read />
+            }
+            <Dropdown id="more-requests" class="opens-up" label={more} name={text::MORE}>
+                { for GROUPS.iter().map(request) }
+            </Dropdown>
+        </form>
+    }
+}
+
+#[component]
+fn Read() -> Html {
+    let visitor = use_visitor();
+    let nodes = use_slice((), |state, ()| state.ring());
+    let from = |node: &NodeNumber| {
+        let node = *node;
+        html! {
+            <button type="button" data-testid={format!("read-serializable-{node}")}
+                aria-label={panels::serializable_read(node)}
+                onclick={visitor.on(move |it| read(it, Some(node)))}>{ node }</button>
+        }
+    };
+    let linearizable = visitor.on(|it| read(it, None));
+    html! {
+        <div class="joined read">
+            <button type="button" data-testid="read" onclick={linearizable.clone()}>
+                { icon(Icon::Read) }{ text::READ }
+            </button>
+            <Dropdown id="read-options" class="opens-up" button="" label={icon(Icon::Down)}
+                name={text::READ_OPTIONS}>
+                { option("read-linearizable", text::LINEARIZABLE_READ, remark(text::LATEST), linearizable) }
+                <hr />
+                { heading(text::SERIALIZABLE_READ) }
+                <div class="option node-choices">{ for nodes.iter().map(from) }</div>
+                <p class="options-note">{ text::MAY_BE_STALE }</p>
+            </Dropdown>
+        </div>
+    }
+}
+
+#[component]
+pub(crate) fn ActionBar() -> Html {
+    let visitor = use_visitor();
+    let draft =
+        use_slice((), |state, ()| state.is_compact().then(|| state.workspace.draft.clone()));
+    let Some(Draft { key, value }) = draft else { return html! {} };
+    html! {
+        <section class="action-bar" aria-label={text::FREQUENT}>
+            <NeedsCluster>
+                <button class="primary" data-testid="write" onclick={visitor.on(write)}>
+                    { text::WRITE }<code>{ clipped(&format!("{key}={value}"), 5) }</code>
+                </button>
+                <Read />
+                <PartitionAndHeal />
+            </NeedsCluster>
+        </section>
+    }
+}

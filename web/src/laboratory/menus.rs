@@ -1,0 +1,103 @@
+//! The menus in the laboratory's header.
+
+use yew::platform::spawn_local;
+use yew::prelude::*;
+
+use super::NeedsCluster;
+use super::settings::Settings;
+use crate::components::dropdown::{Dropdown, heading, opener, option, remark, shortcut};
+use crate::components::icon::{Icon, icon};
+use crate::dom;
+use crate::hooks::{SCENARIO, Visitor, use_slice, use_visitor};
+use crate::state::Beginning;
+use crate::state::presets::Preset;
+use crate::state::scenarios::Scenario;
+use crate::words::labels::{experiment, header as text};
+use crate::words::scenarios;
+
+#[component]
+pub(crate) fn Menus() -> Html {
+    let is_playing = use_slice((), |state, ()| state.guide.is_some() || state.playing.is_some());
+    // A new experiment closes the menu in which it was chosen.
+    let attempt = use_slice((), |state, ()| state.attempt);
+    let share = html! { <>{ icon(Icon::Share) }<span class="if-wide">{ text::SHARE }</span></> };
+    html! {
+        <div class="menus">
+            <NeedsCluster>
+                <Dropdown id="scenarios" label={opener(text::SCENARIOS)}
+                    button={if is_playing { "quiet is-chosen" } else { "quiet" }}>
+                    <Scenarios />
+                </Dropdown>
+                <Dropdown key={attempt} id="share" label={share} name={text::SHARE}>
+                    <Share />
+                </Dropdown>
+            </NeedsCluster>
+            <Dropdown id="settings" label={icon(Icon::More)} name={text::SETTINGS}>
+                <Settings />
+            </Dropdown>
+        </div>
+    }
+}
+
+#[component]
+fn Scenarios() -> Html {
+    let visitor = use_visitor();
+    let guided = use_slice((), |state, ()| state.guide.as_ref().map(|guide| guide.scenario.id));
+    let playing = use_slice((), |state, ()| state.playing.as_ref().map(|it| it.preset));
+    let link = |scenario: &'static Scenario| {
+        html! {
+            <a class="option" href={format!("{SCENARIO}{}", scenario.id)} title={scenario.about}
+                data-testid={format!("scenario-{}", scenario.id)}
+                aria-current={(guided == Some(scenario.id)).then_some("true")}>
+                { scenario.title }
+            </a>
+        }
+    };
+    let button = |preset: Preset| {
+        let (name, about) = preset.words();
+        let is_playing = playing == Some(preset);
+        html! {
+            <button class="option" data-testid={format!("preset-{}", preset.id())} title={about}
+                onclick={visitor.on(move |it| it.play((!is_playing).then_some(preset)))}
+                aria-pressed={is_playing.to_string()}>
+                <span>{ name }</span>
+                if is_playing { { remark(scenarios::STOP) } }
+            </button>
+        }
+    };
+    html! {
+        <>
+            { heading(scenarios::GUIDED) }{ for scenarios::ALL.into_iter().map(link) }
+            <hr />
+            { heading(scenarios::PRESETS) }{ for Preset::ALL.into_iter().map(button) }
+        </>
+    }
+}
+
+#[component]
+fn Share() -> Html {
+    let visitor = use_visitor();
+    let onchange = {
+        let visitor = visitor.clone();
+        Callback::from(move |event: Event| {
+            let visitor = visitor.clone();
+            spawn_local(async move {
+                match dom::chosen_file(event).await {
+                    Some(text) => visitor.begin_if_allowed(Beginning::Saved(text)),
+                    None => visitor.notice(experiment::UNREADABLE),
+                }
+            });
+        })
+    };
+    html! {
+        <>
+            { option("copy-link", experiment::LINK, shortcut("S"), visitor.on(Visitor::copy_link)) }
+            { option("save", experiment::SAVE, html! {}, visitor.on(Visitor::save)) }
+            <label class="option">
+                { experiment::LOAD }
+                <input class="hidden" type="file" accept=".json,application/json"
+                    data-testid="load" {onchange} />
+            </label>
+        </>
+    }
+}

@@ -1,0 +1,160 @@
+//! The buttons below the ring: partitions, the settings of all links, and the number of nodes.
+
+use coracle_lab::protocol::{Action, MAX_NODES, NetworkChange, NodeNumber};
+use yew::prelude::*;
+
+use super::NeedsCluster;
+use crate::components::dropdown::{Dropdown, heading, opener, option, shortcut};
+use crate::components::icon::{Icon, icon};
+use crate::components::slider::Slider;
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::state::presets::leader;
+use crate::words::labels::faults as text;
+use crate::words::{node_first, panels};
+
+#[component]
+pub(crate) fn NetworkBar() -> Html {
+    let visitor = use_visitor();
+    let count = use_slice((), |state, ()| state.ring().len());
+    let network = html! { <>{ icon(Icon::Tools) }{ opener(text::NETWORK) }</> };
+    html! {
+        <div class="network-bar">
+            <NeedsCluster>
+                <PartitionAndHeal />
+                <Dropdown id="network" class="opens-up opens-right" label={network}
+                    name={text::NETWORK}>
+                    <NetworkOptions />
+                </Dropdown>
+                <div class="joined node-count">
+                    <button data-testid="remove-node" aria-label={text::REMOVE_NODE}
+                        title={text::REMOVE_NODE} disabled={count < 2}
+                        onclick={visitor.on(remove_last)}>{ icon(Icon::Minus) }</button>
+                    <span>{ panels::node_count(count) }</span>
+                    <Dropdown id="add" class="opens-up" label={icon(Icon::Plus)} button=""
+                        name={text::ADD} disabled={count >= MAX_NODES.into()}>
+                        <AddNode />
+                    </Dropdown>
+                </div>
+            </NeedsCluster>
+        </div>
+    }
+}
+
+pub(super) fn remove_last(visitor: &Visitor) {
+    let last = visitor.store.read().ring().pop();
+    last.into_iter().for_each(|node| visitor.act(Action::RemoveNode(node)));
+}
+
+#[component]
+pub(super) fn AddNode() -> Html {
+    let visitor = use_visitor();
+    let [voter, learner] = [Action::AddNode(true), Action::AddLearner(true)];
+    html! {
+        <>
+            { option("add-node", text::ADD_NODE, shortcut("N"), visitor.on_act(voter)) }
+            { option("add-learner", text::ADD_LEARNER, html! {}, visitor.on_act(learner)) }
+        </>
+    }
+}
+
+#[component]
+pub(super) fn PartitionAndHeal() -> Html {
+    let visitor = use_visitor();
+    let disabled = use_slice((), |state, ()| state.ring().len() < 2);
+    let label = html! { <>{ icon(Icon::Cut) }{ text::PARTITION }</> };
+    html! {
+        <>
+            <Dropdown id="partition" class="opens-up opens-right" button="" {label} {disabled}>
+                <Partitions />
+            </Dropdown>
+            <button data-testid="heal-network" title={text::HEAL_NETWORK_HINT}
+                onclick={visitor.on_act(Action::HealNetwork(true))}>
+                { icon(Icon::Heal) }{ text::HEAL_NETWORK }
+            </button>
+        </>
+    }
+}
+
+/// Chooses the groups without drawing.
+#[component]
+fn Partitions() -> Html {
+    let visitor = use_visitor();
+    let (nodes, leader) = use_slice((), |state, ()| (state.ring(), leader(&state.lab)));
+    let chosen = use_state(Vec::<NodeNumber>::new);
+    let partition = |group: &[NodeNumber]| {
+        let (group, rest) = nodes.iter().partition(|node| group.contains(node));
+        visitor.on_act(Action::Partition(vec![rest, group]))
+    };
+    let toggle = |node: &NodeNumber| {
+        let is_chosen = chosen.contains(node);
+        let mut next = (*chosen).clone();
+        next.retain(|other| other != node);
+        next.extend((!is_chosen).then_some(*node));
+        html! {
+            <button class={classes!(is_chosen.then_some("is-chosen"))} data-stays=""
+                data-testid={format!("partition-{node}")} aria-label={node_first(*node)}
+                aria-pressed={is_chosen.to_string()}
+                onclick={chosen.setter().to_callback().reform(move |_| next.clone())}>
+                { node }
+            </button>
+        }
+    };
+    let first = nodes.iter().position(|node| Some(*node) == leader).unwrap_or(0);
+    let size = (nodes.len().saturating_sub(1) / 2).max(1);
+    let with_leader = partition(&neighbours(&nodes, first, size));
+    let without = partition(&neighbours(&nodes, first + nodes.len() - size, size));
+    html! {
+        <>
+            if leader.is_some() {
+                { option("partition-leader", text::LEADER_APART, html! {}, with_leader) }
+                { option("partition-followers", text::FOLLOWERS_APART, html! {}, without) }
+                <hr />
+            }
+            { heading(text::CHOOSE_GROUP) }
+            <div class="option node-choices">
+                { for nodes.iter().map(toggle) }
+                <button data-testid="partition-chosen" onclick={partition(&chosen)}
+                    disabled={chosen.is_empty() || chosen.len() == nodes.len()}>
+                    { text::SEPARATE }
+                </button>
+            </div>
+            <hr />
+            <p class="options-note">{ text::DRAW }</p>
+        </>
+    }
+}
+
+/// Consecutive nodes of the ring, so that a line can separate them from the rest.
+fn neighbours(nodes: &[NodeNumber], first: usize, count: usize) -> Vec<NodeNumber> {
+    nodes.iter().cycle().skip(first).take(count).copied().collect()
+}
+
+#[component]
+pub(super) fn NetworkOptions() -> Html {
+    let visitor = use_visitor();
+    let network = use_slice((), |state, ()| state.lab.network);
+    let change = |make: fn(f64) -> NetworkChange| {
+        let visitor = visitor.clone();
+        Callback::from(move |value| visitor.act(Action::Network(make(value))))
+    };
+    let millis = |micros: u32| f64::from(micros) / 1000.0;
+    let percent = |ppm: u32| f64::from(ppm) / 10_000.0;
+    html! {
+        <>
+            <Slider label={text::DELAY} unit="ms" id="network-delay" max={200.0}
+                value={millis(network.delay_us)} onchange={change(|value| NetworkChange {
+                    delay_ms: Some(value), ..NetworkChange::default() })} />
+            <Slider label={text::JITTER} unit="ms" id="network-jitter" max={200.0}
+                value={millis(network.jitter_us)} onchange={change(|value| NetworkChange {
+                    jitter_ms: Some(value), ..NetworkChange::default() })} />
+            <Slider label={text::LOSS} unit="%" id="network-loss" max={100.0}
+                value={percent(network.loss_ppm)} onchange={change(|value| NetworkChange {
+                    loss: Some(value / 100.0), ..NetworkChange::default() })} />
+            <Slider label={text::DUPLICATE} unit="%" id="network-duplicate" max={100.0}
+                value={percent(network.duplicate_ppm)} onchange={change(|value| NetworkChange {
+                    duplicate: Some(value / 100.0), ..NetworkChange::default() })} />
+            <hr />
+            { option("heal", text::HEAL, shortcut("H"), visitor.on_act(Action::Heal(true))) }
+        </>
+    }
+}

@@ -1,0 +1,125 @@
+//! The Settings menu: the next experiment, the appearance, and what a compact window has no room for.
+
+use coracle_lab::protocol::{MAX_NODES, NodeNumber, StorageKind, StorageReason};
+use yew::prelude::*;
+
+use super::NeedsCluster;
+use super::network::{AddNode, NetworkOptions, remove_last};
+use super::time_bar::SpeedOptions;
+use crate::classroom::ways::Ways;
+use crate::components::dropdown::{option, row, shortcut};
+use crate::dom;
+use crate::hooks::{Visitor, seed_of, use_slice, use_visitor};
+use crate::state::{Beginning, Msg, Theme};
+use crate::words::engine;
+use crate::words::labels::{experiment as text, faults, header, time};
+
+#[component]
+pub(super) fn Settings() -> Html {
+    let visitor = use_visitor();
+    let (theme, is_projected) = use_slice((), |state, ()| (state.theme, state.is_projected));
+    let is_compact = use_slice((), |state, ()| state.is_compact());
+    let themes =
+        [(Theme::Auto, header::SYSTEM), (Theme::Light, header::LIGHT), (Theme::Dark, header::DARK)];
+    let set_theme = {
+        let visitor = visitor.clone();
+        Callback::from(move |theme| visitor.dispatch(Msg::Theme(theme)))
+    };
+    let project = visitor.on(move |it| it.dispatch(Msg::Projected(!is_projected)));
+    let projector = if is_projected { header::END_PROJECTOR } else { header::PROJECTOR };
+    let help = visitor.on(|it| it.dispatch(Msg::Help(true)));
+    let remove = option("remove-node", faults::REMOVE_NODE, html! {}, visitor.on(remove_last));
+    let back = visitor.on(|it| it.step_in_record(true));
+    html! {
+        <>
+            <NeedsCluster>
+                if is_compact {
+                    <SpeedOptions />{ option("step-back", time::STEP_BACK, html! {}, back) }<hr />
+                    <NetworkOptions /><hr />
+                    <AddNode />{ remove }<hr />
+                }
+                <Experiment />
+            </NeedsCluster>
+            <hr />
+            { select("theme", header::THEME, themes.to_vec(), theme, set_theme) }
+            { option("projector", projector, shortcut("X"), project) }
+            { option("help-button", header::HELP, shortcut("?"), help) }
+            if is_compact && !dom::is_embedded() { <hr /><Ways /> }
+        </>
+    }
+}
+
+/// The settings take effect when the visitor starts over.
+#[component]
+fn Experiment() -> Html {
+    let visitor = use_visitor();
+    let reason = use_slice((), |state, ()| state.storage.clone());
+    let kind = reason.as_ref().map(StorageReason::kind).unwrap_or_default();
+    let seed = use_state(|| visitor.store.read().lab.seed.to_string());
+    let nodes = use_state(|| visitor.store.read().ring().len().max(1) as NodeNumber);
+    let chosen = use_state(|| None::<StorageKind>);
+    let storage = chosen.unwrap_or(kind);
+    let begin = {
+        let nodes = *nodes;
+        move |it: &Visitor, seed| it.begin_if_allowed(Beginning::New { seed, nodes, storage })
+    };
+    let typed = seed_of(&seed);
+    let buttons = html! {
+        <>
+            <button data-testid="restart-same" onclick={visitor.on(move |it| begin(it, typed))}>
+                { text::SAME_SEED }
+            </button>
+            <button data-testid="restart-new"
+                onclick={visitor.on(move |it| begin(it, dom::random_seed()))}>
+                { text::NEW_SEED }
+            </button>
+        </>
+    };
+    let oninput = seed.setter().to_callback().reform(|event: InputEvent| dom::value(&event));
+    let counts = (1..=MAX_NODES).map(|count| (count, count.to_string())).collect();
+    let kinds =
+        vec![(StorageKind::Browser, text::IN_BROWSER), (StorageKind::Memory, text::IN_MEMORY)];
+    let choose = chosen.setter().to_callback().reform(Some);
+    html! {
+        <>
+            { row(text::AGAIN, buttons) }
+            <label class="option" title={text::SEED_HINT}>
+                <span>{ text::SEED }</span>
+                <input data-testid="seed-input" value={(*seed).clone()} {oninput} />
+            </label>
+            { select("node-count", text::NODES, counts, *nodes, nodes.setter().to_callback()) }
+            { select("storage-kind", text::DISKS, kinds, storage, choose) }
+            if let Some(reason) = reason {
+                <p class="options-note" data-testid="storage"
+                    data-kind={if kind == StorageKind::Browser { "browser" } else { "memory" }}>
+                    { engine::storage(&reason) }
+                </p>
+            }
+        </>
+    }
+}
+
+fn select<T: Copy + PartialEq + 'static>(
+    id: &'static str,
+    label: &'static str,
+    choices: Vec<(T, impl ToString)>,
+    chosen: T,
+    set: Callback<T>,
+) -> Html {
+    let choices: Vec<_> = choices.into_iter().map(|(it, name)| (it, name.to_string())).collect();
+    let options: Html = choices
+        .iter()
+        .map(|(it, name)| html! { <option selected={*it == chosen}>{ name }</option> })
+        .collect();
+    let onchange = set.filter_reform(move |event: Event| {
+        choices.iter().find(|(_, name)| *name == dom::value(&event)).map(|(it, _)| *it)
+    });
+    html! {
+        <label class="option">
+            <span>{ label }</span>
+            <select data-testid={id} onchange={move |event| _ = onchange.emit(event)}>
+                { options }
+            </select>
+        </label>
+    }
+}

@@ -1,0 +1,64 @@
+//! The side panel: the details of what is selected or a form, and the events.
+
+use yew::prelude::*;
+
+use super::NeedsCluster;
+use super::feed::FeedPanel;
+use super::forms::Forms;
+use super::steps::CommandPanel;
+use crate::components::clients::ClientDetails;
+use crate::components::icon::{Icon, icon};
+use crate::components::message_panel::MessageFields;
+use crate::components::node_panel::NodePanel;
+use crate::dom;
+use crate::hooks::{use_slice, use_visitor};
+use crate::state::Selection;
+use crate::state::workspace::{Change, Details};
+use crate::words::labels::{CLOSE, side_panel as text};
+
+/// The element that gets the focus when the keyboard opens the details.
+pub(crate) const DETAILS: &str = "details";
+
+#[component]
+pub(crate) fn SidePanel() -> Html {
+    let visitor = use_visitor();
+    let (is_open, is_compact) =
+        use_slice((), |state, ()| (state.has_side_panel(), state.is_compact()));
+    let details = use_slice((), |state, ()| state.workspace.details.clone());
+    if !is_open {
+        return html! {};
+    }
+    let node = match details {
+        Some(Details::Of(Selection::Node(node))) => Some(node),
+        _ => None,
+    };
+    let close = visitor.on(|it| {
+        if !it.return_focus(".side-panel *") {
+            dom::focus("events");
+        }
+        it.arrange(Change::SidePanel(false));
+    });
+    html! {
+        <section class="side-panel" data-testid="side-panel" aria-label={text::TITLE}>
+            if let Some(details) = details {
+                <div id={DETAILS} class="details" tabindex="-1">
+                    <NeedsCluster>{ content(details) }</NeedsCluster>
+                </div>
+            }
+            <button class="quiet side-close" data-testid="side-close" aria-label={CLOSE}
+                onclick={close}>{ icon(Icon::Close) }</button>
+            if !is_compact { <FeedPanel {node} /> }
+        </section>
+    }
+}
+
+fn content(details: Details) -> Html {
+    match details {
+        Details::Of(Selection::Node(node)) => html! { <NodePanel {node} /> },
+        Details::Of(Selection::Client(id)) => html! { <ClientDetails {id} /> },
+        Details::Of(Selection::Command(command)) => html! { <CommandPanel {command} /> },
+        Details::Of(Selection::Message(flight)) => html! { <MessageFields {flight} /> },
+        Details::Of(Selection::Link(..)) => html! {},
+        Details::Form(operation) => html! { <Forms {operation} /> },
+    }
+}

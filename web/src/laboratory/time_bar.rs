@@ -1,0 +1,131 @@
+//! The bar at the bottom of the laboratory: steps, speed, the timeline, the clock, and Events.
+
+use coracle_lab::protocol::{Speed, Step};
+use yew::prelude::*;
+
+use super::NeedsCluster;
+use super::messages::Messages;
+use super::timeline::Timeline;
+use crate::components::dropdown::{Dropdown, checkbox, opener, option, remark, shortcut};
+use crate::components::icon::{Icon, icon};
+use crate::components::time_bar::pause;
+use crate::dom;
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::paint::CLOCK;
+use crate::state::Msg;
+use crate::state::speed::{self, SPEEDS};
+use crate::state::workspace::Change;
+use crate::words::labels::{feed, time as text};
+use crate::words::timeline as past;
+
+#[component]
+pub(crate) fn TimeBar() -> Html {
+    let visitor = use_visitor();
+    let (speed, resume) = use_slice((), |state, ()| (state.speed, state.resume));
+    let (is_compact, has_panel) =
+        use_slice((), |state, ()| (state.is_compact(), state.has_side_panel()));
+    let step = |id: &'static str, sign, label: &'static str, onclick: Callback<MouseEvent>| {
+        html! {
+            <button data-testid={id} aria-label={label} title={label} {onclick}>{ icon(sign) }</button>
+        }
+    };
+    let back = visitor.on(|it| it.step_in_record(true));
+    let forward = visitor.on(|it| it.step(Step::Event));
+    let events = visitor.on(move |it| it.arrange(Change::SidePanel(!has_panel)));
+    html! {
+        <section class="time-bar" aria-label={text::ALL}>
+            <NeedsCluster>
+                <div class="joined">
+                    if !is_compact { { step("step-back", Icon::StepBack, text::STEP_BACK, back) } }
+                    { pause(&visitor, speed) }
+                    { step("step-event", Icon::StepEvent, text::STEP_EVENT, forward) }
+                </div>
+                if !is_compact {
+                    <Dropdown id="speed" class="opens-up opens-right" label={speed_label(resume)}>
+                        <SpeedOptions />
+                    </Dropdown>
+                }
+            </NeedsCluster>
+            <Timeline />
+            <Clock />
+            if !is_compact {
+                <button id="events" class={classes!(has_panel.then_some("is-chosen"))}
+                    data-testid="events" aria-expanded={has_panel.to_string()} onclick={events}>
+                    { icon(Icon::List) }{ feed::TITLE }
+                </button>
+            }
+        </section>
+    }
+}
+
+fn speed_label(speed: Speed) -> Html {
+    html! { <><span class="hidden">{ text::SPEED }{ " " }</span>{ opener(speed::label(speed)) }</> }
+}
+
+#[component]
+fn Clock() -> Html {
+    let visitor = use_visitor();
+    let status = use_slice((), |state, ()| match state.speed {
+        _ if state.is_looking_back() => None,
+        Speed::Paused => Some(text::PAUSED),
+        _ if state.slow_rate.is_some() => Some(text::SLOW_MOTION),
+        _ => Some(text::RUNNING),
+    });
+    let now = visitor.on(|it| it.dispatch(Msg::LookBack(None)));
+    let go_on = visitor.on(Visitor::continue_from_here);
+    html! {
+        <div class="clock">
+            // Screen readers do not announce a running timer.
+            <span role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">{ "0:00.000" }</span>
+            if let Some(status) = status {
+                <small data-testid="time-status">{ status }</small>
+            } else {
+                <Dropdown id="past" class="opens-up" button="link-button" label={opener(past::PAST)}>
+                    { option("to-now", past::NOW, html! {}, now) }
+                    { option("continue-here", past::CONTINUE, remark(past::DISCARDS), go_on) }
+                </Dropdown>
+            }
+        </div>
+    }
+}
+
+#[component]
+pub(super) fn SpeedOptions() -> Html {
+    let visitor = use_visitor();
+    let resume = use_slice((), |state, ()| state.resume);
+    let (is_slow, has_heartbeats) =
+        use_slice((), |state, ()| (state.wants_slow_motion, state.heartbeats));
+    let set = |make: fn(bool) -> Msg| {
+        let visitor = visitor.clone();
+        Callback::from(move |is_on| visitor.dispatch(make(is_on)))
+    };
+    let step = visitor.on(|it| it.step(Step::Message));
+    let oninput = {
+        let visitor = visitor.clone();
+        Callback::from(move |event: InputEvent| {
+            if let Some((speed, ..)) = dom::number(&event).and_then(|it| SPEEDS.get(it as usize)) {
+                visitor.let_time_run();
+                visitor.speed(*speed);
+            }
+        })
+    };
+    html! {
+        <>
+            <label class="slider"
+                style={format!("--filled:{}%", speed::position(resume) * 100 / (SPEEDS.len() - 1))}>
+                <span>{ text::SPEED }</span>
+                <input type="range" data-testid="speed-range" max={(SPEEDS.len() - 1).to_string()}
+                    value={speed::position(resume).to_string()}
+                    aria-valuetext={speed::label(resume)} {oninput} />
+                <output>{ speed::label(resume) }</output>
+            </label>
+            { checkbox("slow-motion", text::SLOW_DOWN, is_slow, set(Msg::SlowMotion)) }
+            { checkbox("heartbeats", text::HEARTBEATS, has_heartbeats, set(Msg::Heartbeats)) }
+            <hr />
+            <button class="option" data-testid="step-message" data-stays="" onclick={step}>
+                <span>{ text::STEP_MESSAGE }</span>{ shortcut(",") }
+            </button>
+            <Messages />
+        </>
+    }
+}

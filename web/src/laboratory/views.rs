@@ -1,0 +1,81 @@
+//! The card beside the ring: its tabs, and the view that they select.
+
+use coracle_lessons::lesson::Picture;
+use yew::prelude::*;
+
+use super::feed::FeedPanel;
+use super::stores::Stores;
+use crate::components::dropdown::{Dropdown, opener, option, remark};
+use crate::components::log_table::LogTable;
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::pictures::Ideas;
+use crate::pictures::diagram::Diagram;
+use crate::state::Tab;
+use crate::state::workspace::Change;
+use crate::words::views::{self as text, View};
+
+#[component]
+pub(crate) fn Views() -> Html {
+    let visitor = use_visitor();
+    let (tab, is_compact) = use_slice((), |state, ()| (state.tab(), state.is_compact()));
+    let key_order = Tab::Picture(Picture::Keys);
+    let is_open = |view: &View| view.tab == if tab == key_order { Tab::Keys } else { tab };
+    let (first, rest): (&[View], _) = match is_compact {
+        true => (&text::COMPACT, [&text::WIDE[2..], &text::MORE_VIEWS].concat()),
+        false => (&text::WIDE, text::MORE_VIEWS.to_vec()),
+    };
+    let button = |view: &View| {
+        html! {
+            <button class="tab" data-testid={format!("view-{}", view.id)}
+                onclick={open(&visitor, view.tab)} aria-pressed={is_open(view).to_string()}>
+                { view.name }
+            </button>
+        }
+    };
+    let item = |view: &View| {
+        let id = format!("view-{}", view.id);
+        option(&id, view.name, remark(view.about), open(&visitor, view.tab))
+    };
+    let other = rest.iter().find(|view| is_open(view));
+    let label = other.filter(|_| !is_compact).map_or(text::MORE, |view| view.name);
+    let segment = |of: Tab, id: &'static str, name: &'static str| {
+        html! {
+            <button class={classes!("segment", (tab == of).then_some("is-chosen"))} data-testid={id}
+                onclick={open(&visitor, of)} aria-pressed={(tab == of).to_string()}>{ name }</button>
+        }
+    };
+    html! {
+        <section class="view card" aria-label={text::TITLE}>
+            <nav class="tabs" aria-label={text::TITLE}>
+                { for first.iter().map(button) }
+                <Dropdown id="more-views" label={opener(label)}
+                    button={if other.is_some() { "tab is-open" } else { "tab" }}>
+                    { for rest.iter().map(item) }
+                </Dropdown>
+            </nav>
+            if tab == Tab::Keys || tab == key_order {
+                <div class="segments" role="group" aria-label={text::KEYS}>
+                    { segment(Tab::Keys, "keys-by-node", text::BY_NODE) }
+                    { segment(key_order, "keys-in-order", text::IN_ORDER) }
+                </div>
+            }
+            <div class="view-body">{ body(tab) }</div>
+        </section>
+    }
+}
+
+fn open(visitor: &Visitor, tab: Tab) -> Callback<MouseEvent> {
+    visitor.on(move |it| it.arrange(Change::Tab(tab)))
+}
+
+fn body(tab: Tab) -> Html {
+    match tab {
+        Tab::Logs => html! { <LogTable /> },
+        Tab::Keys => html! { <Stores /> },
+        Tab::Picture(Picture::Diagram) => html! { <Diagram /> },
+        Tab::Picture(_) => html! { <Ideas /> },
+        Tab::Events => html! { <FeedPanel node={None} /> },
+        // The terminal stays in the document, and takes this place.
+        Tab::Client => html! {},
+    }
+}
