@@ -6,6 +6,7 @@ mod elections;
 mod fuzz;
 mod lab_clients;
 mod lab_tools;
+mod lab_views;
 mod laboratory;
 mod links;
 mod looks;
