@@ -61,7 +61,11 @@ function firstStop(width, height) {
   const x = width / 2 + (width >= 330 ? 85 : 0);
   const you = `<g class="client"><rect x="-28" y="-17" width="56" height="34" rx="9" />
     <text class="client-name">you</text></g>`;
-  return at(Math.max(101, x - 170), height / 2, you) + at(x, height / 2, node(1, radius));
+  // The texts stand where web/src/components/node.rs puts those of a node with a value.
+  const empty = `<circle class="first-node" r="${radius}" />
+    <text class="node-number" y="${-radius * 0.15 - 4}" font-size="${Math.max(14, radius * 0.58)}">1</text>
+    <text class="node-value is-empty" y="${radius * 0.3 + 1.5}">empty</text>`;
+  return at(Math.max(101, x - 170), height / 2, you) + at(x, height / 2, radius < 20 ? node(1, radius) : empty);
 }
 
 /**

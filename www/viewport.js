@@ -13,7 +13,7 @@ const follow = ({ height, scale }) => {
   if (isCovered) root.style.setProperty("--visible-height", `${visible}px`);
   else root.style.removeProperty("--visible-height");
   root.toggleAttribute("data-low", visible < LOW);
-  if (isCovered && scale === 1 && document.querySelector(".is-focused")) scrollTo(0, 0);
+  if (isCovered && scale === 1 && document.querySelector(".is-focused, .is-compact")) scrollTo(0, 0);
 };
 
 const viewport = window.visualViewport;
@@ -23,12 +23,12 @@ if (viewport) {
 }
 
 /**
- * Whether an event is on the picture or the goal of a lesson that has made room for the keyboard.
+ * Whether an event is on the picture, the goal or the tabs of a page that has made room for the keyboard.
  * @param {Event} event
  */
 const isAboveKeyboard = ({ target }) =>
   target instanceof Element &&
-  target.matches("[data-low] .is-focused:has(#terminal-input:focus) :is(.stage, .goals) *") &&
+  target.matches("[data-low] :is(.is-focused, .is-compact):has(#terminal-input:focus) :is(.stage, .goals, .tabs) *") &&
   !target.closest("[data-terminal]");
 
 // The layout changes when the input loses the focus. That must happen after the click, which would

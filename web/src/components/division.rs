@@ -29,8 +29,13 @@ pub(crate) fn Division() -> Html {
     let name = cut.and_then(|cut| cut.name);
     let cut_line = cut.map(|cut| (cut.start, cut.end));
     let lines = cut_line.into_iter().chain(use_slice((), call_line));
-    let taken: Vec<Rect> =
-        lines.flat_map(|(start, end)| along(start, end, 20.0)).chain(name).collect();
+    // A leader's tally keeps its room, so that a name does not move with every write.
+    let tallies = use_slice((), |state, ()| {
+        let leaders = state.lab.nodes.iter().filter(|node| node.role == Role::Leader);
+        leaders.filter_map(|node| state.geometry.tally(node.id)).collect::<Vec<_>>()
+    });
+    let lines = lines.flat_map(|(start, end)| along(start, end, 20.0));
+    let taken: Vec<Rect> = lines.chain(name).chain(tallies).collect();
     let outline = |group: &Vec<NodeNumber>| {
         let places = group.iter().filter_map(|node| ring.place(*node));
         let corners: Vec<_> = places.map(|place| format!("{} {}", place.x, place.y)).collect();

@@ -7,6 +7,7 @@ use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use super::banners::Violations;
+use super::explained::explained;
 use super::icon::{Icon, icon};
 use super::log_table::LogTable;
 use super::ring::RingArea;
@@ -132,11 +133,14 @@ pub(crate) fn SymbolKey() -> Html {
 fn Caption() -> Html {
     let (caption, invited) = use_slice((), |state, ()| (caption(state), state.invited()));
     let tone = use_slice((), |state, ()| tone(state));
+    let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let (verdict, reason) = situation::split(&caption);
+    // A lesson explains the words in its own text.
+    let words = |text: &str| if is_laboratory { explained(text) } else { text.into() };
     html! {
         <p class="situation" data-testid="situation" data-tone={tone} aria-live="polite">
             <span>
-                <b>{ verdict }</b>{ reason }
+                <b>{ words(verdict) }</b>{ words(reason) }
                 if let Some(leader) = invited {
                     <strong class="invitation" data-testid="leader-hint"
                         data-node={leader.to_string()}>{ text::CLICK_THE_LEADER }</strong>

@@ -32,6 +32,7 @@ pub(super) fn Settings() -> Html {
     let back = visitor.on(|it| it.step_in_record(true));
     html! {
         <>
+            if is_compact && !dom::is_embedded() { <Ways /><hr /> }
             <NeedsCluster>
                 if is_compact {
                     <SpeedOptions />{ option("step-back", time::STEP_BACK, html! {}, back) }<hr />
@@ -44,7 +45,6 @@ pub(super) fn Settings() -> Html {
             { select("theme", header::THEME, themes.to_vec(), theme, set_theme) }
             { option("projector", projector, shortcut("X"), project) }
             { option("help-button", header::HELP, shortcut("?"), help) }
-            if is_compact && !dom::is_embedded() { <hr /><Ways /> }
         </>
     }
 }

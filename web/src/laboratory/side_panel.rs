@@ -24,7 +24,7 @@ pub(crate) fn SidePanel() -> Html {
     let visitor = use_visitor();
     let (is_open, is_compact) =
         use_slice((), |state, ()| (state.has_side_panel(), state.is_compact()));
-    let details = use_slice((), |state, ()| state.workspace.details.clone());
+    let details = use_slice((), |state, ()| state.details().cloned());
     if !is_open {
         return html! {};
     }

@@ -145,6 +145,16 @@ impl Topic {
     }
 }
 
+/// Whether a log has lost entries or a node has received a snapshot. Scenarios explain these rare
+/// events, so the frequent ones must not displace them.
+pub(crate) fn changes_log(record: &Record) -> bool {
+    let What::Node(event) = &record.what else { return false };
+    matches!(
+        event,
+        Event::Truncated { .. } | Event::Purged { .. } | Event::SnapshotInstalled { .. }
+    )
+}
+
 /// Whether the timeline shows this record.
 pub(crate) fn is_event(record: &Record) -> bool {
     Topic::of(&record.what).is_some_and(|topic| !topic.is_noise())
@@ -195,7 +205,7 @@ impl Feed {
             self.causes = Causes::default();
             let at = frame.records.first().map_or(frame.lab.time, |record| record.at);
             let text = trace::omitted(frame.omitted);
-            self.push(Line { number: 0, at, node: 0, topic: Topic::Log, text, count: 1 });
+            self.push(Line { number: 0, at, node: 0, topic: Topic::Log, text, count: 1 }, true);
         }
         for record in &frame.records {
             self.record(record, &names);
@@ -218,7 +228,8 @@ impl Feed {
             return self.heartbeat(record);
         }
         let text = explained.unwrap_or_else(|| trace::sentence(record, names));
-        self.push(Line { number: 0, at: record.at, node: record.node, topic, text, count: 1 });
+        let line = Line { number: 0, at: record.at, node: record.node, topic, text, count: 1 };
+        self.push(line, topic.is_noise() && !changes_log(record));
     }
 
     /// Adds a heartbeat, or counts it in the last line if that is one too.
@@ -234,12 +245,15 @@ impl Feed {
         }
         let text = trace::heartbeats(record.node, 1);
         let topic = Topic::Heartbeat;
-        self.push(Line { number: 0, at: record.at, node: record.node, topic, text, count: 1 });
+        self.push(
+            Line { number: 0, at: record.at, node: record.node, topic, text, count: 1 },
+            true,
+        );
     }
 
-    fn push(&mut self, line: Line) {
+    fn push(&mut self, line: Line, is_noise: bool) {
         self.version += 1;
-        let (lines, max) = match line.topic.is_noise() {
+        let (lines, max) = match is_noise {
             true => (&mut self.noise, NOISE_MAX),
             false => (&mut self.story, STORY_MAX),
         };
@@ -292,6 +306,14 @@ mod tests {
         let lines = feed.lines(&all);
         assert_eq!(lines.len(), 1);
         assert_eq!(lines[0].text, "5 heartbeats and answers.");
+    }
+
+    #[test]
+    fn messages_do_not_replace_the_compaction_of_a_log() {
+        let mut feed = Feed::default();
+        absorb(&mut feed, vec![record(2, What::Node(Event::Purged { upto: 14 }))]);
+        absorb(&mut feed, (0..5000).map(|_| record(1, sent(MessageKind::Append))).collect());
+        assert_eq!(feed.lines(&Filter { topics: vec![Topic::Log], node: None }).len(), 1);
     }
 
     #[test]

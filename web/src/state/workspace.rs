@@ -103,8 +103,16 @@ impl State {
         }
     }
 
+    /// The details, unless their client has been removed.
+    pub(crate) fn details(&self) -> Option<&Details> {
+        self.workspace.details.as_ref().filter(|details| match details {
+            Details::Of(Selection::Client(id)) => self.lab.clients.iter().any(|it| it.id == *id),
+            _ => true,
+        })
+    }
+
     pub(crate) fn has_side_panel(&self) -> bool {
-        self.workspace.details.is_some() || self.workspace.has_events && !self.is_compact()
+        self.details().is_some() || self.workspace.has_events && !self.is_compact()
     }
 
     /// Whether the view needs the room of the terminal's output.

@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 
 use super::*;
 use crate::paint::format_clock;
-use crate::state::feed::{Feed, Filter, is_event};
+use crate::state::feed::{Feed, Filter, changes_log, is_event};
 use crate::words::{Names, exit_code, trace};
 
 /// More than happen between two stops.
@@ -104,16 +104,6 @@ impl Narrator {
         told.sort_by_key(|(at, _)| *at);
         told
     }
-}
-
-/// Whether a log lost entries or a node got a snapshot. Of the many events of logs, a visitor asks
-/// about these.
-fn changes_log(record: &Record) -> bool {
-    let What::Node(event) = &record.what else { return false };
-    matches!(
-        event,
-        Event::Truncated { .. } | Event::Purged { .. } | Event::SnapshotInstalled { .. }
-    )
 }
 
 /// Whether this tells why a node becomes a candidate later: it begins to wait for a leader, or the
