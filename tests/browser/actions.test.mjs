@@ -4,7 +4,7 @@ import { assert, lab, leader, violations } from "./harness.mjs";
 import { LATER, LAYOUTS, arrange, hidden } from "./layouts.mjs";
 import { begin } from "./learner.mjs";
 import * as css from "./selectors.mjs";
-import { openSite, visitor } from "./tabs.mjs";
+import { openPage, visitor } from "./tabs.mjs";
 import { comes, eventually, sees, settled, tick, withoutEngine } from "./time.mjs";
 import { id, node } from "./visitor.mjs";
 
@@ -36,21 +36,22 @@ async function uncover(page, link) {
   assert.fail("messages always cover the link");
 }
 
-/// Clicks an element, and returns the button with this label from the actions beside it.
-async function action(page, element, label) {
+/// Clicks an element, and returns the button with this label from the actions beside it. Its
+/// accessible name begins with `name`.
+async function action(page, element, label, name = label) {
   const box = await clickMiddle(page, element);
   assert.deepEqual(await hidden(page, [[css.POPOVER], [`${css.POPOVER} button`, label]]), []);
   const popover = await id(page, "popover").boundingBox();
   const gap = (start, size) =>
     Math.max(popover[start] - box[start] - box[size], box[start] - popover[start] - popover[size]);
   assert.ok(Math.max(gap("x", "width"), gap("y", "height")) < NEAR, `${label} is far away`);
-  return id(page, "popover").getByRole("button", { name: new RegExp(`^${label}`) });
+  return id(page, "popover").getByRole("button", { name: new RegExp(`^${name}`) });
 }
 
 const body = (page, number) => node(page, number).locator(css.NODE_BODY);
 
 test("in each layout, actions open beside nodes, links, clients and messages", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   const coracle = lab(page);
   const [restart, promote, stop] = LATER;
   for (const [name, layout] of Object.entries(LAYOUTS)) {
@@ -60,7 +61,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await sees(node(page, 1).and(page.locator(css.condition("down"))));
     await (await action(page, body(page, 1), restart)).click();
     await uncover(page, id(page, "link-2-3"));
-    await (await action(page, id(page, "link-2-3"), "Cut")).first().click();
+    await (await action(page, id(page, "link-2-3"), "Both", "Cut both")).click();
     await eventually(page, `a cut link (${name})`, ({ links }) => links.length === 2);
     await coracle.act({ heal: true });
     await coracle.run(2_000);
@@ -73,8 +74,8 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await id(page, "hint").focus();
     await page.keyboard.type("put a 1\n");
     await coracle.run(5);
-    await (await action(page, page.locator(css.MESSAGE_LABEL, { hasText: "put a=1" }), "Drop it")).click();
-    await sees(id(page, "message-panel").getByText("no longer on the way"));
+    await (await action(page, page.locator(css.MESSAGE_LABEL, { hasText: "put a=1" }), "Drop")).click();
+    await sees(id(page, "message-panel").getByText("no longer in flight"));
 
     await begin(page, "locks", "paused-holder");
     await id(page, "run-button").click();
@@ -90,7 +91,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
 });
 
 test("the keyboard opens the actions of a node, and returns to it", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "elections", "failover", { pause: false });
   const first = leader(await lab(page).state()).id;
   await node(page, first).focus();
@@ -134,7 +135,7 @@ async function tapMiddle(page, element) {
 }
 
 test("while time runs, a tap on a leader's link opens the link and no heartbeat", async (t) => {
-  const page = await openSite(t, "#course", PHONE);
+  const page = await openPage(t, "#course", PHONE);
   await begin(page, "raft-changes", "deaf-leader", { pause: false });
   const first = leader(await lab(page).state()).id;
   const link = id(page, `link-${first === 1 ? "1-2" : `1-${first}`}`).locator(css.LINK_TARGET);
@@ -147,7 +148,7 @@ test("while time runs, a tap on a leader's link opens the link and no heartbeat"
 });
 
 test("in a lesson, time continues after the card of a message that has paused it", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "operations", "learner", { pause: false });
   // A message then stays under the pointer until the click.
   await lab(page).act({ network: { delay_ms: 200 } });
@@ -183,7 +184,7 @@ test("in a lesson, time continues after the card of a message that has paused it
 });
 
 test("a late report of a pause does not undo the click that has ended it", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "operations", "learner", { pause: false });
   await eventually(page, "time", ({ paused }) => !paused);
   await page.evaluate(async () => {
@@ -207,7 +208,7 @@ test("a late report of a pause does not undo the click that has ended it", async
 });
 
 test("above a phone's keyboard, a tap opens the actions of a node or a client", async (t) => {
-  const page = await openSite(t, "#course", PHONE);
+  const page = await openPage(t, "#course", PHONE);
   await page.setViewportSize({ width: 390, height: 500 });
   for (const [lesson, step, name] of [
     ["transactions", "compare-and-swap", "node-3"],
@@ -225,7 +226,8 @@ test("above a phone's keyboard, a tap opens the actions of a node or a client", 
 });
 
 test("a click on the terminal in the picture gives it the focus", async (t) => {
-  const page = await openSite(t, "#laboratory", { isNewcomer: true });
+  const page = await openPage(t, "#course");
+  await begin(page, "operations", "learner");
   await clickMiddle(page, id(page, "you").locator("rect"));
   await sees(page.locator("#terminal-input:focus"));
 });

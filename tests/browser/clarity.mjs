@@ -15,9 +15,6 @@ function unclear(css) {
       for (const side of ["left", "top"]) box[side] = Math.max(box[side], frame[side]);
       for (const side of ["right", "bottom"]) box[side] = Math.min(box[side], frame[side]);
     }
-    // The diagram scrolls below the column with its names.
-    const names = element.closest(css.DIAGRAM_DRAWING)?.nextElementSibling;
-    if (names) box.left = Math.max(box.left, names.getBoundingClientRect().right);
     return box.right - box.left > 2 && box.bottom - box.top > 2 ? box : undefined;
   };
   const isShown = (element) => element.checkVisibility({ visibilityProperty: true, opacityProperty: true });

@@ -2,6 +2,7 @@
 // so that they do not depend on the speed of the machine.
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
+import { inMenu, openMenu, showView } from "./controls.mjs";
 import { EFFECT_MS, LONG, assert, browser, lab, leader, open, ready, until } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { openCluster, openSite } from "./tabs.mjs";
@@ -48,8 +49,8 @@ test("in real time, a leader appears by itself, and the page follows the cluster
   });
   assert.equal(state.nodes.length, 3);
   assert.equal(state.paused, false);
-  await page.getByTestId("slow-motion").uncheck();
-  await page.getByTestId("show-keys").click();
+  await inMenu(page, "speed", () => page.getByTestId("slow-motion").uncheck());
+  await showView(page, "key-order");
   await page.getByTestId("terminal-input").fill("put a 1\nput b 2");
   await page.locator(css.KEY_ROW, { hasText: "b 2" }).waitFor();
   await lab(page).act({ crash: 1 });
@@ -59,12 +60,12 @@ test("in real time, a leader appears by itself, and the page follows the cluster
   await lab(page).pause();
   await lab(page).start({ storage: "memory" });
   await lab(page).run(1_234);
-  await page.getByTestId("clock").getByText("0:01.234 000").waitFor();
+  await page.getByTestId("clock").getByText("0:01.234").waitFor();
 });
 
 test("`settled` waits for a run and its pictures, and changes no trace", async (t) => {
   const page = await openSite(t, "#laboratory");
-  await page.getByTestId("show-keys").click();
+  await showView(page, "key-order");
   const [clock, row] = await page.evaluate(async (css) => {
     window.coracle.run(3_000);
     await window.coracle.settled();
@@ -73,7 +74,7 @@ test("`settled` waits for a run and its pictures, and changes no trace", async (
     await window.coracle.settled();
     return [clock, document.querySelector(css.KEY_ROW).textContent.trim()];
   }, css.inPage);
-  assert.deepEqual([clock, row], ["0:03.000 000", "a 1"]);
+  assert.deepEqual([clock, row], ["0:03.000", "a 1"]);
   const coracle = lab(page);
   const hash = await coracle.trace_hash();
   await coracle.load(await coracle.save());
@@ -339,7 +340,8 @@ test("every action of act does what is written of it", async (t) => {
   assert.ok(!(await state(4))?.up);
 
   await coracle.act({ network: { delay_ms: 80 } });
-  await page.getByTestId("all-tools").click();
+  await page.evaluate(() => (location.hash = "laboratory"));
+  await openMenu(page, "speed");
   const under = page.getByTestId("message");
   await settled(page);
   for (let step = 0; step < 40 && (await under.count()) < 2; step += 1) await advance(page, 10);

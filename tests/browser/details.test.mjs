@@ -1,24 +1,24 @@
 // Tests details: scrolling of lists, consent before data is deleted, lost disks, touch, small
 // windows, the system's colours, and accessibility according to axe-core.
 import { test } from "node:test";
+import { choose, openEvents, openForm, openMenu, toggleTopic } from "./controls.mjs";
 import { assert, lab, ready, violations } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { visitor } from "./tabs.mjs";
-import { comes, eventually, passUntil, sees } from "./time.mjs";
+import { comes, eventually, passUntil, sees, settled } from "./time.mjs";
 import { agree, id, node, numbersBut, openPanel, place, succeeds, swipe, type, untilTwoLeaders } from "./visitor.mjs";
 
 /// Fails if axe-core reports a problem in this state of the page.
 const isAccessible = async (page, state) => assert.deepEqual(await violations(page), [], state);
 
 /// Waits until the list of events shows the newest line and no longer changes.
-const follows = (page) => page.waitForFunction(() => {
-  const list = document.querySelector("[data-testid=feed]");
-  return list.scrollHeight - list.scrollTop - list.clientHeight < 24;
-});
+const follows = (page) => page.waitForFunction(() =>
+  document.querySelector("[data-testid=feed]").scrollTop === 0 && !document.querySelector("[data-testid=feed-newest]"));
 
 test("events are followed, long values cut, and data is deleted after a question only", async (t) => {
   const { page } = await visitor(t, { usesWheel: true });
-  await id(page, "feed-filter-messages").click();
+  await openEvents(page);
+  await toggleTopic(page, "messages");
   await page.keyboard.press("t");
   for (let put = 0; put < 7; put += 1) {
     await id(page, "terminal-input").fill(`put a ${put}`);
@@ -29,11 +29,11 @@ test("events are followed, long values cut, and data is deleted after a question
   await follows(page);
   assert.ok(!(await id(page, "feed-newest").isVisible()));
 
-  // A visitor who has scrolled up can read without interruption, and can filter.
+  // A visitor who has scrolled down can read without interruption, and can filter.
   await id(page, "feed").hover();
-  await page.mouse.wheel(0, -300);
+  await page.mouse.wheel(0, 300);
   await id(page, "feed-newest").waitFor();
-  await id(page, "feed-filter-messages").click();
+  await toggleTopic(page, "messages");
   await sees(id(page, "feed").locator("[data-topic=messages]").first(), "detached");
   await follows(page);
 
@@ -42,11 +42,10 @@ test("events are followed, long values cut, and data is deleted after a question
   assert.ok(text.length < 2000, `${text.length} characters are shown`);
   assert.match(text, /… \(\d+ more characters\)/);
   await succeeds(page, "endpoint health --cluster");
-  await id(page, "feed-filter-log").click();
+  await toggleTopic(page, "log");
   await sees(id(page, "feed").getByText("a client asks which alarms there are").first());
 
-  await id(page, "experiment").click();
-  await id(page, "restart-new").click();
+  await choose(page, "settings", "restart-new");
   await sees(id(page, "consent"));
   await isAccessible(page, "a question");
   await id(page, "consent-close").click();
@@ -63,7 +62,7 @@ test("events are followed, long values cut, and data is deleted after a question
 });
 
 test("disks that are lost stay lost, and a watch goes on at another node", async (t) => {
-  const { page } = await visitor(t);
+  const { page } = await visitor(t, { isNewTab: true });
   await page.keyboard.press("t");
   await succeeds(page, "put a 1");
   await id(page, "terminal-input").fill("watch a --rev=2");
@@ -102,13 +101,6 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
   const overflow = () =>
     page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
   assert.equal(await overflow(), 0, "the page scrolls sideways");
-  for (const [from, to] of [[1, 2], [3, 1]]) {
-    await swipe(page, from, to);
-    await eventually(page, `${from} to ${to} is cut`, ({ links }) =>
-      links.some((way) => way.cut && way.from === from && way.to === to));
-  }
-  await isAccessible(page, "a phone");
-
   for (const [width, height] of [[667, 375], [640, 360], [1280, 720]]) {
     await page.setViewportSize({ width, height });
     await page.waitForFunction(([css, width]) => {
@@ -130,21 +122,35 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
       hint.y < y + radius && hint.y + hint.height > y - radius;
     assert.ok(!places.some(covers), `"Click the leader" covers a node at ${width}×${height}`);
   }
+
+  // The first action ends the invitation.
+  await page.setViewportSize({ width: 320, height: 640 });
+  await settled(page);
+  for (const [from, to] of [[1, 2], [3, 1]]) {
+    await swipe(page, from, to);
+    await eventually(page, `${from} to ${to} is cut`, ({ links }) =>
+      links.some((way) => way.cut && way.from === from && way.to === to));
+  }
+  await isAccessible(page, "a phone");
 });
 
 test("what is chosen shows in the system's colours, and axe-core finds nothing", async (t) => {
   const { page, first } = await visitor(t, { forcedColors: "active" });
-  const color = (name) =>
-    id(page, name).evaluate((button) => getComputedStyle(button).backgroundColor);
-  assert.notEqual(await color("speed-1"), await color("speed-2"));
-  assert.notEqual(await color("feed-filter-elections"), await color("feed-filter-log"));
+  const style = (name, property) => id(page, name).evaluate((it, property) => getComputedStyle(it)[property], property);
+  const color = (name) => style(name, "backgroundColor");
+  await openPanel(page, first);
+  assert.notEqual(await color("action-clock-right"), await color("action-clock-fast"));
+  assert.notEqual(await color("view-logs"), await color("view-keys"));
+  await openMenu(page, "feed-filter");
+  const isChecked = (topic) => id(page, `feed-filter-${topic}`).isChecked();
+  assert.deepEqual([await isChecked("elections"), await isChecked("log")], [true, false]);
   await page.emulateMedia({ forcedColors: "none" });
 
+  await isAccessible(page, "a node, and the filter of events");
+  await openForm(page, "put");
+  await isAccessible(page, "a form");
+  await id(page, "side-close").click();
   await isAccessible(page, "a new cluster");
-  for (const tab of ["client", "faults", "inspect"]) {
-    await id(page, `tab-${tab}`).click();
-    await isAccessible(page, tab);
-  }
   await page.locator(css.TITLE).click();
   await page.keyboard.press(String(first));
   await page.keyboard.press("i");
@@ -160,7 +166,7 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
   await page.setViewportSize({ width: 1920, height: 1080 });
   await page.keyboard.press("x");
   await page.waitForFunction((css) =>
-    document.querySelector(css.NODE_FACTS).getBoundingClientRect().height > 26, css.inPage);
+    document.querySelector(css.NODE_ROLE).getBoundingClientRect().height > 26, css.inPage);
   await openPanel(page, numbersBut(await lab(page).state(), first)[0]);
   await isAccessible(page, "for a projector");
 });

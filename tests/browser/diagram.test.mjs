@@ -1,6 +1,7 @@
 // The space-time diagram.
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
+import { openMenu } from "./controls.mjs";
 import { assert, lab } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { visitor } from "./tabs.mjs";
@@ -97,11 +98,13 @@ test("the space-time diagram", async (t) => {
     for (const event of ["pointerdown", "pointerup"]) await vote.dispatchEvent(event);
     await id(page, "diagram-about").getByText(/lastLogIndex.*says yes/).waitFor();
     await sees(node(page, first).and(page.locator(css.role("candidate"))));
+    await openMenu(page, "speed");
     await page.locator("[data-testid=message][data-kind=vote]").first().click();
+    await id(page, "message-inspect").click();
     await sees(id(page, "message-reason").getByText("voted for no other node"));
     await press(page, "Escape");
     await id(page, "diagram-area").press("ArrowRight");
-    await id(page, "diagram-about").getByText("RequestVote (answer)").waitFor();
+    await id(page, "diagram-about").getByText("RequestVote reply").waitFor();
     await id(page, "diagram-now").click();
   });
 

@@ -1,6 +1,7 @@
 // Tests the laboratory in a frame of another page, which controls it with messages.
 import { createServer } from "node:http";
 import { test } from "node:test";
+import { storesIn } from "./controls.mjs";
 import { assert, browser, newTab, ready } from "./harness.mjs";
 import { solutions } from "./search.mjs";
 import * as css from "./selectors.mjs";
@@ -57,7 +58,7 @@ test("a frame starts on a click, rests out of sight, and obeys allowed pages", a
   await ready(frame);
   const leads = () => frame.locator(css.nodeWithRole("leader")).isVisible();
   await passUntil(frame, "a leader", leads);
-  assert.equal(await id(frame, "storage").getAttribute("data-kind"), "memory");
+  await storesIn(frame, "memory");
 
   const result = await page.evaluate(async () => {
     await window.coracle.ready;

@@ -1,6 +1,7 @@
 // Tests every fault that a visitor can click, and every key: their effects on the page and on the
 // cluster.
 import { test } from "node:test";
+import { choose, inMenu, openEvents, openForm } from "./controls.mjs";
 import { assert, lab, leader, violations } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { visitor } from "./tabs.mjs";
@@ -46,7 +47,7 @@ test("a node's log, disk and clock by its buttons", async (t) => {
   await is(page, victim, "down");
   await act("restart");
   await is(page, victim, "stopped");
-  await sees(id(page, "node-panel").getByText(/It stopped by itself: .*(corrupt|damaged)/));
+  await sees(id(page, "node-panel").getByText(/It has stopped: .*(corrupt|damaged)/));
   assert.equal(of(await lab(page).state(), victim).condition, "stopped");
   await act("lose-disk");
   // A learner cannot answer commands of the terminal.
@@ -137,19 +138,19 @@ test("a client in the picture by its buttons, and its name is text", async (t) =
   await click("Pause");
   await says("paused");
   await holds(0);
-  await click("Continue");
+  await click("Resume");
   await holds(1);
-  await click("Cut off");
+  await click("Isolate");
   await holds(0);
-  await click("Mend its links");
+  await click("Reconnect");
   await holds(1);
   await click("Crash");
   await says("crashed");
-  await click("Start again");
+  await click("Restart");
   await says("registered");
   await click("Remove");
   await comes(shape, "detached");
-  await sees(id(page, "overview"));
+  await sees(id(page, "side-panel"), "detached");
 });
 
 test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
@@ -159,35 +160,40 @@ test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
   const box = await link(page, 2, 3).locator(css.LINK_TARGET).boundingBox();
   await page.mouse.click(box.x + box.width * 0.5, box.y + box.height * 0.5);
   await sees(id(page, "link-panel"));
+  // Each action closes the menu.
+  const reopen = () => link(page, 2, 3).press("Enter");
   const act = async (name, condition, wanted) => {
     await id(page, `action-${name}`).click();
     await isLink(page, 2, 3, condition);
-    return eventually(page, name, ({ links }) => wanted(links));
+    await eventually(page, name, ({ links }) => wanted(links));
+    await reopen();
   };
   const ways = (links) => links.filter((way) => way.cut).map((way) => `${way.from}>${way.to}`);
   await act("cut", "cut", (links) => ways(links).join() === "2>3,3>2");
   await act("mend", "whole", (links) => links.length === 0);
   await act("cut-there", "one-way", (links) => ways(links).join() === "2>3");
-  await sees(id(page, "link-panel").getByText("From 2 to 3: no message gets through."));
+  await sees(id(page, "link-panel").getByText("From 2 to 3: cut."));
   await act("mend", "whole", (links) => links.length === 0);
   await act("cut-back", "one-way", (links) => ways(links).join() === "3>2");
   await act("mend", "whole", (links) => links.length === 0);
   const all = (links, what) => links.length === 2 && links.every(({ network }) => what(network));
   await act("slow-link", "whole", (links) => all(links, (own) => own?.delay_ms === 200));
   await act("lossy-link", "whole", (links) => all(links, (own) => own?.loss === 0.3));
-  await sees(id(page, "link-panel").getByText("From 2 to 3: 200 ms delay"));
+  await sees(id(page, "link-panel").getByText("Both directions: 200 ms latency"));
   await act("mend", "whole", (links) => links.length === 0);
 });
 
 test("presets and sliders of the network", async (t) => {
   const { page } = await visitor(t);
-  await id(page, "tab-faults").click();
-  await id(page, "network-loss").fill("20");
-  await comes(id(page, "feed").getByText("The network now has 20 % lost messages."));
-  await id(page, "network-loss").fill("0");
+  await openEvents(page);
+  await inMenu(page, "network", async () => {
+    await id(page, "network-loss").fill("20");
+    await comes(id(page, "feed").getByText("The network now has 20 % lost messages."));
+    await id(page, "network-loss").fill("0");
+  });
 
   const { id: first, term } = leader(await lab(page).state());
-  await id(page, "preset-minority").click();
+  await choose(page, "scenarios", "preset-minority");
   const cut = await eventually(page, "the leader is alone", (state) => state.links.length === 4);
   assert.ok(cut.links.every((way) => way.cut && [way.from, way.to].includes(first)));
   const newer = (node) => Number(node.term) > Number(term) && node.role === "leader";
@@ -198,20 +204,20 @@ test("presets and sliders of the network", async (t) => {
   assert.equal(await shown(page, "leader").count(), 2);
   const caption = `Node ${first} still thinks it leads`;
   await comes(id(page, "situation").getByText(caption));
-  await id(page, "heal").click();
+  await choose(page, "network", "heal");
   await eventually(page, "one cluster again", (state) => healed(state) && leader(state));
 
-  await id(page, "preset-majority").click();
+  await choose(page, "scenarios", "preset-majority");
   await eventually(page, "a follower is alone", (state) => state.links.length === 4);
   await eventually(page, "the leader has a majority", leader);
-  await id(page, "heal").click();
+  await choose(page, "network", "heal");
   await eventually(page, "one cluster again", (state) => healed(state) && leader(state));
 
-  for (const [preset, words] of [["flapping", "You cut all links"], ["rolling", "You crash"]]) {
-    await id(page, `preset-${preset}`).click();
+  for (const [preset, words] of [["flapping", "You isolate"], ["rolling", "You crash"]]) {
+    await choose(page, "scenarios", `preset-${preset}`);
     await comes(id(page, "feed").getByText(words).first());
     const over = page.locator(`[data-testid=preset-${preset}][aria-pressed=false]`);
-    await comes(over);
+    await inMenu(page, "scenarios", () => comes(over));
     await eventually(page, `${preset} is over`, (state) => healed(state) && leader(state));
   }
   assert.deepEqual((await lab(page).state()).violations, []);
@@ -219,17 +225,16 @@ test("presets and sliders of the network", async (t) => {
 
 test("every key does what the list of keys says", async (t) => {
   const { page, rest: [one] } = await visitor(t);
-  const chosen = (name) =>
-    comes(page.locator(`[data-testid="speed-${name}"][aria-pressed=true]`));
+  const chosen = (label) => comes(id(page, "speed").getByText(label, { exact: true }));
   await lab(page).play();
   await press(page, "-");
-  await chosen("0.25");
+  await chosen("¼×");
   await press(page, "+");
-  await chosen("1");
+  await chosen("1×");
   await press(page, " ");
   await sees(page.locator(css.PAUSED));
   await press(page, "b");
-  await comes(page.locator("[data-testid=heartbeats]:not(:checked)"));
+  await inMenu(page, "speed", () => sees(page.locator("[data-testid=heartbeats]:not(:checked)")));
 
   await press(page, "Delete");
   await sees(id(page, "notice").getByText("Select a node first"));
@@ -255,12 +260,12 @@ test("every key does what the list of keys says", async (t) => {
   await eventually(page, "a voter more", (state) => of(state, 4)?.role === "follower");
 
   await press(page, "Enter");
-  await page.waitForFunction(() => document.activeElement.id === "panel-inspect");
+  await page.waitForFunction(() => document.activeElement.id === "details");
   await press(page, "Tab");
   // The panel's first button. Which one it is depends on the node's role.
-  await page.waitForFunction(() => document.activeElement.matches("#panel-inspect button"));
+  await page.waitForFunction(() => document.activeElement.matches("#details button"));
   await press(page, "Escape");
-  await sees(id(page, "overview"));
+  await sees(id(page, "side-panel"), "detached");
   await press(page, "w");
   await page.waitForFunction(() => document.activeElement.id === "put-key");
   await press(page, "Escape");
@@ -276,7 +281,7 @@ test("every key does what the list of keys says", async (t) => {
 test("the client's forms write, read, watch, lease and compare", async (t) => {
   const { page, rest: [follower] } = await visitor(t);
   const run = async (form, fields = {}, ended = true) => {
-    await id(page, `form-${form}`).click();
+    await openForm(page, form);
     for (const [name, value] of Object.entries(fields)) {
       await id(page, `${form}-${name}`).fill(value);
     }
@@ -291,11 +296,11 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
   const watch = await run("watch", { key: "k" }, false);
   assert.match(await run("put", { key: "k", value: "1" }), /OK/);
   await run("put", { key: "k", value: "2" });
-  await id(page, "form-watch").click();
+  await openForm(page, "watch");
   await comes(watch.getByText("PUT\nk\n1\nPUT\nk\n2"));
   assert.equal(await run("get", { key: "k" }), "k\n2\n");
   assert.equal(await run("get", { key: "k", rev: "2" }), "k\n1\n");
-  await id(page, "client-node").selectOption(String(follower));
+  await id(page, "terminal-node").selectOption(String(follower));
   await id(page, "get-consistency").selectOption("s");
   assert.equal(await run("get", { key: "k", rev: "" }), "k\n2\n");
   await eventually(page, "revision 3 everywhere", ({ nodes }) =>
@@ -306,13 +311,13 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
   assert.match(await run("txn"), /FAILURE\n\nk\n3/);
   const [, lease] = /lease ([0-9a-f]+) granted/.exec(await run("grant", { ttl: "60" }));
   assert.match(await run("put", { key: "leased", value: "1", lease }), /OK/);
-  await id(page, "form-keep-alive").click();
+  await openForm(page, "keep-alive");
   await id(page, "keep-alive-once").check();
   assert.match(await run("keep-alive", { lease }), /keepalived with TTL\(60\)/);
   assert.match(await run("revoke", { lease }), /revoked/);
   assert.equal(await run("get", { key: "leased" }), "");
   assert.equal(await run("delete", { key: "k" }), "1\n");
-  await id(page, "form-watch").click();
+  await openForm(page, "watch");
   await comes(watch.getByText("DELETE"));
   await id(page, "watch-stop").click();
   await comes(watch.and(page.locator(css.ENDED)));

@@ -95,10 +95,6 @@ export async function prepare(context, realTime = false) {
   if (!realTime) await context.addInitScript(STILL);
 }
 
-/// Makes a tab or a context that of a user who has opened the laboratory's tools before.
-export const rememberTools = (target) =>
-  target.addInitScript(`try { localStorage["coracle-tools"] ??= "1"; } catch {}`);
-
 /// Records the uncaught and logged errors of a context that do not match `expected`. Returns a
 /// function that stops recording, and fails if there were any.
 export function collectErrors(context, expected) {
@@ -114,13 +110,12 @@ export function collectErrors(context, expected) {
 }
 
 /// Launches a browser for this test alone. Most tests need only a tab (`tabs.mjs`), which is much
-/// cheaper. The test fails if a page reports an error, unless it is `expected`. The user has opened
-/// the laboratory's tools before, unless `isNewcomer`. The other options are those of `launch`.
-export async function browser(t, { isNewcomer, ...options } = {}, expected = undefined) {
+/// cheaper. The test fails if a page reports an error, unless it is `expected`. The options are
+/// those of `launch`.
+export async function browser(t, options = {}, expected = undefined) {
   const { context, close } = await launch(options);
   const checkErrors = collectErrors(context, expected);
   t.after(() => close().finally(checkErrors));
-  if (!isNewcomer) await rememberTools(context);
   return context;
 }
 

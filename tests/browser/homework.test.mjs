@@ -46,7 +46,12 @@ async function doTask(page, place, work) {
 }
 
 async function doHomework(page) {
-  await doTask(page, STEP, () => solveAlone(page, stepAt(STEP)));
+  await doTask(page, STEP, async () => {
+    // Work in the laboratory counts too.
+    await id(page, "open-laboratory").click();
+    await solveAlone(page, stepAt(STEP));
+    await id(page, "back-to-lesson").click();
+  });
   await doTask(page, PREDICTED, async () => {
     // She predicts wrongly, looks at the solution, and then knows better.
     const step = stepAt(PREDICTED);

@@ -23,7 +23,7 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   await prepared(page, "sixth");
   assert.equal(await id(page, "variant").innerText(), "Variant 7");
   await comes(id(page, "application").getByText("gets errors"));
-  const telling = [...["all-tools", "situation", "heal"].map(css.testId), css.NODE_BODY, ".log-table"].join();
+  const telling = [...["open-laboratory", "situation", "heal"].map(css.testId), css.NODE_BODY, ".log-table"].join();
   assert.equal(await page.locator(telling).count(), 0);
   await page.keyboard.press("h");
   assert.equal((await lab(page).state()).links.length, 1, "a key has repaired the link");

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { assert, lab, violations } from "./harness.mjs";
 import { begin, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
-import { openSite } from "./tabs.mjs";
+import { openPage } from "./tabs.mjs";
 import { advance, comes, eventually, passUntil, sees, tick } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -33,7 +33,7 @@ async function waits(page) {
 }
 
 test("an attempt that misses gets a sentence, and another spelling passes", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "revisions", "the-past", { pause: false });
   await type(page, "put <b>k</b> 1");
   await says(page, "You wrote <b>k</b> = 1. This goal is still open: The value before");
@@ -51,7 +51,7 @@ test("an attempt that misses gets a sentence, and another spelling passes", asyn
 });
 
 test("a step that can no longer be solved says so, and leads back", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "reads", "snapshot", { pause: false });
   await type(page, "compaction 3");
   await says(page, "can no longer be solved. Revision 2 is compacted");
@@ -64,7 +64,7 @@ test("a step that can no longer be solved says so, and leads back", async (t) =>
 });
 
 test("time waits while the learner types a lease's number, unless told to run", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "leases", "keep-alive", { pause: false });
   await type(page, "lease grant 3");
   await waits(page);
@@ -79,7 +79,7 @@ test("time waits while the learner types a lease's number, unless told to run", 
 });
 
 test("time waits between the buttons of a write whose leader hears nothing", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "writes", "unknown", { pause: false });
   const press = (number) => id(page, "run-button").nth(number).click();
   await press(0);
@@ -96,7 +96,7 @@ test("time waits between the buttons of a write whose leader hears nothing", asy
 });
 
 test("a write that follows a mistyped condition does not run alone", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "transactions", "compare-and-swap", { pause: false });
   await type(page, "txn");
   await id(page, "terminal-input").fill('value("/seats") == "2"');
@@ -109,7 +109,7 @@ test("a write that follows a mistyped condition does not run alone", async (t) =
 });
 
 test("a write that the crash of its node ends has failed", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "writes", "unknown");
   const press = async (number, millis) => {
     await id(page, "run-button").nth(number).click();

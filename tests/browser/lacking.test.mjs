@@ -1,6 +1,7 @@
 // Tests browsers without a required feature. The page explains each missing feature in a sentence,
 // and says what still works.
 import { test } from "node:test";
+import { inMenu, storesIn } from "./controls.mjs";
 import { assert, browser, lab, leader, newTab, open, ready } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { blankTab } from "./tabs.mjs";
@@ -83,10 +84,7 @@ for (const [what, workers] of [
 ]) {
   test(`without ${what} the cluster runs in memory, and says so`, async (t) => {
     const page = await visit(t, { workers });
-    const storage = page.locator(css.storage("memory"));
-    await storage.waitFor();
-    await storage.locator("summary").click();
-    const sentence = await storage.locator("p").innerText();
+    const sentence = await inMenu(page, "unsaved", () => id(page, "unsaved-menu").innerText());
     assert.match(sentence, /disks are in memory and end with this page\. Everything else works\./);
     await ready(page);
     await elected(page);
@@ -122,9 +120,8 @@ test("a tab waits while the page before it still holds the data", async (t) => {
   }));
   await before.evaluate(() => window.release());
   await ready(page);
-  // Without the tools, the header names the storage only if the data is not saved.
-  await page.getByTestId("all-tools").click();
-  await page.locator(css.storage("browser")).waitFor();
+  await page.evaluate(() => (location.hash = "laboratory"));
+  await storesIn(page, "browser");
 });
 
 test("a browser that gives no more room stops the node that wanted it, in its words", async (t) => {
@@ -140,7 +137,7 @@ test("a browser that gives no more room stops the node that wanted it, in its wo
   }
   await comes(stopped);
   await page.keyboard.press(await stopped.getAttribute("data-node"));
-  await sees(id(page, "popover").getByText(/It stopped by itself: .*(quota|space|room)/i));
+  await sees(id(page, "popover").getByText(/It has stopped: .*(quota|space|room)/i));
   await session.send("Storage.overrideQuotaForOrigin", { origin });
   await page.keyboard.press("h");
   await eventually(page, "all run again", ({ nodes }) => nodes.every((node) => node.up));

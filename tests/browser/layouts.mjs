@@ -21,7 +21,7 @@ export const SMALL_WINDOWS = {
 };
 
 /// Buttons that exist only after an action. `actions.test.mjs` finds them in each layout.
-export const LATER = ["Start again", "Give it a vote", "stop"];
+export const LATER = ["Restart", "Promote", "stop"];
 
 const POD = /^(\/registry\/pods\/[^/]+\/)(.+)$/;
 

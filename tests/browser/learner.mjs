@@ -125,7 +125,7 @@ async function act(page, action, begun) {
   await page.keyboard.press("Escape");
   if (name === "heal") return page.keyboard.press("h");
   if (value >= FIRST_CLIENT) {
-    const label = { crash: "Crash", pause: "Pause", resume: "Continue" }[name];
+    const label = { crash: "Crash", pause: "Pause", resume: "Resume" }[name];
     await id(page, `client-${value}`).press("Enter");
     return id(page, `program-${value}`).getByRole("button", { name: label }).press("Enter");
   }

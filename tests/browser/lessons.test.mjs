@@ -2,6 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
+import { storesIn } from "./controls.mjs";
 import { assert, browser, open, ready, violations } from "./harness.mjs";
 import { begin, course, reach, solve, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
@@ -128,11 +129,11 @@ test("a lesson leaves the saved data to the laboratory", async (t) => {
   const page = await open(context, "#lesson=keys");
   await state(page, "ready").waitFor();
   const other = await open(context, "#laboratory");
-  await other.locator(css.storage("browser")).waitFor();
+  await storesIn(other, "browser");
   await other.close();
   await page.getByRole("link", { name: "Course", exact: true }).click();
-  await page.getByRole("link", { name: "Experiment" }).click();
-  await page.locator(css.storage("browser")).waitFor();
+  await Promise.all([page.waitForEvent("load"), page.getByRole("link", { name: "Experiment" }).click()]);
+  await storesIn(page, "browser");
   assert.equal(await id(page, "lesson").count(), 0);
 });
 

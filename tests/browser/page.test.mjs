@@ -1,5 +1,6 @@
 // Tests actions with the mouse and the keyboard, and their effects on the page.
 import { test } from "node:test";
+import { choose, inMenu, openEvents, openMenu, startOver, storesIn } from "./controls.mjs";
 import { assert, browser, lab, leader, open, ready } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { blankTab, openSite, visitor } from "./tabs.mjs";
@@ -120,8 +121,7 @@ test("a whole round by keys alone: elect, crash, cut, read, heal, step back, sha
 
 test("a learner joins by a click, is promoted by a key, and a voter is removed", async (t) => {
   const { page, rest } = await visitor(t);
-  await id(page, "tab-faults").click();
-  await id(page, "add-learner").click();
+  await choose(page, "add", "add-learner");
   await comes(node(page, 4).and(page.locator(css.role("learner"))));
   await eventually(page, "it has caught up", ({ nodes }) => nodes[3]?.applied === nodes[0].applied);
   await page.keyboard.press("4");
@@ -135,19 +135,23 @@ test("a learner joins by a click, is promoted by a key, and a voter is removed",
 
 test("a message is stopped on its way by clicking its dot", async (t) => {
   const { page } = await visitor(t);
-  await press(page, ",");
-  // The answer to the heartbeat that has arrived is then between the two nodes.
-  await advance(page, 5);
-  const [dot] = await dots(page);
+  // Time advances until a heartbeat is between two nodes.
+  await lab(page).act({ network: { delay_ms: 40 } });
+  let dot;
+  for (let step = 0; step < 20 && !dot; step += 1) {
+    await advance(page, 15);
+    [dot] = await dots(page);
+  }
   await page.mouse.click(dot.x, dot.y);
   const panel = id(page, "message-panel");
   const number = await panel.getAttribute("data-id");
   const listed = page.locator(css.message(number));
-  await sees(listed);
+  await inMenu(page, "speed", () => sees(listed));
   await id(page, "message-drop").click();
-  await sees(listed, "detached");
-  await sees(panel.getByText("It is no longer on the way"));
-  await sees(id(page, "feed").getByText("You drop a message."));
+  await inMenu(page, "speed", () => sees(listed, "detached"));
+  await sees(panel.getByText("It is no longer in flight"));
+  await sees((await openEvents(page)).getByText("You drop a message."));
+  await id(page, "events").blur();
   const { actions } = JSON.parse(await lab(page).save());
   assert.deepEqual(actions.at(-1)[1], { drop_message: number });
   await page.keyboard.press(" ");
@@ -174,7 +178,7 @@ test("a message is delayed by keys alone", async (t) => {
 });
 
 test("a crashed node and a reloaded page: the data is back from the browser's files", async (t) => {
-  const { page, rest } = await visitor(t);
+  const { page, rest } = await visitor(t, { isNewTab: true });
   await page.keyboard.press("t");
   await succeeds(page, "put kept forever");
   await page.locator(css.TITLE).click();
@@ -182,7 +186,7 @@ test("a crashed node and a reloaded page: the data is back from the browser's fi
   await page.keyboard.press("c");
   await comes(node(page, rest[0]).and(page.locator(css.condition("down"))));
   await page.reload();
-  await page.locator(css.storage("browser")).waitFor();
+  await storesIn(page, "browser");
   await elected(page);
   await eventually(page, "three stores alike", agree);
   await page.keyboard.press("t");
@@ -198,14 +202,14 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
   await page.keyboard.press(String(first));
   await page.keyboard.press("c");
   await comes(node(page, first).and(page.locator(css.condition("down"))));
-  await id(page, "experiment").click();
+  await openMenu(page, "share");
   const [download] = await Promise.all([page.waitForEvent("download"), id(page, "save").click()]);
   assert.match(download.suggestedFilename(), /^coracle-\d+\.json$/);
   const [hash, { time_ms: time }] = [await lab(page).trace_hash(), await lab(page).state()];
 
   const other = await openSite(t, "#laboratory");
-  await id(other, "experiment").click();
-  const button = other.locator("label", { hasText: "Load" });
+  await openMenu(other, "share");
+  const button = other.locator("label", { hasText: "Open a file" });
   const [chooser] = await Promise.all([other.waitForEvent("filechooser"), button.click()]);
   await chooser.setFiles(await download.path());
   // The page pauses time when it has read the file.
@@ -216,13 +220,10 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
   assert.equal(await lab(other).trace_hash(), hash);
   await sees(other.locator(css.PAUSED));
 
-  await other.locator("[data-testid=experiment]").click();
-  await id(other, "seed-input").fill("7");
-  await id(other, "node-count").selectOption("5");
-  await id(other, "restart-same").click();
+  await startOver(other, 5, "7");
   await id(other, "consent-yes").click();
   await comes(node(other, 5).and(other.locator(css.condition("up"))));
-  assert.equal(await id(other, "seed").innerText(), "7");
+  assert.equal(await inMenu(other, "settings", () => id(other, "seed-input").inputValue()), "7");
 });
 
 test("the terminal streams a watch from the past until it is stopped", async (t) => {
@@ -268,7 +269,7 @@ test("a second tab says that it is one, and takes over by a click", async (t) =>
   await id(second, "take-over-banner").waitFor();
   await id(second, "take-over").click();
   await id(first, "fatal").waitFor();
-  await second.locator(css.storage("browser")).waitFor();
+  await storesIn(second, "browser");
   await eventually(second, "a leader", leader);
   await assert.rejects(lab(first).state(), /Another tab now uses the data/);
 });

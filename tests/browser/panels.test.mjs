@@ -1,5 +1,6 @@
 // Tests the panels that compare the logs and the keys of the nodes.
 import { test } from "node:test";
+import { choose, openEvents, showView } from "./controls.mjs";
 import { assert, lab, ready, violations } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { openSite, visitor } from "./tabs.mjs";
@@ -68,7 +69,7 @@ test("a snapshot stands for the entries that it replaced, and a finger explains 
 
 test("keys are compared between nodes, at any revision, with their leases and watches", async (t) => {
   const { page, first, rest } = await visitor(t, { viewport });
-  await id(page, "tab-keys").click();
+  await showView(page, "keys");
   const coracle = lab(page);
   await coracle.exec("put /colour blue");
   const lease = (await coracle.exec("lease grant 60")).stdout.split(" ")[1];
@@ -86,9 +87,13 @@ test("keys are compared between nodes, at any revision, with their leases and wa
   assert.equal(await old.count(), 1, "one node has old data");
   await old.hover();
   await sees(id(page, "key-about").getByText(`Node ${first} has the value "blue" for "/colour"`));
-  await sees(id(page, "leases").getByText(`${lease}: `));
-  await sees(id(page, "watches").getByText("Client 11 watches"));
   assert.deepEqual(await violations(page), []);
+  await showView(page, "leases");
+  await sees(id(page, "picture-leases").getByText(lease.replace(/^0+/, "")));
+  await showView(page, "watchers");
+  await sees(id(page, "picture-watchers").locator(".watcher").filter({ hasText: "/c" }));
+  await showView(page, "keys");
+  await comes(old.first());
 
   // There is no difference at the previous revision. The arrow keys select the key with the lease.
   await id(page, "keys-revision").focus();
@@ -105,7 +110,8 @@ test("keys are compared between nodes, at any revision, with their leases and wa
 test("a command tells who answered it, and its way through the cluster can be followed", async (t) => {
   const { page, first, rest } = await visitor(t, { viewport });
   await succeeds(page, "put /a 1", rest[0]);
-  await id(page, "follow").getByText(new RegExp(`^node ${rest[0]} · \\d+ ms$`)).click();
+  await id(page, "follow").click();
+  await sees(id(page, "command-summary").getByText(new RegExp(`^node ${rest[0]} · \\d+ ms$`)));
   const panel = id(page, "command-panel");
   for (const step of [
     `Node ${rest[0]} passes it on to the leader, node ${first}.`,
@@ -145,10 +151,10 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   await word.hover();
   const { y, height } = await explanation.boundingBox();
   assert.ok(y + height < (await node(page, 1).boundingBox()).y);
-  await page.locator(css.NODE_FACTS).first().hover();
+  await page.locator(css.NODE_ROLE).first().hover();
   await sees(explanation, "hidden");
   // The list of events also explains words.
-  await id(page, "feed").locator("[data-word=leader]").first().hover();
+  await (await openEvents(page)).locator("[data-word=leader]").first().hover();
   await sees(explanation.getByText("The leader is the one node"));
 
   const phone = await openSite(t, "#laboratory", {
@@ -156,19 +162,18 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   });
   await lab(phone).until({ state: { nodes: [{ role: "leader" }] } });
   await settled(phone);
-  await id(phone, "situation").locator("[data-word=leader]").tap();
-  await sees(id(phone, "explanation").getByText("The leader is the one node"));
+  await id(phone, "situation").locator("[data-word=term]").tap();
+  await sees(id(phone, "explanation").getByText("A term is the time of one leader"));
   assert.equal(await overflow(phone), 0);
 });
 
 test("a link shows the moment in another browser, and the Back button returns to it", async (t) => {
-  const { page } = await visitor(t);
+  const { page } = await visitor(t, { isNewTab: true });
   const coracle = lab(page);
   await coracle.start({ storage: "memory", seed: "9" });
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
   await succeeds(page, "put /a 1");
-  await id(page, "experiment").click();
-  await id(page, "copy-link").click();
+  await choose(page, "share", "copy-link");
   await id(page, "notice").first().waitFor();
   const link = page.url();
   assert.match(link, /#run=[\w-]+$/);
@@ -176,7 +181,7 @@ test("a link shows the moment in another browser, and the Back button returns to
   const [hash, { time_ms: time }] = [await coracle.trace_hash(), await coracle.state()];
   await coracle.act({ crash: 1 });
   await advance(page, 3_000);
-  await id(page, "copy-link").click();
+  await choose(page, "share", "copy-link");
   await page.waitForFunction((link) => location.href !== link, link);
 
   const isThere = async (at) => {
@@ -227,12 +232,12 @@ test("the timeline leads back to an event, and the run goes on differently from 
     await press(page, "[");
   }
   await sees(isUp);
-  await sees(id(page, "timeline").getByText("You are looking at an earlier moment."));
+  await sees(id(page, "past").getByText("In the past"));
   assert.equal((await lab(page).state()).nodes[first - 1].up, false, "the cluster itself stays");
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("p");
-  await sees(id(page, "notice").getByText("cannot be changed"));
-  await id(page, "to-now").click();
+  await sees(id(page, "notice").getByText("cannot change the past"));
+  await choose(page, "past", "to-now");
   await sees(isUp, "detached");
 
   // Goes back with the mouse, to a moment long before the crash.
@@ -240,8 +245,8 @@ test("the timeline leads back to an event, and the run goes on differently from 
   const share = (beforeCrash / 2 - Number(begin)) / (Number(end) - Number(begin));
   const track = await range.boundingBox();
   await page.mouse.click(track.x + track.width * share, track.y + track.height / 2);
-  await id(page, "continue-here").click();
-  await sees(id(page, "continue-here"), "detached");
+  await choose(page, "past", "continue-here");
+  await sees(id(page, "past"), "detached");
   await lab(page).until({ state: { nodes: [{ id: first, up: true }] } });
   await succeeds(page, "put /b 1");
   assert.equal(await overflow(page), 0);

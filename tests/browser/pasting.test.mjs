@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { assert } from "./harness.mjs";
 import { begin } from "./learner.mjs";
 import * as css from "./selectors.mjs";
-import { openSite } from "./tabs.mjs";
+import { openPage, openSite } from "./tabs.mjs";
 import { comes, sees } from "./time.mjs";
 import { id, type } from "./visitor.mjs";
 
@@ -43,7 +43,7 @@ test("pasted commands run one after the other, or not at all", async (t) => {
 });
 
 test("a line that is typed before the page is drawn again starts empty", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "keys", "no-folders");
   // The page cannot draw while this script runs.
   await id(page, "terminal-input").evaluate((field) => {
@@ -58,7 +58,7 @@ test("a line that is typed before the page is drawn again starts empty", async (
 });
 
 test("a runbook's variables, substitutions and pipes work", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "keys", "no-folders");
   const runs = async (text, printed) => {
     await id(page, "terminal-input").fill(`${text}\n`);

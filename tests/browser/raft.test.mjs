@@ -4,7 +4,7 @@ import { assert, lab, ready, violations } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
 import { begin, reach } from "./learner.mjs";
 import * as css from "./selectors.mjs";
-import { openSite, visitor } from "./tabs.mjs";
+import { openPage, openSite, visitor } from "./tabs.mjs";
 import { sees } from "./time.mjs";
 import { elected, id, node, press } from "./visitor.mjs";
 
@@ -42,7 +42,7 @@ test("the story goes forward and back, and recovers from the reader's fault", as
 });
 
 test("a challenge is solved with the keyboard, has a link, and fails with its rule", async (t) => {
-  const page = await openSite(t, "#lesson=challenges&step=stale-leader", QUICK);
+  const page = await openPage(t, "#lesson=challenges&step=stale-leader", QUICK);
   await is(page, "stale-leader");
   await press(page, "h");
   await sees(id(page, "notice").getByText("only its moves"));
@@ -70,7 +70,7 @@ test("a challenge is solved with the keyboard, has a link, and fails with its ru
 });
 
 test("the table of logs shows terms, and what the leader knows of a node that is down", async (t) => {
-  const page = await openSite(t, "#course");
+  const page = await openPage(t, "#course");
   await begin(page, "raft-logs", "missing-entries");
   const { last, entries } = await lab(page).log({ node: 1 });
   const variables = await id(page, "grid-1").locator(".variable").allInnerTexts();
@@ -80,7 +80,7 @@ test("the table of logs shows terms, and what the leader knows of a node that is
 });
 
 test("disks that shrink or vanish get a sentence and a new cluster", async (t) => {
-  const { page } = await visitor(t);
+  const { page } = await visitor(t, { isNewTab: true });
   // A page of the same origin. Without an icon, the browser would request /favicon.ico.
   const blank = { contentType: "text/html", body: '<link rel="icon" href="data:,">' };
   await page.route("**/blank", (route) => route.fulfill(blank));

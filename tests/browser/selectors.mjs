@@ -23,7 +23,6 @@ export const RING = ".ring";
 export const NODE = ".node";
 export const NODE_BODY = ".node-body";
 export const NODE_NUMBER = ".node-number";
-export const NODE_FACTS = ".node-facts";
 export const NODE_ROLE = ".node-role";
 export const LINK_TARGET = ".link-hit";
 export const MESSAGE_LABEL = ".tag";
@@ -35,6 +34,7 @@ export const condition = (name) => `[data-condition=${name}]`;
 export const nodeWithRole = (name) => `[data-testid^=node-]${role(name)}`;
 export const ofNode = (number) => `[data-node="${number}"]`;
 export const message = (number) => `${testId("message")}[data-id="${number}"]`;
+export const scenarioStop = (number) => `${testId("guide")}[data-state=stopped][data-stop="${number}"]`;
 
 // The other pictures.
 export const PICTURES = ".pictures";
@@ -76,5 +76,5 @@ export const step = (name, state) => `[data-step="${name}"]${state ? `[data-stat
 /// The selectors that functions in the page need, as an argument for `page.evaluate`.
 export const inPage = {
   STAGE, TERMINAL, RING, NODE, NODE_BODY, IDEAS, DIAGRAM_DRAWING, LESSON_PANE, LESSON_TITLE, PREDICTION,
-  FEEDBACK, NODE_FACTS, KEY_ROW, COMMAND, MESSAGE_LABEL, LOG_ENTRY,
+  FEEDBACK, NODE_ROLE, KEY_ROW, COMMAND, MESSAGE_LABEL, LOG_ENTRY,
 };

@@ -1,17 +1,18 @@
 // Tests what single steps show, and how they start. `course.mjs` checks the layout of all steps.
 import { test } from "node:test";
+import { choose, chooseSpeed, showView } from "./controls.mjs";
 import { assert, inTime, lab } from "./harness.mjs";
 import { LAYOUTS, arrange, hidden } from "./layouts.mjs";
 import { begin, prepared, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
-import { openSite } from "./tabs.mjs";
+import { openPage, openSite } from "./tabs.mjs";
 import { advance, comes, sees, settled, withoutEngine } from "./time.mjs";
 import { id, succeeds } from "./visitor.mjs";
 
 const viewport = LAYOUTS.laptop;
 
-test("the first step has at most 15 controls, and one of them opens all tools", async (t) => {
-  const page = await openSite(t, "#lesson=keys", { viewport });
+test("the first step has at most 15 controls, and one of them opens the laboratory", async (t) => {
+  const page = await openPage(t, "#lesson=keys", { viewport });
   await sees(state(page, "ready"));
   const controls = page.locator(
     "a, button, input, textarea, select, summary, [role=button], [tabindex='0']");
@@ -19,10 +20,10 @@ test("the first step has at most 15 controls, and one of them opens all tools", 
     controls.evaluateAll((all) => all.filter((it) => it.checkVisibility()).length);
   assert.ok((await count()) <= 15, `${await count()} controls`);
   await id(page, "terminal-input").fill("put half");
-  await id(page, "all-tools").click();
-  for (const tool of ["tab-faults", "timeline", "feed", "show-leases", "clock"])
+  await id(page, "open-laboratory").click();
+  for (const tool of ["network", "timeline", "events", "view-leases", "clock"])
     await sees(id(page, tool));
-  await id(page, "all-tools").click();
+  await id(page, "back-to-lesson").click();
   await sees(id(page, "timeline"), "detached");
   assert.equal(await id(page, "terminal-input").inputValue(), "put half");
 });
@@ -53,17 +54,17 @@ test("above a phone's keyboard, the picture, the goal and the input are visible"
 });
 
 test("a step begins without the state of the one before", async (t) => {
-  const page = await openSite(t, "#course", { viewport });
+  const page = await openPage(t, "#course", { viewport });
   await begin(page, "revisions", "one-counter");
   await id(page, "choice").first().check();
   await succeeds(page, "put left over", 2);
   await id(page, "terminal-input").fill("get half");
-  await id(page, "all-tools").click();
-  await id(page, "show-leases").click();
-  await id(page, "speed-4").click();
+  await id(page, "open-laboratory").click();
+  await showView(page, "leases");
+  await chooseSpeed(page, "4");
   await id(page, "node-1").click();
   await id(page, "action-crash").click();
-  await id(page, "next").click();
+  await page.evaluate(() => (location.hash = "lesson=revisions&step=one-transaction"));
   await page.locator(css.step("one-transaction", "ready")).waitFor();
   await settled(page);
   assert.deepEqual(
@@ -71,7 +72,7 @@ test("a step begins without the state of the one before", async (t) => {
     ["", ""],
   );
   const left =
-    "[data-testid=run], [data-testid=popover], :checked[type=radio], .time, .picture-leases";
+    "[data-testid=run], [data-testid=popover], :checked[type=radio], .time, .time-bar, .picture-leases";
   assert.equal(await page.locator(left).count(), 0);
   assert.doesNotMatch(await id(page, "pictures").innerText(), /left/);
 
@@ -89,7 +90,7 @@ test("a step begins without the state of the one before", async (t) => {
 });
 
 test("a step takes no command before it is prepared, and shortcuts after a choice", async (t) => {
-  const page = await openSite(t, "#course", { viewport });
+  const page = await openPage(t, "#course", { viewport });
   await withoutEngine(page, async () => {
     await page.evaluate(() => (location.hash = "lesson=operations&step=quota"));
     await page.locator(css.step("quota", "preparing")).waitFor();
@@ -111,9 +112,8 @@ test("a link from a lesson opens its step at that moment, and the lesson stays",
   await sees(state(page, "ready"));
   await succeeds(page, "put /services/db/1 mine");
   await lab(page).pause();
-  await id(page, "all-tools").click();
-  await id(page, "experiment").click();
-  await id(page, "copy-link").click();
+  await id(page, "open-laboratory").click();
+  await choose(page, "share", "copy-link");
   await page.waitForURL(/#run=[\w-]+&lesson=keys&step=prefixes$/);
   assert.equal(await id(page, "run").count(), 1);
   const hash = await lab(page).trace_hash();
@@ -127,13 +127,14 @@ test("a link from a lesson opens its step at that moment, and the lesson stays",
   await id(other, "pause").click();
   await succeeds(other, "get /services/api/ --prefix");
   await comes(state(other, "done"));
+  await id(page, "back-to-lesson").click();
   await id(page, "next").click();
   await page.locator(css.step("ranges", "ready")).waitFor();
   assert.equal(await id(page, "run").count(), 0);
 });
 
 test("a phone shows three entries of five logs, and the IDs of leases", async (t) => {
-  const page = await openSite(t, "#course", { viewport: LAYOUTS.phone, hasTouch: true, isMobile: true });
+  const page = await openPage(t, "#course", { viewport: LAYOUTS.phone, hasTouch: true, isMobile: true });
   for (const step of ["old-log", "conflict"]) {
     await begin(page, "raft-logs", step);
     for (const node of [1, 2, 3, 4, 5])
@@ -148,7 +149,7 @@ test("a phone shows three entries of five logs, and the IDs of leases", async (t
 });
 
 test("a key that was deleted long ago is not shown as not written yet", async (t) => {
-  const page = await openSite(t, "#course", { viewport });
+  const page = await openPage(t, "#course", { viewport });
   await begin(page, "keys", "no-folders");
   await succeeds(page, "put /a 1");
   await sees(page.locator(`${css.KEY_ROW}:not(.is-expected)`));
@@ -159,7 +160,7 @@ test("a key that was deleted long ago is not shown as not written yet", async (t
 });
 
 test("the operations of a transaction stay inside their branches", async (t) => {
-  const page = await openSite(t, "#course", { viewport });
+  const page = await openPage(t, "#course", { viewport });
   await begin(page, "kubernetes", "conflict");
   await id(page, "run-button").first().click();
   await comes(page.locator(".branch.is-taken"));

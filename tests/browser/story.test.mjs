@@ -1,10 +1,11 @@
 // What the page shows without waiting for its nodes: the first picture, the recorded story, and "Undo".
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
+import { choose } from "./controls.mjs";
 import { assert, browser, lab, newTab, ready } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
 import * as css from "./selectors.mjs";
-import { openSite } from "./tabs.mjs";
+import { openPage } from "./tabs.mjs";
 import { sees, settled, withoutEngine } from "./time.mjs";
 import { elected, id, node, succeeds } from "./visitor.mjs";
 
@@ -47,7 +48,7 @@ for (const name of ["laptop", "phone"]) {
       assert.ok(distance < 4, `${parts[index]} has moved by ${distance} px`);
     }
     assert.equal(await page.locator(css.STORY_TEXT).innerText(), text);
-    assert.equal(await drawn(page), "you put x=1 OK 1");
+    assert.equal(await drawn(page), "you put x=1 OK 1 x = 1");
     assert.deepEqual(await page.locator(".entry-label").allInnerTexts(), ["x=1"]);
     assert.equal(await page.locator(".node-crown, .node-track").count(), 0);
   });
@@ -68,7 +69,7 @@ test("the front page begins with its own words, leads to the course, and has no 
 });
 
 test("stops and moments need no nodes, and a crash waits until they have caught up", async (t) => {
-  const page = await openSite(t, "#lesson=raft&step=majority-commits", QUICK);
+  const page = await openPage(t, "#lesson=raft&step=majority-commits", QUICK);
   await settled(page);
   await withoutEngine(page, async () => {
     await id(page, "back").click();
@@ -96,7 +97,7 @@ test("stops and moments need no nodes, and a crash waits until they have caught 
 });
 
 test("the nodes take over from the recording without a change of the picture", async (t) => {
-  const page = await openSite(t, "#lesson=raft&step=commit");
+  const page = await openPage(t, "#lesson=raft&step=commit");
   await is(page, "commit");
   const logsAndNodes = () => page.locator(`${css.LOGS} tr, ${css.NODE}`).allTextContents();
   const recorded = await logsAndNodes();
@@ -109,25 +110,24 @@ test("the nodes take over from the recording without a change of the picture", a
 });
 
 test("the laboratory's actions end at the story, whose tools wait for the nodes", async (t) => {
-  const page = await openSite(t, "#laboratory", QUICK);
+  const page = await openPage(t, "#laboratory", QUICK);
   await elected(page);
-  await id(page, "tab-faults").click();
-  await id(page, "preset-rolling").click();
+  await choose(page, "scenarios", "preset-rolling");
   await page.evaluate(() => (location.hash = "lesson=raft&step=election"));
   await is(page, "election");
   await sees(page.locator(".story[data-state=ready]"));
   await id(page, "scrubber").fill("20");
   await withoutEngine(page, async () => {
-    await id(page, "all-tools").click();
-    await is(page, "election", "catching-up");
-    assert.equal(await page.locator(":is(#terminal-input, [data-testid=save]):disabled").count(), 2);
+    await id(page, "open-laboratory").click();
+    await page.locator(css.step("election", "catching-up")).waitFor({ state: "attached" });
+    assert.equal(await page.locator(":is(#terminal-input, [data-testid=share]):disabled").count(), 2);
   });
   await sees(page.locator("#terminal-input:enabled"));
   await sees(node(page, 1).getByText("candidate"));
 });
 
 test("a teacher's story says that it waits, and loses no click meanwhile", async (t) => {
-  const page = await openSite(t, "#course", QUICK);
+  const page = await openPage(t, "#course", QUICK);
   const buffer = await readFile(new URL("../../www/lessons/en/02-raft.md", import.meta.url));
   await id(page, "lesson-file").setInputFiles({ name: "story.md", mimeType: "text/markdown", buffer });
   await is(page, "one-copy");
@@ -146,7 +146,7 @@ test("a teacher's story says that it waits, and loses no click meanwhile", async
 });
 
 test("a challenge is played on its nodes, and Undo shows the earlier turn at once", async (t) => {
-  const page = await openSite(t, "#lesson=challenges&step=elect-three", QUICK);
+  const page = await openPage(t, "#lesson=challenges&step=elect-three", QUICK);
   const pick = async (move, number) => {
     await node(page, number).locator(css.NODE_BODY).click();
     await id(page, `pick-${move}-${number}`).click();
@@ -172,17 +172,17 @@ test("a challenge is played on its nodes, and Undo shows the earlier turn at onc
   await is(page, "elect-three", "done");
 });
 
-test("the laboratory opens without its tools, and remembers that they were opened", async (t) => {
-  const page = await openSite(t, "#laboratory", { isNewcomer: true });
-  const controls = await page.locator(":is(main, .dock) :is(button, input, textarea, select):visible").all();
-  const names = await Promise.all(controls.map((it) => it.getAttribute("data-testid")));
-  assert.deepEqual(names, ["terminal-input", "terminal-node", "dock-key", "dock-value", "write", "read", "dock-node",
-    "split", "heal", "pause", "step-message", "speed-0.25", "speed-1", "speed-4"]);
+test("the laboratory opens with its menus closed, and its terminal wraps no table", async (t) => {
+  const page = await openPage(t, "#laboratory");
+  const controls = page.locator(":is(main, .time-bar) :is(button, input, textarea, select)[data-testid]:visible");
+  assert.deepEqual(await controls.evaluateAll((all) => all.map((it) => it.dataset.testid)), [
+    "partition", "heal-network", "network", "remove-node", "add",
+    "view-logs", "view-diagram", "view-keys", "view-leases", "more-views",
+    "client-key", "client-value", "write", "read", "read-options", "more-requests",
+    "terminal-size", "terminal-input", "terminal-node",
+    "step-back", "pause", "step-event", "speed", "timeline-range", "events",
+  ]);
   await sees(id(page, "clock"));
-  await id(page, "all-tools").click();
-  await page.reload();
-  await ready(page);
-  await sees(id(page, "tab-faults"));
 
   await elected(page);
   const table = await succeeds(page, "endpoint status --cluster -w table");

@@ -1,16 +1,19 @@
-// Gives each test a clean tab in a browser that all tests of its file share.
+// Gives each test a clean page in a browser that all tests of its file share.
 //
-// Most of the cost of opening the site is launching processes, and downloading and compiling its
-// WebAssembly. A host page keeps the renderer process and the compiled module alive, and opens each
-// test's tab as a popup in that process. The tab has its own document, history, emulation and
-// routes, so only the origin's storage needs a reset.
+// Most tests share one loaded page, which discards its state on the event `coracle-reset`.
+//
+// The others get a new tab. Most of the cost of opening the site is launching processes, and
+// downloading and compiling its WebAssembly. A host page keeps the renderer process and the compiled
+// module alive, and opens each tab as a popup in that process. The tab has its own document, history,
+// emulation and routes, so only the origin's storage needs a reset.
 //
 // A test of loading or of service workers, or with several tabs of one user, needs `browser` in
 // `harness.mjs` instead.
 import { after } from "node:test";
 import {
-  VIEWPORT, assert, browser, collectErrors, inTime, lab, launch, leader, newTab, prepare, rememberTools, visit,
+  VIEWPORT, assert, browser, collectErrors, inTime, lab, launch, leader, newTab, prepare, visit,
 } from "./harness.mjs";
+import { settled } from "./time.mjs";
 import { elected, numbersBut } from "./visitor.mjs";
 
 const { CORACLE_URL, CORACLE_SCREENSHOTS } = process.env;
@@ -22,7 +25,7 @@ const HOST_PAGE = '<!doctype html><link rel="icon" href="data:,">';
 const TINY_WINDOW = CORACLE_SCREENSHOTS ? {} : { viewport: null, args: ["--window-size=16,16"] };
 
 /// The shared browser: its `context`, its `host` page and `close`; the `test` that has its tab, and
-/// the `otherOrigins` that this test has visited; and the page that `openCluster` has `loaded`.
+/// the `otherOrigins` that this test has visited; and the `loaded` page that tests share.
 let shared;
 after(discard);
 
@@ -119,7 +122,7 @@ function reserve(t, release, expected) {
 const resetAndCheck = (checkErrors) => reset().finally(checkErrors);
 
 async function sharedTab(options) {
-  const { viewport = VIEWPORT, isNewcomer, usesWheel, permissions, ...media } = options;
+  const { viewport = VIEWPORT, usesWheel, permissions, ...media } = options;
   const { context, host, otherOrigins } = shared;
   const [page] = await Promise.all([context.waitForEvent("page"), host.evaluate(() => void window.open())]);
   page.on("framenavigated", (frame) => {
@@ -138,24 +141,23 @@ async function sharedTab(options) {
   await page.emulateMedia(media);
   await reuseProgram(page);
   if (permissions) await context.grantPermissions(permissions);
-  if (!isNewcomer) await rememberTools(page);
   return page;
 }
 
 /// A tab in a new context of the shared browser, with its own storage and renderer process.
-async function isolatedTab(t, { isNewcomer, ...options }, expected) {
+async function isolatedTab(t, options, expected) {
   const context = await shared.context.browser().newContext({ viewport: VIEWPORT, serviceWorkers: "block", ...options });
   const checkErrors = collectErrors(context, expected);
   t.after(() => context.close().finally(checkErrors));
   await prepare(context);
-  if (!isNewcomer) await rememberTools(context);
   return context.newPage();
 }
 
+/// The options that can change in a loaded page.
+const PAGE_OPTIONS = ["viewport", "colorScheme", "forcedColors", "reducedMotion"];
 /// The options that apply to a single tab. Playwright sets the others for a whole context.
-const TAB_OPTIONS = [
-  "viewport", "isNewcomer", "usesWheel", "permissions", "colorScheme", "forcedColors", "reducedMotion",
-];
+const TAB_OPTIONS = [...PAGE_OPTIONS, "usesWheel", "permissions"];
+const hasOnly = (options, names) => Object.keys(options).every((name) => names.includes(name));
 
 /// Opens an empty tab with empty storage, and closes it when the test ends. Each tab of a test is
 /// a different user. `options` and `expected` are those of `browser`. Pass `usesWheel` to scroll with
@@ -163,7 +165,7 @@ const TAB_OPTIONS = [
 export async function blankTab(t, options = {}, expected = undefined) {
   if (options.realTime) return newTab(await browser(t, options, expected));
   await ensureBrowser(t);
-  const canShare = !shared.test && Object.keys(options).every((name) => TAB_OPTIONS.includes(name));
+  const canShare = !shared.test && hasOnly(options, TAB_OPTIONS);
   if (!canShare) return isolatedTab(t, options, expected);
   if (shared.loaded) await reset();
   reserve(t, resetAndCheck, expected);
@@ -177,39 +179,79 @@ export async function openSite(t, path = "", options = {}) {
   return page;
 }
 
-/// A page with a new in-memory cluster, for a test that only calls `window.coracle`. Consecutive
-/// tests get the same loaded page, unless one has failed. They must not click, type or navigate.
-export async function openCluster(t, settings = {}) {
-  await ensureBrowser(t);
-  assert.equal(shared.test, undefined, "a cluster must be the first tab of its test");
+/// Reserves the shared page for a test, and loads it if necessary. A test that fails or leaves the
+/// document does not pass it on.
+async function loadedPage(t) {
   reserve(t, async (checkErrors) => {
-    if (!t.passed) return resetAndCheck(checkErrors);
-    // If a check fails, the reservation remains, and the next test discards the browser.
-    const use = await shared.loaded.evaluate(() => ({ url: location.href, hadInput: window.hadInput }));
+    const isIntact = t.passed && (await shared.loaded.evaluate(() => window.isShared));
+    if (!isIntact) return resetAndCheck(checkErrors);
+    // If the check fails, the reservation remains, and the next test discards the browser.
     checkErrors();
-    assert.deepEqual(use, { url: CORACLE_URL, hadInput: false }, "the test has changed the shared page");
     shared.test = undefined;
   });
   if (!shared.loaded) {
     const page = await sharedTab({});
-    await visit(page);
-    await page.evaluate(() => {
-      window.hadInput = false;
-      for (const type of ["pointerdown", "keydown", "input"]) addEventListener(type, () => (window.hadInput = true), true);
-    });
+    await visit(page, "#course");
+    await page.evaluate(() => (window.isShared = true));
     shared.loaded = page;
   }
-  const coracle = lab(shared.loaded);
+  return shared.loaded;
+}
+
+/// Runs in the shared page: forgets the preferences and the state, and shows a place of the site.
+function forget(place) {
+  localStorage.clear();
+  for (const name of ["theme", "projector", "embed"]) document.documentElement.removeAttribute(`data-${name}`);
+  history.replaceState(null, "", location.pathname + place);
+  scrollTo(0, 0);
+  dispatchEvent(new Event("coracle-reset"));
+}
+
+/// The shared page at a place that has no cluster of its own, with a new paused one in memory.
+async function resetPage(t, place, { viewport = VIEWPORT, ...media }, settings = {}) {
+  const page = await loadedPage(t);
+  page.layout = undefined;
+  await Promise.all([
+    page.cdp.send("Emulation.setTouchEmulationEnabled", { enabled: false }),
+    page.setViewportSize(viewport),
+    page.emulateMedia({ colorScheme: "light", forcedColors: "none", reducedMotion: "no-preference", ...media }),
+    page.mouse.move(0, 0),
+  ]);
+  await page.evaluate(forget, place);
+  const coracle = lab(page);
   await coracle.pause();
   await coracle.start({ storage: "memory", ...settings });
   const { actions } = JSON.parse(await coracle.save());
   assert.deepEqual([actions, (await coracle.state()).time_ms], [[], 0], "the cluster is not new");
-  return shared.loaded;
+  return page;
+}
+
+/// The shared page with a new paused cluster, for a test that only calls `window.coracle`.
+export async function openCluster(t, settings = {}) {
+  await ensureBrowser(t);
+  assert.equal(shared.test, undefined, "a cluster must be the first tab of its test");
+  return resetPage(t, "", {}, settings);
+}
+
+/// Shows "#laboratory", "#course" or a lesson in the shared page, whose cluster is in memory. The test
+/// must not add routes, listeners, styles or init scripts: use `openSite` for that, and for tests of
+/// loading or storage. A second page of a test, or one with other options, is a new tab.
+export async function openPage(t, place, options = {}) {
+  await ensureBrowser(t);
+  if (shared.test || !hasOnly(options, PAGE_OPTIONS)) return openSite(t, place, options);
+  const isLesson = place.startsWith("#lesson=");
+  const page = await resetPage(t, isLesson ? "#course" : place, options);
+  // As after loading, time is not paused, although its clock stands still.
+  await lab(page).play();
+  if (isLesson) await page.evaluate((place) => (location.hash = place), place);
+  await settled(page);
+  return page;
 }
 
 /// Opens the laboratory, and pauses it with a leader. Returns the page, the leader and the rest.
-export async function visitor(t, options = {}) {
-  const page = await openSite(t, "#laboratory", options);
+/// With `isNewTab`, the page is loaded for this test, and saves its cluster in the browser.
+export async function visitor(t, { isNewTab, ...options } = {}) {
+  const page = await (isNewTab ? openSite : openPage)(t, "#laboratory", options);
   const state = await elected(page);
   return { page, first: leader(state).id, rest: numbersBut(state, leader(state).id) };
 }

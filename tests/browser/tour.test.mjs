@@ -73,7 +73,7 @@ for (const name of ["laptop", "phone"]) {
     const { width, height } = await id(page, "pictures").boundingBox();
     assert.ok(width * height >= (LAYOUTS[name].width * LAYOUTS[name].height) / 2);
     await page.getByRole("link", { name: "Open the laboratory" }).click();
-    await id(page, "tab-faults").waitFor();
+    await id(page, "timeline").waitFor();
     assert.equal((await lab(page).keys()).count, 1);
   });
 }
@@ -106,7 +106,7 @@ test("only a link to the laboratory draws its tools while the page loads", async
   const page = await blankTab(t);
   await page.addInitScript(() => {
     new MutationObserver(() => {
-      window.hadTools ||= document.querySelector(".has-tools") !== null;
+      window.hadTools ||= document.querySelector(".is-laboratory") !== null;
     }).observe(document, { subtree: true, attributes: true, childList: true });
   });
   for (const path of ["", "#course", "#lesson=keys&step=first-key", "#laboratory"]) {
@@ -129,10 +129,14 @@ test("no page scrolls beyond its content", async (t) => {
 });
 
 test("the front page of a phone says that its data is not saved", async (t) => {
-  const page = await openSite(t, "", { viewport: { width: 390, height: 664 } });
-  await page.evaluate(() => window.coracle.start({ storage: "memory" }));
-  await sees(id(page, "storage").getByText("Data: in memory"));
-  const wanted = [["[data-testid=storage] summary"], [".ways a"], [css.NODE_BODY]];
+  const page = await blankTab(t, { viewport: { width: 390, height: 664 } });
+  await page.route("**/worker.js", async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, body: `delete StorageManager.prototype.getDirectory;\n${await response.text()}` });
+  });
+  await visit(page);
+  await sees(id(page, "unsaved").getByText("Not saved"));
+  const wanted = [[css.testId("unsaved")], [".ways a"], [css.NODE_BODY]];
   assert.deepEqual(await hidden(page, wanted), []);
 });
 

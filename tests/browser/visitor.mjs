@@ -50,18 +50,16 @@ export async function succeeds(page, line, number) {
   return text;
 }
 
-/// Drags from one node to another with the mouse, which cuts or mends the link.
-export async function drag(page, from, to) {
-  const middle = async (number) => {
-    const box = await node(page, number).locator(css.NODE_BODY).boundingBox();
-    return [box.x + box.width / 2, box.y + box.height / 2];
-  };
-  const [start, end] = [await middle(from), await middle(to)];
-  await page.mouse.move(...start);
+/// Moves the mouse from one point to another with its button down.
+export async function draw(page, start, end) {
+  await page.mouse.move(start.x, start.y);
   await page.mouse.down();
-  await page.mouse.move(...end, { steps: 8 });
+  await page.mouse.move(end.x, end.y, { steps: 8 });
   await page.mouse.up();
 }
+
+/// Drags from one node to another with the mouse, which cuts or mends the link.
+export const drag = async (page, from, to) => draw(page, await place(page, from), await place(page, to));
 
 /// The centre and the radius of a node in the window.
 export async function place(page, number) {
@@ -71,11 +69,15 @@ export async function place(page, number) {
 
 /// Drags from one node to another with a finger.
 export async function swipe(page, from, to) {
+  await node(page, from).scrollIntoViewIfNeeded();
+  await drawByTouch(page, await place(page, from), await place(page, to));
+}
+
+/// Moves a finger from one point to another.
+export async function drawByTouch(page, start, end) {
   const session = await page.context().newCDPSession(page);
   const touch = (type, touchPoints) =>
     session.send("Input.dispatchTouchEvent", { type, touchPoints });
-  await node(page, from).scrollIntoViewIfNeeded();
-  const [start, end] = [await place(page, from), await place(page, to)];
   await touch("touchStart", [start]);
   for (let step = 1; step <= 8; step += 1) {
     const along = (a, b) => a + ((b - a) * step) / 8;
