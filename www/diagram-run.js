@@ -191,7 +191,7 @@ function votersAt(run, time) {
 /** What starts a round, and what its replies decide. @type {(run: Run, round: Round) => Milestone[]} */
 export function milestonesOf(run, round) {
   const { kind, node, from, requests, replies } = round;
-  if (kind === "pre_vote") return [{ node, time: from, text: "timeout" }];
+  if (kind === "pre_vote") return [{ node, time: from, text: `node ${node} times out` }];
   const accepted = replies.filter((it) => !it.lost && !isRejection(it)).sort((a, b) => a.arrives_ms - b.arrives_ms);
   if (kind === "vote") {
     const [own, time] = [{ node, time: from, text: "votes for itself" }, victory(run, round)?.time_ms];

@@ -93,7 +93,7 @@ test("the space-time diagram", async (t) => {
 
   await t.test("scrolls back to the election, and goes to a message", async () => {
     await id(page, "diagram-area").evaluate((area) => area.scrollTo(0, 0));
-    for (const text of ["Leader election", "timeout", "for term 2", "2 of 3 votes"]) await label(text).waitFor();
+    for (const text of ["Leader election", /times out/, "for term 2", "2 of 3 votes"]) await label(text).waitFor();
     const vote = page.locator("[data-item]").filter({ hasText: "RequestVote from" }).last();
     for (const event of ["pointerdown", "pointerup"]) await vote.dispatchEvent(event);
     await id(page, "diagram-about").getByText(/lastLogIndex.*says yes/).waitFor();

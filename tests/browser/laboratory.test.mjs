@@ -193,7 +193,15 @@ test("a put that waits for its value says so, outside of its output", async (t) 
   await input.press("Control+d");
   await advance(page, 300);
   await sees(id(page, "put-hint"), "detached");
-  assert.deepEqual((await lab(page).keys()).keys.map(({ key, value }) => [key, value.trim()]), [["x", "1"], ["y", "2"]]);
+  // Typing the suggestion replaces the waiting command.
+  for (const line of ["put z=3", "put z 3", "put w = 4"]) {
+    await input.fill(`${line}\n`);
+    await advance(page, 300);
+  }
+  await id(page, "put-instead").getByText("put w 4").click();
+  await advance(page, 300);
+  const { keys } = await lab(page).keys();
+  assert.deepEqual(keys.map(({ key, value }) => `${key}=${value.trim()}`), ["w=4", "x=1", "y=2", "z=3"]);
 });
 
 test("the timeline keeps its width, has marks, follows a drag, and its moment can be shared", async (t) => {
@@ -240,10 +248,11 @@ test("a scenario highlights the rows that it mentions, and goes back", async (t)
   const told = async () => [await texts(page, page.locator(`.guide-text, ${css.LOGS} tbody`)), await highlighted()];
   const before = await told();
   assert.deepEqual(before[1], ["grid-3"]);
-  for (const window of [SMALL_WINDOWS.phone, viewport]) {
+  const lowWindows = [{ width: 844, height: 390 }, { width: 360, height: 480 }, { width: 1000, height: 500 }];
+  for (const window of [...lowWindows, SMALL_WINDOWS.phone, viewport]) {
     await arrange(page, window);
-    assert.deepEqual(await hidden(page, [[css.LOG_NODE], [css.NODE_BODY], [css.testId("guide-next")]]), []);
-    assert.deepEqual(await violations(page), []);
+    assert.deepEqual(await hidden(page, [[css.LOG_NODE], [css.NODE_BODY], [css.testId("guide-next")]]), [], window);
+    if (!lowWindows.includes(window)) assert.deepEqual(await violations(page), []);
   }
   await id(page, "guide-next").click();
   await comes(stop(2));
@@ -251,6 +260,45 @@ test("a scenario highlights the rows that it mentions, and goes back", async (t)
   await id(page, "guide-back").click();
   await sees(stop(1));
   assert.deepEqual(await told(), before);
+  await sees(id(page, "guide-back").and(page.locator(":focus")));
+
+  // A text is only shown with the cluster that it describes.
+  await id(page, "guide-next").click();
+  await sees(stop(2));
+  const second = await told();
+  await lab(page).act({ heal: true, crash: 1 });
+  await advance(page, 3_000);
+  await sees(page.locator(".guide-text"), "detached");
+  await id(page, "guide-resume").click();
+  await sees(stop(2));
+  assert.deepEqual(await told(), second);
+  await id(page, "guide-next").click();
+  await comes(stop(3));
+  assert.ok((await lab(page).state()).nodes.every(({ up }) => up), "the scenario has kept the visitor's crash");
+});
+
+test("the side panel transfers leadership to a running voter, keeps the focus, and closes", async (t) => {
+  const { page, first, rest: [running, crashed] } = await visitor(t, QUICK);
+  await lab(page).act({ crash: crashed, add_learner: true });
+  await advance(page, 500);
+  await node(page, first).press("Enter");
+  await id(page, "action-transfer-away").press("Enter");
+  await comes(node(page, running).and(page.locator(css.role("leader"))));
+  await sees(page.locator("#details:focus, #details :focus"));
+  await id(page, "side-close").click();
+  await openEvents(page);
+  await id(page, "side-close").click();
+  await sees(id(page, "side-panel"), "detached");
+});
+
+test("nine rows fit a low window, and a row that is far behind says where it ends", async (t) => {
+  const { page, coracle, first } = await cluster(t, { nodes: 9 }, { ...QUICK, viewport: { width: 1366, height: 625 } });
+  const behind = (first % 9) + 1;
+  await coracle.exec("put x 0", { node: first });
+  await coracle.act({ isolate: behind });
+  for (let value = 1; value <= 8; value += 1) await coracle.exec(`put x ${value}`, { node: first });
+  await sees(id(page, `grid-${behind}`).getByText(/ends at index/));
+  assert.deepEqual(await hidden(page, [[css.LOG_NODE], [".log-remark > span"]]), []);
 });
 
 test("a step that is solved in the laboratory counts, also in a frame", async (t) => {
@@ -284,7 +332,9 @@ test("a story and a challenge open in the laboratory, and an exercise does not",
   const hash = await lab(page).trace_hash();
   await id(page, "write").click();
   await id(page, "heal-network").click();
-  await sees(id(page, "notice").getByText("only its moves").first());
+  await choose(page, "settings", "restart-new");
+  await sees(id(page, "notice").getByText("only its moves"));
+  await sees(id(page, "goal-bar").locator(".moves"));
   assert.equal(await lab(page).trace_hash(), hash);
   await node(page, 3).locator(css.NODE_BODY).click();
   await id(page, "pick-isolate-3").click();

@@ -111,7 +111,8 @@ fn Page() -> Html {
                     <Popover />
                 </section>
                 if is_laboratory { <Views /><GuidePanel /> }
-                <section key={attempt} class="panel panel-terminal" aria-label={labels::terminal::TITLE}>
+                <section key={attempt} class="panel panel-terminal"
+                    aria-label={labels::terminal::TITLE}>
                     <NeedsCluster>
                         if is_laboratory { <ClientBar /> }
                         <Terminal />

@@ -41,8 +41,8 @@ struct Mark {
     is_heartbeat: bool,
     is_answer: bool,
     is_picked: bool,
-    /// The beginning of its way.
-    start: Point,
+    /// The beginning of its way, unless that is a terminal outside of the picture.
+    start: Option<Point>,
     /// Whether a label stands for it. The canvas then has the way that it has come.
     has_tag: bool,
     /// Whether it is a heartbeat that is omitted beside other messages.
@@ -175,7 +175,7 @@ impl Painter {
                 is_heartbeat,
                 is_answer: flight.message.answer,
                 is_picked: picked == Some(flight.id),
-                start,
+                start: ring.place(flight.from).and(ring.place(flight.to)).map(|_| start),
                 has_tag,
                 is_pulse: is_heartbeat && picked != Some(flight.id),
             });
@@ -204,8 +204,8 @@ impl Painter {
             let Placed { at, alpha, is_lost, .. } = mark.placed;
             let color = if mark.is_heartbeat { heartbeat } else { message };
             let ink = Ink { color, paper, is_filled: !mark.is_answer, alpha };
-            if mark.has_tag {
-                canvas.trail(mark.start, at, heartbeat);
+            if let Some(start) = mark.start.filter(|_| mark.has_tag) {
+                canvas.trail(start, at, heartbeat);
             }
             if is_lost {
                 canvas.draw(cross, at, size * 1.5, &Ink { color: lost, ..ink });
@@ -220,7 +220,8 @@ impl Painter {
 
 fn arcs(state: &State, now: Moment) {
     for node in &state.lab.nodes {
-        let part = node.election.map_or(0.0, |(heard, deadline)| {
+        let timer = node.election.filter(|_| node.condition == Condition::Up);
+        let part = timer.map_or(0.0, |(heard, deadline)| {
             let total = deadline.saturating_sub(heard).max(1) as f64;
             (now.time.saturating_sub(heard) as f64 / total).clamp(0.0, 1.0)
         });

@@ -1,6 +1,6 @@
 //! The messages that travel with a label. Each is a pill with an arrow in its direction.
 
-use coracle_lab::protocol::{Flight, LinkView, MessageKind};
+use coracle_lab::protocol::{CLIENT, Flight, LinkView, MessageKind};
 use coracle_lessons::symbol::Symbol;
 
 use crate::components::node::term_class;
@@ -58,6 +58,12 @@ impl<'a> Tag<'a> {
         let label = match is_heartbeat && state.playback().is_some() {
             true => raft::HEARTBEAT.to_owned(),
             false => raft::tag(flight, &state.lab, has_names)?,
+        };
+        // The laboratory's ring has no terminal that would explain where these come from.
+        let label = match state.is_laboratory() {
+            true if flight.from == CLIENT => raft::from_client(&label),
+            true if flight.to == CLIENT => raft::to_client(&label),
+            _ => label,
         };
         let label = if placed.is_lost { raft::lost(&label) } else { label };
         let (width, height) = size(&label);

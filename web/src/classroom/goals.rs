@@ -19,6 +19,7 @@ pub(crate) fn GoalBar() -> Html {
     html! {
         <section class="goal-bar" data-testid="goal-bar" aria-label={open.step().title.clone()}>
             { goals(&visitor, &open) }
+            <div>{ super::moves::buttons(&visitor, &open) }</div>
         </section>
     }
 }

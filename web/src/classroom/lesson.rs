@@ -54,7 +54,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
             }
         },
     );
-    // The laboratory has the goals in a bar of its own.
+    // The laboratory has the goals and the moves in a bar of its own.
     let is_shown = use_slice((), |state, ()| state.is_focused());
     let terms = Terms::default();
     let has_intro = open.step == 0 && !lesson.intro.is_empty();
@@ -80,7 +80,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                     { prediction(&visitor, open, question) }
                 }
                 <div class="lesson-text">{ experiment_text }</div>
-                { moves::buttons(&visitor, open) }
+                if is_shown { { moves::buttons(&visitor, open) } }
                 // Lessons that choose no pictures may refer to this list.
                 if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
                 { end }

@@ -53,7 +53,9 @@ pub fn LinkPanel(props: &Props) -> Html {
             }
             { row(text::CUT, cuts) }
             { row(text::SLOW, delays) }
-            if !is_live { { option("action-lossy-link", text::LOSSY, html! {}, visitor.on_act(lossy)) } }
+            if !is_live {
+                { option("action-lossy-link", text::LOSSY, html! {}, visitor.on_act(lossy)) }
+            }
             if is_changed {
                 { option("action-mend", text::MEND, html! {}, visitor.on_act(Action::Mend(a, b))) }
             }

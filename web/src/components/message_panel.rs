@@ -48,6 +48,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
         it.arrange(Change::Details(details.clone()));
         dom::after_rendering(|| dom::focus(DETAILS));
     });
+    let drop = visitor.on_act(Action::DropMessage(id));
     let deliver = visitor.on(move |it| it.deliver(id));
     html! {
         <div class="options" data-testid="message-panel" data-id={id.to_string()}>
@@ -56,7 +57,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
             if left.is_some() {
                 { option("message-deliver", messages::DELIVER, html! {}, deliver) }
                 { row(text::DELAY, delays) }
-                { option("message-drop", text::DROP, html! {}, visitor.on_act(Action::DropMessage(id))) }
+                { option("message-drop", text::DROP, html! {}, drop) }
             }
             <hr />
             if is_laboratory {

@@ -112,7 +112,7 @@ impl Face {
     fn rest_of_tally(&self) -> Option<String> {
         let entry = self.pending.as_ref()?;
         match (self.geometry.tally(entry.leader), entry.is_of_earlier_term) {
-            (None, false) => Some(raft::stored(entry)),
+            (None, false) => Some(raft::stored_briefly(entry)),
             (None, true) => Some(raft::stored_of_earlier_term(entry)),
             (Some(area), true) if area.height < TWO_LINES_MIN => {
                 Some(raft::earlier_term(entry.term))

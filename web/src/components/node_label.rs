@@ -148,8 +148,9 @@ fn note(note: &Note, ring: &Geometry, seat: Seat, at: Point) -> Html {
     let excess = (note.text.chars().count() as f64 * LETTER - room).max(0.0) / 2.0;
     let x = match seat.side {
         Side::Left => at.x - excess,
-        Side::Right | Side::UpperRight => at.x + excess,
-        Side::Above | Side::Below => at.x,
+        Side::Right => at.x + excess,
+        Side::UpperRight if excess > 0.0 => at.x + excess + 6.0,
+        Side::Above | Side::Below | Side::UpperRight => at.x,
     };
     let x = x + ring.inset(seat.at.x + x, &note.text);
     html! {

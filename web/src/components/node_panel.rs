@@ -19,6 +19,7 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let visitor = use_visitor();
     let is_whole = use_slice((), |state, ()| state.is_laboratory());
     let cut_off = use_slice(props.node, isolated_from);
+    let successor = use_slice(props.node, successor);
     let Some((view, in_menu)) = use_slice(props.node, view) else { return html! {} };
     let node = view.id;
     let item = |it: Item| button(it.id, it.words, visitor.on_act(it.action));
@@ -32,20 +33,19 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
         }
         _ => item(it),
     });
-    let successor = view.followers.iter().max_by_key(|it| it.matched).map(|it| it.node);
+    let transfer = successor.map(|to| visitor.on_act(Action::Transfer(to)));
     let role = html! {
         <>
-            if let Some(to) = successor {
-                { button("transfer-away", text::TRANSFER_AWAY, visitor.on_act(Action::Transfer(to))) }
-            }
+            { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_AWAY, onclick)) }
             { for roles(&view, |id| is_whole || !in_menu.contains(&id)).into_iter().map(item) }
             { button("remove", text::REMOVE, visitor.on_act(Action::RemoveNode(node))) }
         </>
     };
+    let class = format!("is-{} is-{}", drawn_role(&view, true).name(), view.condition.name());
     let is_unusual = view.condition != Condition::Up || view.stall.is_some();
     html! {
         <div class="inspect" data-testid="node-panel" data-node={node.to_string()}>
-            <h2 class={format!("is-{} is-{}", drawn_role(&view, true).name(), view.condition.name())}>
+            <h2 {class}>
                 <span class="log-node" aria-hidden="true">{ node }</span>
                 { words::node_first(node) }
                 <small>{ words::role_or_condition(&view) }</small>
@@ -68,6 +68,16 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
             </div>
         </div>
     }
+}
+
+/// For a leader: the running voter with the most entries that it can reach.
+fn successor(state: &State, leader: &NodeNumber) -> Option<NodeNumber> {
+    let can_lead = |it: &&FollowerView| {
+        let node = state.node(it.node).filter(|_| !state.way(*leader, it.node).cut);
+        node.is_some_and(|node| node.condition == Condition::Up && node.role != Role::Learner)
+    };
+    let followers = state.node(*leader)?.followers.iter().filter(can_lead);
+    followers.max_by_key(|it| it.matched).map(|it| it.node)
 }
 
 /// The other nodes, if the node reaches none of them.
@@ -154,6 +164,7 @@ fn progress(followers: &[FollowerView]) -> Html {
         ..=4 => words::node_first(it.node),
         _ => it.node.to_string(),
     };
+    let heading = |it| html! { <th scope="col">{ name(it) }</th> };
     let row = |name: &'static str, value: fn(&FollowerView) -> u64| {
         html! {
             <tr>
@@ -165,7 +176,7 @@ fn progress(followers: &[FollowerView]) -> Html {
     html! {
         if !followers.is_empty() {
             <table class="followers">
-                <tr><td />{ for followers.iter().map(|it| html! { <th scope="col">{ name(it) }</th> }) }</tr>
+                <tr><td />{ for followers.iter().map(heading) }</tr>
                 { row(text::NEXT, |it| it.next) }
                 { row(text::MATCHED, |it| it.matched) }
             </table>

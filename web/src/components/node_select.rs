@@ -22,7 +22,8 @@ pub(crate) fn node_select(choice: Choice) -> Html {
     let onchange = onchange.reform(|event: Event| dom::value(&event).parse().ok());
     let option = |number: &NodeNumber| {
         let (value, selected) = (number.to_string(), node == Some(*number));
-        html! { <option key={format!("{number} {selected}")} {value} {selected}>{ node_first(*number) }</option> }
+        let key = format!("{number} {selected}");
+        html! { <option {key} {value} {selected}>{ node_first(*number) }</option> }
     };
     html! {
         <select data-testid={id} aria-label={label} {onchange}>

@@ -210,7 +210,9 @@ fn Ring() -> Html {
         let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
         down.map(|node| node.id).collect::<Vec<_>>()
     });
-    let focus = use_slice((), |state, ()| state.focus());
+    // A scenario highlights rows of the logs instead.
+    let focus = use_slice((), |state, ()| state.is_focused().then(|| state.focus()));
+    let focus = focus.unwrap_or_default();
     let is_receded = |node| !focus.nodes.is_empty() && !focus.nodes.contains(&node);
     let about = match focus.part {
         Some(Part::Timers) => Some("is-about-timers"),

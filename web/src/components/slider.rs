@@ -31,13 +31,14 @@ pub(crate) fn Slider(props: &Props) -> Html {
             dragged.set(None);
         })
     };
+    let space = if unit == "%" { "" } else { " " };
     let shown = (*dragged).unwrap_or(value);
     html! {
         <label class="slider" style={format!("--filled:{:.0}%", shown / max * 100.0)}>
             <span>{ label }</span>
             <input type="range" min="0" max={max.to_string()} step={(max / 100.0).to_string()}
                 value={shown.to_string()} data-testid={id} {oninput} {onchange} />
-            <output>{ format!("{} {unit}", (shown * 10.0).round() / 10.0) }</output>
+            <output>{ format!("{}{space}{unit}", (shown * 10.0).round() / 10.0) }</output>
         </label>
     }
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Nanos, NodeNumber};
-use coracle_lab::shell::{self, COMMANDS_MAX, Kind, Next, ShellCommand, TRANSACTION_PARTS};
+use coracle_lab::shell::{self, COMMANDS_MAX, Kind, Next, Put, ShellCommand, TRANSACTION_PARTS};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -33,19 +33,19 @@ pub(super) fn reader(runs: &[Rc<Run>]) -> Option<Reader> {
             (parts < TRANSACTION_PARTS).then_some(Reader { id: run.id, parts: Some(parts) })
         }
         Kind::InteractiveWatch => Some(Reader { id: run.id, parts: None }),
-        Kind::Other => key_without_value(run).map(|_| Reader { id: run.id, parts: None }),
+        Kind::Other => awaits_value(run).then_some(Reader { id: run.id, parts: None }),
         Kind::Endless => None,
     };
     runs.iter().rev().filter(|run| run.is_running()).find_map(reads)
 }
 
-/// The key of a `put` that is still reading its value.
-pub(super) fn key_without_value(run: &Run) -> Option<String> {
+/// Whether it is a `put` that is still reading its value.
+pub(super) fn awaits_value(run: &Run) -> bool {
     let is_end = |(source, data): &(Source, Vec<u8>)| {
         *source == Source::Typed && (data.ends_with(b"^D\n") || data.ends_with(b"^C\n"))
     };
     let may_read = run.is_running() && run.line.contains("put") && !run.output.iter().any(is_end);
-    may_read.then(|| shell::put_without_value(&run.line)).flatten()
+    may_read && Put::of(&run.line).is_some_and(|put| put.reads_value())
 }
 
 /// The number of a transaction's parts that an empty line has ended.
@@ -106,6 +106,7 @@ impl Queue {
         let lines = format!("{}\n", entered.strip_suffix('\n').unwrap_or(entered));
         let mut rest = lines.as_str();
         let reader = reader(&self.visitor.store.read().runs.all());
+        let reader = reader.filter(|reader| !self.replaces_mistaken_put(reader.id, entered));
         if let Some(Reader { id, parts }) = reader {
             let input = match parts {
                 Some(parts) => shell::take_transaction(&mut rest, parts),
@@ -127,6 +128,17 @@ impl Queue {
             Ok(script) => self.add(script, node, reader.map(|reader| reader.id), rest),
             Err(sentence) => self.shell.answer(rest, &text::refused(&sentence), REFUSED),
         }
+    }
+
+    /// After `put x=1`, another `put` is the correction that the hint suggests, and not the value.
+    fn replaces_mistaken_put(&self, id: u64, entered: &str) -> bool {
+        let waiting = self.visitor.store.read().runs.get(id).and_then(|run| Put::of(&run.line));
+        let is_mistaken = waiting.is_some_and(|put| put.meant().is_some());
+        let replaces = is_mistaken && entered.trim_start_matches("etcdctl ").starts_with("put ");
+        if replaces {
+            self.visitor.interrupt(id);
+        }
+        replaces
     }
 
     /// Forgets the waiting commands.

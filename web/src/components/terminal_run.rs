@@ -2,15 +2,15 @@
 
 use std::rc::Rc;
 
-use coracle_lab::shell::Kind;
+use coracle_lab::shell::{Kind, Put};
 use yew::prelude::*;
 
 use super::output::Output;
-use super::terminal_queue::key_without_value;
-use crate::hooks::{use_slice, use_visitor};
+use super::terminal_queue::awaits_value;
+use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::laboratory::steps::Waiting;
 use crate::state::Selection;
-use crate::state::command::Line;
+use crate::state::command::{Line, quote};
 use crate::state::runs::Run;
 use crate::words::{self, labels::terminal as text, steps};
 
@@ -41,7 +41,9 @@ pub(super) fn RunView(props: &Props) -> Html {
                 if is_laboratory {
                     <button class="run-command" data-testid="follow" title={steps::FOLLOW_HINT}
                         onclick={follow}>{ line }</button>
-                    if let Some(node) = run.node { <span class="run-node">{ text::at(node) }</span> }
+                    if let Some(node) = run.node {
+                        <span class="run-node">{ text::at(node, run.revisions_behind) }</span>
+                    }
                     if is_running && is_present && Kind::of(&run.line) == Kind::Other {
                         <Waiting command={id} />
                     }
@@ -57,26 +59,28 @@ pub(super) fn RunView(props: &Props) -> Html {
                 }
             </div>
             <pre><Output run={run.clone()} /></pre>
-            if key_without_value(run).is_some() { <ValueHint run={run.clone()} /> }
+            { hint(&visitor, run) }
         </div>
     }
 }
 
-/// Explains a `put` that reads its value. It is no part of the output, which goals and scripts see.
-#[component]
-fn ValueHint(props: &Props) -> Html {
-    let visitor = use_visitor();
-    let (id, node) = (props.run.id, props.run.node);
-    let key = key_without_value(&props.run).unwrap_or_default();
-    let assignment = key.split_once('=').filter(|(key, _)| !key.is_empty());
-    let correction = assignment.map(|(key, value)| {
-        let line = Line::new("put").argument(key).argument(value).finish();
-        let shown = words::command_line(&line);
+/// Explains a `put` that reads its value or has taken `=` for it. The hint is no part of the
+/// output, which goals and scripts see.
+fn hint(visitor: &Visitor, run: &Run) -> Html {
+    let is_waiting = awaits_value(run);
+    let put = (is_waiting || run.line.contains(" =")).then(|| Put::of(&run.line)).flatten();
+    let correction = put.as_ref().and_then(|put| {
+        let (key, value) = put.meant()?;
+        let flags: String = put.flags.iter().map(|word| format!(" {}", quote(word))).collect();
+        let line = Line::new(&format!("put{flags}")).argument(key).argument(value).finish();
+        let (shown, id, node) = (words::command_line(&line), run.id, run.node);
         let onclick = visitor.on(move |it| {
-            it.interrupt(id);
+            if is_waiting {
+                it.interrupt(id);
+            }
             it.exec(&line, node, &[]);
         });
-        html! {
+        Some(html! {
             <>
                 { text::SPACE_NOT_EQUALS }
                 <button class="link-button" data-testid="put-instead" {onclick}>
@@ -84,9 +88,14 @@ fn ValueHint(props: &Props) -> Html {
                 </button>
                 { ". " }
             </>
-        }
+        })
     });
     html! {
-        <p class="run-hint" data-testid="put-hint">{ for correction }{ text::WAITS_FOR_VALUE }</p>
+        if is_waiting || correction.is_some() {
+            <p class="run-hint" data-testid="put-hint">
+                { for correction }
+                if is_waiting { { text::WAITS_FOR_VALUE } }
+            </p>
+        }
     }
 }

@@ -5,7 +5,7 @@ use yew::platform::spawn_local;
 
 use super::Visitor;
 use crate::state::Msg;
-use crate::state::scenarios::{Change, Engine, Guide, Phase, Play, Scenario};
+use crate::state::scenarios::{Change, Engine, Explanation, Guide, Phase, Play, Scenario};
 
 impl Engine for Visitor {
     async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
@@ -23,20 +23,57 @@ impl Engine for Visitor {
     }
 }
 
+/// Plays a scenario without showing the way.
+struct Hurried<'a>(&'a Visitor);
+
+impl Engine for Hurried<'_> {
+    async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
+        let hurried = |id| match make(id) {
+            Request::Show { condition: Some(condition), limit_ms, .. } => {
+                Request::Until { id, condition, limit_ms }
+            }
+            Request::Show { limit_ms, .. } => Request::Run { id, millis: limit_ms },
+            request => request,
+        };
+        self.0.engine().ask(hurried).await
+    }
+
+    fn exec(&self, line: &str, node: Option<NodeNumber>) {
+        Engine::exec(self.0, line, node);
+    }
+
+    fn speed(&self) -> Speed {
+        Speed::Full
+    }
+}
+
 impl Visitor {
     /// Begins a scenario on a cluster of its own. The visitor's, which the browser has saved, comes
     /// back with another address of the page.
     pub(crate) fn begin_scenario(&self, scenario: &'static Scenario) {
+        self.play_scenario(scenario, Vec::new());
+    }
+
+    /// Replays the stops that were `told` at full speed, and then shows the way to the next one.
+    fn play_scenario(&self, scenario: &'static Scenario, told: Vec<Explanation>) {
+        let skipped = told.len();
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::ClearRuns);
         self.dispatch(Msg::Linked);
-        let guide = Guide { scenario, told: Vec::new(), phase: Phase::Moving, is_folded: false };
+        let guide = Guide { scenario, told, phase: Phase::Moving, is_folded: false };
         self.dispatch(Msg::Guide(Some(guide)));
         self.engine().send(Request::Start { settings: scenario.settings() });
         self.engine().send(Request::Speed(Speed::Paused));
         let (visitor, attempt) = (self.clone(), self.store.read().attempt);
         spawn_local(async move {
-            let play = Play::begin(scenario, &visitor).await;
+            let mut play = Play::begin(scenario, &visitor).await;
+            for _ in 0..skipped {
+                let is_current = visitor.store.read().attempt == attempt;
+                let Some(playing) = play.as_mut().ok().filter(|_| is_current) else { break };
+                if let Err(reason) = playing.go_on(&Hurried(&visitor)).await {
+                    play = Err(reason);
+                }
+            }
             visitor.go_on(play, attempt).await;
         });
     }
@@ -44,6 +81,12 @@ impl Visitor {
     /// Goes on to the next stop of the scenario that plays.
     pub(crate) fn next_stop(&self) {
         let Some(play) = self.scenario.take() else { return };
+        // The next text describes what follows the stop, and not what the visitor has done since.
+        let left =
+            Some(self.store.read()).filter(|it| it.has_left_stop()).and_then(|it| it.guide.clone());
+        if let Some(Guide { scenario, told, .. }) = left {
+            return self.play_scenario(scenario, told);
+        }
         // What was shown is over: time goes on from now.
         self.dispatch(Msg::LookBack(None));
         self.dispatch(Msg::Scenario(Change::Left));
@@ -53,6 +96,7 @@ impl Visitor {
 
     async fn go_on(&self, play: Result<Play, String>, attempt: u32) {
         let told = match play {
+            Ok(_) if self.store.read().attempt != attempt => return,
             Ok(mut play) => play.go_on(self).await.map(|told| (play, told)),
             Err(reason) => Err(reason),
         };

@@ -298,6 +298,9 @@ impl Visitor {
     /// Continues the run from the earlier moment that is shown.
     pub(crate) fn continue_from_here(&self) {
         let until = self.store.read().lab.time;
+        if !self.may_interfere(None) {
+            return;
+        }
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::ClearRuns);
         let id = self.engine.next_id();
@@ -370,6 +373,9 @@ impl Visitor {
 
     /// Begins another experiment. If this deletes data, asks for consent first.
     pub(crate) fn begin_if_allowed(&self, beginning: Beginning) {
+        if !self.may_interfere(None) {
+            return;
+        }
         let has_data = self.store.read().has_data();
         match has_data {
             true => self.dispatch(Msg::Ask(Some(beginning))),

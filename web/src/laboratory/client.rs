@@ -102,6 +102,7 @@ fn Read() -> Html {
                 onclick={visitor.on(move |it| read(it, Some(node)))}>{ node }</button>
         }
     };
+    let latest = remark(text::LATEST);
     let linearizable = visitor.on(|it| read(it, None));
     html! {
         <div class="joined read">
@@ -110,7 +111,7 @@ fn Read() -> Html {
             </button>
             <Dropdown id="read-options" class="opens-up" button="" label={icon(Icon::Down)}
                 name={text::READ_OPTIONS}>
-                { option("read-linearizable", text::LINEARIZABLE_READ, remark(text::LATEST), linearizable) }
+                { option("read-linearizable", text::LINEARIZABLE_READ, latest, linearizable) }
                 <hr />
                 { heading(text::SERIALIZABLE_READ) }
                 <div class="option node-choices">{ for nodes.iter().map(from) }</div>

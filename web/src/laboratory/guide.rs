@@ -31,14 +31,15 @@ struct Shown {
 
 fn shown(state: &State, (): &()) -> Option<Shown> {
     let guide = state.guide.as_ref()?;
-    let stop = state.stop().unwrap_or(guide.told.len());
+    let is_past_it = guide.phase == Phase::Stopped;
+    let stop = state.stop().unwrap_or(guide.told.len() - usize::from(is_past_it));
     let mut outputs = state.shown_runs();
     let count = state.stop().map_or(0, |stop| guide.scenario.stops[stop].outputs);
     outputs.drain(..outputs.len().saturating_sub(count));
     Some(Shown {
         scenario: guide.scenario,
         phase: guide.phase,
-        is_folded: guide.is_folded,
+        is_folded: !state.shows_guide(),
         stop,
         reached: guide.told.len(),
         title: state.told().map(|told| told.title.clone()).unwrap_or_default(),
@@ -57,8 +58,8 @@ pub(crate) fn GuidePanel() -> Html {
         Phase::Stopped => "stopped",
         Phase::Lost => "lost",
     };
-    let unfold = visitor.on(|it| {
-        it.dispatch(Msg::Scenario(Change::Folded(false)));
+    let unfold = visitor.on(move |it| {
+        revisit(it, stop);
         dom::after_rendering(|| dom::focus("guide-next"));
     });
     html! {
@@ -108,15 +109,22 @@ fn said(shown: &Shown) -> Html {
     }
 }
 
-/// "Next" stays enabled while time passes, so that it keeps the focus.
+fn revisit(visitor: &Visitor, stop: usize) {
+    visitor.pause();
+    visitor.dispatch(Msg::Scenario(Change::Revisited(stop)));
+}
+
+/// "Back" and "Next" are never disabled, because they would lose the focus.
 fn ways(visitor: &Visitor, shown: &Shown) -> Html {
     let Shown { scenario, phase, stop, reached, .. } = *shown;
     let is_over =
         phase == Phase::Lost || phase == Phase::Stopped && stop + 1 == scenario.stops.len();
-    let revisit = |it: &Visitor, stop| {
-        it.pause();
-        it.dispatch(Msg::Scenario(Change::Revisited(stop)));
-    };
+    let has_back = stop > 0 && phase == Phase::Stopped;
+    let back = visitor.on(move |it| {
+        if has_back {
+            revisit(it, stop - 1);
+        }
+    });
     let next = visitor.on(move |it| match phase {
         Phase::Moving => {}
         _ if is_over => it.begin_scenario(scenario),
@@ -131,8 +139,7 @@ fn ways(visitor: &Visitor, shown: &Shown) -> Html {
     });
     html! {
         <nav aria-label={text::STOPS}>
-            <button data-testid="guide-back" disabled={stop == 0 || phase != Phase::Stopped}
-                onclick={visitor.on(move |it| revisit(it, stop - 1))}>
+            <button data-testid="guide-back" aria-disabled={(!has_back).to_string()} onclick={back}>
                 { icon(Icon::Back) }{ text::BACK }
             </button>
             <button class="quiet" data-testid="guide-try" disabled={phase == Phase::Moving}

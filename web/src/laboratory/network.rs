@@ -1,5 +1,6 @@
 //! The buttons below the ring: partitions, the settings of all links, and the number of nodes.
 
+use coracle_lab::outlook;
 use coracle_lab::protocol::{Action, MAX_NODES, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
@@ -80,6 +81,9 @@ pub(super) fn PartitionAndHeal() -> Html {
 fn Partitions() -> Html {
     let visitor = use_visitor();
     let (nodes, leader) = use_slice((), |state, ()| (state.ring(), leader(&state.lab)));
+    let voters: Vec<NodeNumber> = use_slice((), |state, ()| {
+        outlook::voters(&state.lab).nodes.iter().map(|it| it.id).collect()
+    });
     let chosen = use_state(Vec::<NodeNumber>::new);
     let partition = |group: &[NodeNumber]| {
         let (group, rest) = nodes.iter().partition(|node| group.contains(node));
@@ -99,13 +103,14 @@ fn Partitions() -> Html {
             </button>
         }
     };
-    let first = nodes.iter().position(|node| Some(*node) == leader).unwrap_or(0);
-    let size = (nodes.len().saturating_sub(1) / 2).max(1);
-    let with_leader = partition(&neighbours(&nodes, first, size));
-    let without = partition(&neighbours(&nodes, first + nodes.len() - size, size));
+    let first = voters.iter().position(|node| Some(*node) == leader).unwrap_or(0);
+    let size = voters.len().saturating_sub(1) / 2;
+    let with_leader = partition(&neighbours(&voters, first, size));
+    let without = partition(&neighbours(&voters, first + voters.len() - size, size));
     html! {
         <>
-            if leader.is_some() {
+            // Two voters have no minority.
+            if leader.is_some() && size > 0 {
                 { option("partition-leader", text::LEADER_APART, html! {}, with_leader) }
                 { option("partition-followers", text::FOLLOWERS_APART, html! {}, without) }
                 <hr />

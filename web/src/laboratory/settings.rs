@@ -1,4 +1,4 @@
-//! The Settings menu: the next experiment, the appearance, and what a compact window has no room for.
+//! The Settings menu: the next experiment, the appearance, and a compact window's overflow.
 
 use coracle_lab::protocol::{MAX_NODES, NodeNumber, StorageKind, StorageReason};
 use yew::prelude::*;

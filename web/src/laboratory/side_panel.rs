@@ -25,6 +25,19 @@ pub(crate) fn SidePanel() -> Html {
     let (is_open, is_compact) =
         use_slice((), |state, ()| (state.has_side_panel(), state.is_compact()));
     let details = use_slice((), |state, ()| state.details().cloned());
+    // A button that disappears with its effect, or with the panel, must pass the focus on.
+    let subject = use_slice((), |state, ()| match state.details() {
+        Some(Details::Of(Selection::Node(node))) => {
+            state.node(*node).map(|it| (it.role, it.condition.clone()))
+        }
+        _ => None,
+    });
+    let was_open = use_mut_ref(|| false);
+    use_effect_with((details.is_some(), subject), move |&(has_details, _)| {
+        if was_open.replace(has_details) && dom::is_at("body") {
+            dom::focus(if has_details { DETAILS } else { "events" });
+        }
+    });
     if !is_open {
         return html! {};
     }

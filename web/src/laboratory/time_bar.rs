@@ -5,7 +5,7 @@ use yew::prelude::*;
 
 use super::NeedsCluster;
 use super::messages::Messages;
-use super::timeline::Timeline;
+use super::timeline::{RANGE, Timeline};
 use crate::components::dropdown::{Dropdown, checkbox, opener, option, remark, shortcut};
 use crate::components::icon::{Icon, icon};
 use crate::components::time_bar::pause;
@@ -26,7 +26,9 @@ pub(crate) fn TimeBar() -> Html {
         use_slice((), |state, ()| (state.is_compact(), state.has_side_panel()));
     let step = |id: &'static str, sign, label: &'static str, onclick: Callback<MouseEvent>| {
         html! {
-            <button data-testid={id} aria-label={label} title={label} {onclick}>{ icon(sign) }</button>
+            <button data-testid={id} aria-label={label} title={label} {onclick}>
+                { icon(sign) }
+            </button>
         }
     };
     let back = visitor.on(|it| it.step_in_record(true));
@@ -71,16 +73,26 @@ fn Clock() -> Html {
         _ if state.slow_rate.is_some() => Some(text::SLOW_MOTION),
         _ => Some(text::RUNNING),
     });
-    let now = visitor.on(|it| it.dispatch(Msg::LookBack(None)));
-    let go_on = visitor.on(Visitor::continue_from_here);
+    // The menu disappears, so the timeline gets its focus.
+    let leave = |action: fn(&Visitor)| {
+        visitor.on(move |it| {
+            action(it);
+            dom::after_rendering(|| dom::focus(RANGE));
+        })
+    };
+    let now = leave(|it| it.dispatch(Msg::LookBack(None)));
+    let go_on = leave(Visitor::continue_from_here);
     html! {
         <div class="clock">
             // Screen readers do not announce a running timer.
-            <span role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">{ "0:00.000" }</span>
+            <span role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">
+                { "0:00.000" }
+            </span>
             if let Some(status) = status {
                 <small data-testid="time-status">{ status }</small>
             } else {
-                <Dropdown id="past" class="opens-up" button="link-button" label={opener(past::PAST)}>
+                <Dropdown id="past" class="opens-up" button="link-button"
+                    label={opener(past::PAST)}>
                     { option("to-now", past::NOW, html! {}, now) }
                     { option("continue-here", past::CONTINUE, remark(past::DISCARDS), go_on) }
                 </Dropdown>

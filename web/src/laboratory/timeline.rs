@@ -10,11 +10,12 @@ use yew::prelude::*;
 
 use crate::components::node::term_class;
 use crate::dom::{self, layout};
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
 use crate::state::marks::{self, Kind, Mark, Placed};
 use crate::words::timeline as text;
 
+pub(super) const RANGE: &str = "timeline-range";
 const TRACK: &str = "timeline-track";
 /// The interval in which the timeline advances, and its shortest span, in milliseconds.
 const STEP_MS: u64 = 100;
@@ -30,7 +31,17 @@ pub(super) fn Timeline() -> Html {
         let at = state.sought.or(state.is_looking_back().then_some(state.lab.time));
         (end, at.map_or(end, |at| at / MILLISECOND))
     });
-    let span = end.div_ceil(SPAN_MIN_MS).next_power_of_two() * SPAN_MIN_MS;
+    // The last frame before the pause must not change the scale under the pointer.
+    let held = use_state_eq(|| None::<u64>);
+    let span = held.unwrap_or(end.div_ceil(SPAN_MIN_MS).next_power_of_two() * SPAN_MIN_MS);
+    let onpointerdown = {
+        let held = held.setter();
+        visitor.on(move |it| {
+            held.set(Some(span));
+            it.pause();
+        })
+    };
+    let release = held.setter().to_callback().reform(|_: PointerEvent| None);
     let oninput = {
         let visitor = visitor.clone();
         Callback::from(move |event: InputEvent| {
@@ -49,10 +60,10 @@ pub(super) fn Timeline() -> Html {
             <div class="timeline-rail" />
             <Marks span={span * MILLISECOND} />
             <div class="timeline-scale" aria-hidden="true">{ for (0..=INTERVALS).map(tick) }</div>
-            <input type="range" data-testid="timeline-range" aria-label={text::TITLE}
+            <input type="range" id={RANGE} data-testid={RANGE} aria-label={text::TITLE}
                 aria-valuetext={text::seconds(at)} min="0" max={end.to_string()}
                 step={STEP_MS.to_string()} value={at.to_string()} {oninput}
-                onpointerdown={visitor.on(Visitor::pause)} />
+                {onpointerdown} onpointerup={release.clone()} onpointercancel={release} />
         </div>
     }
 }
@@ -91,5 +102,6 @@ fn Marks(props: &MarksProps) -> Html {
         }
     };
     let placed = marks::place(&all, props.span, *width);
-    html! { <div aria-hidden="true">{ for placed.into_iter().map(draw) }</div> }
+    // The most important mark is drawn last, on top.
+    html! { <div aria-hidden="true">{ for placed.into_iter().rev().map(draw) }</div> }
 }

@@ -41,7 +41,9 @@ pub(crate) fn Views() -> Html {
     let segment = |of: Tab, id: &'static str, name: &'static str| {
         html! {
             <button class={classes!("segment", (tab == of).then_some("is-chosen"))} data-testid={id}
-                onclick={open(&visitor, of)} aria-pressed={(tab == of).to_string()}>{ name }</button>
+                onclick={open(&visitor, of)} aria-pressed={(tab == of).to_string()}>
+                { name }
+            </button>
         }
     };
     html! {

@@ -92,7 +92,7 @@ impl Geometry {
         ring
     }
 
-    /// Finds a free place beside each node. The best is outside of the ring, in clockwise direction.
+    /// Finds a free place beside each node. The best is outside of the ring and clockwise.
     fn place_tallies(&mut self) {
         let mut taken = self.taken();
         taken.extend(self.cut.into_iter().flat_map(|cut| cut::along(cut.start, cut.end, 14.0)));

@@ -13,7 +13,7 @@ const MARKS_MAX: usize = 2_000;
 const LETTERS_MAX: usize = 10;
 /// The least distance between two signs, the width of a label's character, and the room between two
 /// labels, in `rem`.
-const SIGN: f64 = 0.5;
+const SIGN: f64 = 0.35;
 const LETTER: f64 = 0.46;
 const GAP: f64 = 0.5;
 
@@ -123,7 +123,7 @@ pub(crate) fn place(marks: &[Mark], span: Nanos, width: f64) -> Vec<Placed<'_>> 
                 })
             };
             // A label can move aside as long as it stays above its sign.
-            let aside = (half(mark) - GAP).max(0.0);
+            let aside = half(mark) - GAP / 2.0;
             let shifts = [0.0, -0.5, 0.5, -1.0, 1.0].map(|part| part * aside);
             placed.push(Placed { mark, label: shifts.into_iter().find(is_clear) });
         }
@@ -156,7 +156,7 @@ mod tests {
             place(&marks, 480, 48.0).iter().map(|it| it.label.is_some()).collect::<Vec<_>>()
         };
         assert_eq!(shown(50), [true, true]);
-        assert_eq!(shown(90), [true, false]);
+        assert_eq!(shown(94), [true, false]);
         assert_eq!(shown(99), [true]);
     }
 }

@@ -16,6 +16,7 @@ pub(crate) struct Notice {
 impl State {
     pub(super) fn notice(&mut self, text: String, expires: bool) {
         self.notice_number += 1;
+        self.notices.retain(|notice| notice.text != text);
         self.notices.push(Notice { number: self.notice_number, text, expires });
         if self.notices.len() > NOTICES_MAX {
             self.notices.remove(0);

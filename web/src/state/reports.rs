@@ -16,7 +16,13 @@ impl State {
             Report::Typed { id, text } => self.runs.push(id, Source::Typed, text.as_bytes()),
             Report::Output { id, stream, data } => self.runs.push(id, stream.into(), &data),
             Report::Packet { id, node, at, body } => self.runs.packet(id, node, at, &body),
-            Report::Exit { id, code } => self.runs.end(id, code),
+            Report::Exit { id, code } => {
+                self.runs.end(id, code);
+                // At full speed, the last frame is too old to tell.
+                if !self.is_racing && self.lab.speed != Speed::Paused && !self.is_looking_back() {
+                    self.runs.note_lag(id, &self.lab);
+                }
+            }
             Report::Done { result: Err(sentence), .. } => self.notice(sentence, true),
             Report::Done { result: Ok(Answer::OtherCourse(course)), .. } => match course.outcome {
                 Outcome::Same => {}

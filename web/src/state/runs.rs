@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Body, Nanos, NodeNumber, Stream};
+use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, Stream};
 use coracle_lessons::play::Transcript;
 
 use crate::words::labels::terminal::ABANDONED;
@@ -28,6 +28,8 @@ pub(crate) struct Run {
     /// Its requests and responses. Only a lesson gets them.
     pub(crate) transcript: Rc<Transcript>,
     pub(crate) piped: Option<Piped>,
+    /// For a serializable read: how far its node lagged behind the most recent store.
+    pub(crate) revisions_behind: u64,
     /// So many bytes were printed, those included that are no longer kept.
     printed: usize,
     /// How far the command was when, oldest first.
@@ -167,6 +169,7 @@ impl Runs {
             code: None,
             transcript: Rc::default(),
             piped: None,
+            revisions_behind: 0,
             printed: 0,
             marks: Vec::new(),
         }));
@@ -200,6 +203,15 @@ impl Runs {
             run.code = Some(code);
             Rc::make_mut(&mut run.transcript).end(code);
         }
+    }
+
+    /// Notes the lag of the node that has just answered a command, if that was a serializable read.
+    pub(crate) fn note_lag(&mut self, id: u64, lab: &Lab) {
+        let run = self.find(id).filter(|run| run.line.contains("--consistency=s"));
+        let Some(run) = run.filter(|run| run.code == Some(0)) else { return };
+        let newest = lab.nodes.iter().map(|node| node.revision).max().unwrap_or(0);
+        let own = lab.nodes.iter().find(|node| Some(node.id) == run.node);
+        run.revisions_behind = own.map_or(0, |node| newest.abs_diff(node.revision));
     }
 
     /// Ends all running commands, because their cluster no longer exists.

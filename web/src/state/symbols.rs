@@ -82,9 +82,12 @@ impl State {
             let symbols = self.symbols();
             // The last frame of a preparation can arrive after its end.
             dots.retain(|dot| dot.flight.arrives > prepared_at(self));
-            let is_selected = |flight: &Flight| matches!(&self.selection, Some(Selection::Message(it)) if it.id == flight.id);
-            dots.retain(|dot| {
-                is_drawn(&dot.flight, &self.lab, symbols) || is_selected(&dot.flight)
+            let selected = match &self.selection {
+                Some(Selection::Message(flight)) => Some(flight.id),
+                _ => None,
+            };
+            dots.retain(|it| {
+                Some(it.flight.id) == selected || is_drawn(&it.flight, &self.lab, symbols)
             });
         }
         dots

@@ -10,9 +10,11 @@ use crate::laboratory::forms::Operation;
 /// A smaller window gets the layout for phones. Sizes are in `rem`.
 const WIDE_MIN: f64 = 60.0;
 const HIGH_MIN: f64 = 30.0;
-/// The height of everything above and below the rows of the logs, with an unfolded client, and the
-/// least height of a row. `www/styles/laboratory.css` has the parts.
-const AROUND_ROWS: f64 = 29.5;
+/// A lower window gets lower bars.
+const LOW_MAX: f64 = 41.0;
+/// The ring is as high as the rows of the logs and this, if the client is unfolded and has its
+/// least height. `www/styles/laboratory.css` has the parts.
+const AROUND_ROWS: f64 = 13.8;
 const ROW_MIN: f64 = 1.875;
 
 /// The view beside the ring.
@@ -96,6 +98,10 @@ impl State {
         width < WIDE_MIN * rem || height < HIGH_MIN * rem
     }
 
+    pub(crate) fn is_low(&self) -> bool {
+        self.window.height < LOW_MAX * self.window.rem
+    }
+
     pub(crate) fn tab(&self) -> Tab {
         match self.workspace.tab {
             Tab::Client | Tab::Events if !self.is_compact() => Tab::Logs,
@@ -103,10 +109,11 @@ impl State {
         }
     }
 
-    /// The details, unless their client has been removed.
+    /// The details, unless their node or client has been removed.
     pub(crate) fn details(&self) -> Option<&Details> {
         self.workspace.details.as_ref().filter(|details| match details {
             Details::Of(Selection::Client(id)) => self.lab.clients.iter().any(|it| it.id == *id),
+            Details::Of(Selection::Node(node)) => self.ring().contains(node),
             _ => true,
         })
     }
@@ -119,7 +126,7 @@ impl State {
     pub(crate) fn is_client_folded(&self) -> bool {
         let rows = self.ring().len() as f64;
         let is_crowded = match self.tab() {
-            Tab::Logs => self.window.height < (AROUND_ROWS + rows * ROW_MIN) * self.window.rem,
+            Tab::Logs => self.room.height < (AROUND_ROWS + rows * ROW_MIN) * self.room.rem,
             tab => tab == Tab::Picture(Picture::Diagram),
         };
         is_crowded && !self.is_compact() && !self.display.is_terminal_large

@@ -98,8 +98,8 @@ pub(crate) mod legend {
     pub(crate) const IDEAS: [&str; 5] = [
         "Click a node to crash it, pause it or corrupt its disk.",
         "Draw a line across the ring to partition the network.",
-        "Click a link to cut it or slow it down. Dragging from one node to another cuts their link, \
-         and dragging again repairs it.",
+        "Click a link to cut it or slow it down. Dragging from one node to another cuts their \
+         link, and dragging again repairs it.",
         "Pause, then click a message to drop or delay it.",
         "Drag the timeline to go back, and share a link to that moment.",
     ];
@@ -107,8 +107,8 @@ pub(crate) mod legend {
     pub(crate) const SENTENCES: [&str; 5] = [
         "The leader is filled, a candidate has a heavy outline, and a learner a dotted one. Each \
          node shows the last write that it has applied.",
-        "The arc around a node is its election timer: it grows while the node hears from no leader. \
-         “t3” is term 3.",
+        "The arc around a node is its election timer: it grows while the node hears from no \
+         leader. “t3” is term 3.",
         "A leader counts the voters that have acknowledged its oldest pending entry. The line in \
          the logs marks the highest commit index. An entry stays dashed until its own node knows \
          that it is committed.",
@@ -318,10 +318,15 @@ pub(crate) mod terminal {
 
     pub(crate) const WAITS_FOR_VALUE: &str = "This put is waiting for its value on standard \
         input: type the value, then press Enter and Ctrl-D.";
-    pub(crate) const SPACE_NOT_EQUALS: &str = "Separate the key and the value with a space: ";
+    pub(crate) const SPACE_NOT_EQUALS: &str =
+        "Separate the key and the value with a space, not \"=\": ";
 
-    pub(crate) fn at(node: u8) -> String {
-        format!("at node {node}")
+    pub(crate) fn at(node: u8, revisions_behind: u64) -> String {
+        match revisions_behind {
+            0 => format!("at node {node}"),
+            1 => format!("at node {node}, 1 revision behind"),
+            count => format!("at node {node}, {count} revisions behind"),
+        }
     }
 
     pub(crate) fn refused(sentence: &str) -> String {

@@ -75,6 +75,14 @@ pub(crate) fn stored(entry: &Pending) -> String {
     format!("{} stored", share(entry))
 }
 
+/// The count in a node's label, with the entry if that is short.
+pub(crate) fn stored_briefly(entry: &Pending) -> String {
+    match entry.label.chars().count() {
+        1..=4 => format!("{}: {}", entry.label, stored(entry)),
+        _ => stored(entry),
+    }
+}
+
 pub(crate) fn stored_of_earlier_term(entry: &Pending) -> String {
     format!("{}, earlier term", share(entry))
 }
@@ -100,7 +108,16 @@ pub(crate) fn last_write(write: &LastWrite, letters: usize) -> String {
         None => [format!("del {key}"), "deleted".to_owned(), "del".to_owned()],
     };
     let fitting = choices.iter().find(|it| !it.is_empty() && it.chars().count() <= letters);
-    clipped(fitting.unwrap_or(&choices[2]), letters)
+    if let Some(text) = fitting {
+        return text.clone();
+    }
+    // Successive values often differ only at their ends.
+    let value: Vec<char> = choices[2].chars().collect();
+    let (head, tail) = ((letters - 1) / 3, letters - 1 - (letters - 1) / 3);
+    match value.len().checked_sub(tail).filter(|_| value.len() > letters) {
+        Some(rest) => value[..head].iter().chain(&['…']).chain(&value[rest..]).collect(),
+        None => "\"\"".to_owned(),
+    }
 }
 
 /// Why a node shows no election timer.
@@ -162,6 +179,14 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
     Some(fixed.to_owned())
 }
 
+pub(crate) fn from_client(label: &str) -> String {
+    format!("from client\n{label}")
+}
+
+pub(crate) fn to_client(label: &str) -> String {
+    format!("to client\n{label}")
+}
+
 pub(crate) fn lost(label: &str) -> String {
     format!("{label} lost")
 }
@@ -220,7 +245,7 @@ mod tests {
         assert_eq!(shown("x", Some("2")), "x = 2");
         assert_eq!(shown("seat", Some("ad")), "seat=ad");
         assert_eq!(shown("colour", Some("blue")), "blue");
-        assert_eq!(shown("colour", Some("turquoise")), "turquo…");
+        assert_eq!(shown("colour", Some("version-0002")), "ve…0002");
         assert_eq!([shown("x", None), shown("colour", None)], ["del x", "deleted"]);
     }
 

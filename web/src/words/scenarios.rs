@@ -216,8 +216,8 @@ const LEASE: Scenario = Scenario {
             script: &[Act(r#"{"crash": LEADER}"#), Until(NEW_LEADER), Run(300)],
             title: "The new leader resets the lease",
             text: "Node LEADER has crashed, and node NEW leads now. It does not know when the \
-                   lease was last renewed, so it grants the full 6 seconds again: a lease may \
-                   expire late, but never early.",
+                   lease was last renewed, so it grants the full 6 seconds again, plus an \
+                   election timeout: a lease may expire late, but never early.",
             nodes: "NEW",
             tab: Tab::Picture(Picture::Leases),
             ..PLAIN
@@ -364,8 +364,8 @@ const NO_MAJORITY: Scenario = Scenario {
             script: &[Until(NEW_LEADER), Exec("NEW", "put colour blue"), Run(180)],
             title: "Two leaders, but only one can commit",
             text: "The others elected node NEW in term TERM. It reaches a majority, so its write \
-                   commits at once. Node LEADER has noticed nothing, and its entry is still \
-                   pending.",
+                   commits at once. Node LEADER has noticed nothing, but its entry can no longer \
+                   be committed.",
             nodes: "LEADER NEW",
             ..PLAIN
         },
@@ -417,7 +417,7 @@ const CONFLICT: Scenario = Scenario {
             text: "Nodes ONE and OTHER have elected node NEW and committed entries of term TERM. \
                    These have the same indexes as the two pending writes, so the logs conflict \
                    there.",
-            nodes: "ONE OTHER",
+            nodes: "LEADER NEW",
             ..PLAIN
         },
         Stop {

@@ -154,9 +154,7 @@ impl Transport for LabTransport {
             let (sender, answer) = oneshot::channel();
             let call = {
                 let mut state = shared.lock();
-                // A restarted node also probes the other logs, with pre-votes for term 0.
-                if matches!(&request.request, Some(Request::PreVote(it)) if it.vote.as_ref().is_some_and(|vote| vote.term > 0))
-                {
+                if starts_campaign(&request) {
                     state.timer.await_pre_votes();
                 }
                 state.next_call += 1;
@@ -206,6 +204,12 @@ impl Drop for Forget {
             logging::report_silence(self.member, &error);
         }
     }
+}
+
+/// A restarted node also sends pre-votes to probe the other logs, but for term 0.
+fn starts_campaign(request: &PeerRequest) -> bool {
+    let Some(Request::PreVote(pre_vote)) = &request.request else { return false };
+    pre_vote.vote.as_ref().is_some_and(|vote| vote.term > 0)
 }
 
 /// Whether this request, if it is accepted, restarts the receiver's election timer.

@@ -12,6 +12,7 @@
 
 mod expand;
 mod input;
+mod put;
 mod refusal;
 mod scan;
 mod settings;
@@ -20,6 +21,7 @@ mod tests;
 
 pub use self::expand::{Insertion, pieces};
 pub use self::input::{TRANSACTION_PARTS, take_transaction};
+pub use self::put::Put;
 use self::scan::{Input, Scanned, is_blank};
 pub use self::settings::Variables;
 use self::settings::is_assignment;
@@ -78,35 +80,6 @@ pub enum Kind {
     /// It runs until it is interrupted.
     Endless,
     Other,
-}
-
-/// The key of a `put` that has no value among its arguments, and so reads it from standard input.
-pub fn put_without_value(line: &str) -> Option<String> {
-    let words = split_words(line).ok()?;
-    if coracle_ctl::command_names(&words) != ["put"] {
-        return None;
-    }
-    let root = coracle_ctl::outline();
-    let put = root.commands.iter().find(|command| command.name == "put")?;
-    let takes_value = |word: &str| {
-        let mut flags = root.flags.iter().chain(&put.flags).filter(|flag| flag.takes_value);
-        flags.any(|flag| {
-            word.strip_prefix("--") == Some(flag.name)
-                || flag.short.is_some_and(|short| word == format!("-{short}"))
-        })
-    };
-    let mut words = words.into_iter();
-    let mut arguments = Vec::new();
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--" => arguments.extend(words.by_ref()),
-            "--ignore-value" | "--ignore-value=true" | "--help" | "-h" => return None,
-            flag if takes_value(flag) => _ = words.next(),
-            flag if flag.starts_with('-') && flag.len() > 1 => {}
-            _ => arguments.push(word),
-        }
-    }
-    <[String; 2]>::try_from(arguments).ok().map(|[_put, key]| key)
 }
 
 impl Kind {

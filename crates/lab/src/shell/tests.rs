@@ -182,13 +182,3 @@ fn an_inserted_value_is_never_read_as_quotes_or_commands() {
         assert_eq!(split_words(&line).unwrap(), [value]);
     }
 }
-
-#[test]
-fn only_a_put_with_one_argument_reads_its_value() {
-    for line in ["put x=1", "-w json put x=1", "put --lease 7 x=1 --prev-kv", "put -- x=1"] {
-        assert_eq!(put_without_value(line).as_deref(), Some("x=1"), "{line}");
-    }
-    for line in ["put x 1", "put x \"\"", "put -- x -1", "put x --ignore-value", "put", "get put"] {
-        assert_eq!(put_without_value(line), None, "{line}");
-    }
-}

@@ -35,6 +35,8 @@ pub(super) struct Columns {
     pub(super) first: u64,
     /// The number of columns for entries. The last ones can be unused.
     pub(super) count: u64,
+    /// How many of them are in sight without scrolling.
+    pub(super) visible: u64,
     pub(super) variables: Vec<Variable>,
     /// Whether the column for the set-up stands before the first one.
     pub(super) has_set_up: bool,
@@ -58,7 +60,7 @@ impl Columns {
         // The roles do not grow with large entries.
         let small = (room.em / room.rem.max(1.0) * 0.875).min(1.0);
         let head_width = match is_narrow {
-            true if sheet.is_selectable => 2.4,
+            true if sheet.is_selectable => 2.6,
             true => 1.9,
             false if has_status || sheet.has_indexes => 8.0 * small,
             false => 3.0,
@@ -72,7 +74,11 @@ impl Columns {
         let free = room.em - head_width - variable_width * variables.len() as f64 - 0.1;
 
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
-        let padding = if is_narrow { 1.0 } else { 2.1 };
+        let padding = match is_narrow {
+            true if room.rem < NARROW_REM => 1.0,
+            true => 1.7,
+            false => 2.1,
+        };
         let needed = padding + term + LETTER * longest_label(sheet) as f64;
         // The word in a no-op entry has five letters, and some room after them.
         let wanted = needed.max(padding + term + LETTER * if is_narrow { 5.0 } else { 5.5 });
@@ -97,6 +103,7 @@ impl Columns {
         Columns {
             first: sheet.indexes.end - shown,
             count: shown.max(visible),
+            visible,
             variables,
             has_set_up,
             set_up_width,

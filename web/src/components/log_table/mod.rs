@@ -183,7 +183,7 @@ fn foot(table: &Table) -> Html {
     };
     let is_first = table.line() == Some(0);
     let before = html! {
-        <td class={classes!(is_first.then_some("ends-commit"))}>if is_first { { flag.clone() } }</td>
+        if is_first { <td class="ends-commit is-first">{ flag.clone() }</td> } else { <td /> }
     };
     html! {
         <tfoot aria-hidden="true"><tr>

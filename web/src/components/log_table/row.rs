@@ -66,19 +66,25 @@ impl Table<'_> {
     }
 
     fn entries(&self, row: &Row) -> Html {
-        let Columns { first, count, .. } = *self.columns;
+        let Columns { first, count, visible, .. } = *self.columns;
         let has_dropped = first > self.sheet.beginning;
-        let remark = |text: String, columns: u64| {
+        // A table that scrolls shows its newest columns, so the remark stands there.
+        let hidden = count.saturating_sub(visible);
+        let remark_after = |filled: u64, text: String, columns: u64| {
+            let end = count.min(hidden + columns);
             html! {
                 <>
-                    { self.remark(0..columns.min(count), "log-remark", text) }
-                    { for (columns..count).map(|column| self.vacant(column)) }
+                    { for (filled..hidden).map(|column| self.vacant(column)) }
+                    { self.remark(hidden..end, "log-remark", text) }
+                    { for (end..count).map(|column| self.vacant(column)) }
                 </>
             }
         };
+        let remark = |text, columns| remark_after(0, text, columns);
+        let ends = |end: u64| text::ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1));
         match row.end {
             None => return remark(text::NO_REPORT.to_owned(), count),
-            Some(end) if self.columns.has_set_up && (1..=first).contains(&end) => {
+            Some(end) if self.columns.has_set_up && hidden == 0 && (1..=first).contains(&end) => {
                 return (0..count).map(|column| self.vacant(column)).collect();
             }
             Some(end) if end == 0 || self.sheet.indexes.is_empty() && !has_dropped => {
@@ -87,12 +93,7 @@ impl Table<'_> {
                     if self.columns.is_narrow { 2 } else { 1 },
                 );
             }
-            Some(end) if end <= first && has_dropped => {
-                return remark(
-                    text::ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1)),
-                    count,
-                );
-            }
+            Some(end) if end <= first && has_dropped => return remark(ends(end), count),
             Some(_) => {}
         }
         let replaced = row.snapshot.saturating_sub(first).min(count);
@@ -108,8 +109,10 @@ impl Table<'_> {
             <>
                 if replaced > 0 { { self.snapshot(row, replaced) } }
                 <>{ for slots.iter().map(|slot| self.slot(row, slot)) }</>
-                if has_remark {
-                    { self.remark(count - unused..count, "log-remark is-bad", text::LOST.to_owned()) }
+                if let Some(end) = row.end.filter(|_| hidden > 0 && unused >= visible) {
+                    { remark_after(count - unused, ends(end), count) }
+                } else if has_remark {
+                    { self.remark(count - unused..count, "log-remark is-bad", text::LOST.into()) }
                 } else {
                     { for (count - unused..count).map(|column| self.vacant(column)) }
                 }

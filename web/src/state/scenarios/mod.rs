@@ -17,6 +17,8 @@ use crate::words::scenarios::ALL;
 
 /// How long a scenario waits for what shall happen, in virtual milliseconds.
 const PATIENCE_MS: f64 = 60_000.0;
+/// The text of a stop holds for this much virtual time.
+const VALID_FOR: Nanos = 200_000_000;
 /// So long after the first election all members have told their names and addresses.
 const PUBLISHED_MS: f64 = 1_000.0;
 /// Three nodes that know their leader.
@@ -68,12 +70,11 @@ pub(crate) enum Line {
 /// What is said at a stop.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Explanation {
-    pub(crate) at: Nanos,
     pub(crate) title: String,
     pub(crate) text: String,
     pub(crate) nodes: Vec<NodeNumber>,
-    /// The cluster as the visitor left it for the next stop.
-    pub(crate) left: Option<Rc<Lab>>,
+    /// The cluster that the text describes.
+    pub(crate) lab: Rc<Lab>,
 }
 
 /// What runs the cluster. Its time stands still between two calls.
@@ -143,11 +144,10 @@ impl Play {
         let lab = state(engine).await?;
         let nodes = self.fill(stop.nodes, &lab);
         Ok(Explanation {
-            at: lab.time,
             title: self.fill(stop.title, &lab),
             text: self.fill(stop.text, &lab),
             nodes: nodes.split(' ').filter_map(|node| node.parse().ok()).collect(),
-            left: None,
+            lab: Rc::new(lab),
         })
     }
 
@@ -220,45 +220,57 @@ pub(crate) enum Change {
     Left,
     Reached(Explanation),
     Lost,
-    Folded(bool),
-    /// Shows a stop that has been reached.
+    /// Shows a stop that has been reached, and its text.
     Revisited(usize),
 }
 
 impl State {
-    /// The index of the stop that belongs to the visible moment.
+    /// The index of the stop whose text describes the visible moment.
     pub(crate) fn stop(&self) -> Option<usize> {
         let guide = self.guide.as_ref().filter(|guide| guide.phase == Phase::Stopped)?;
-        let is_due = |told: &Explanation| !self.is_looking_back() || told.at <= self.lab.time;
-        Some(guide.told.iter().rposition(is_due).unwrap_or(0))
+        // In the present, the last frame before a stop can still be on its way.
+        let has_begun = |it: &Explanation| !self.is_looking_back() || it.lab.time <= self.lab.time;
+        let stop = guide.told.iter().rposition(has_begun)?;
+        (self.lab.time <= guide.told[stop].lab.time + VALID_FOR).then_some(stop)
+    }
+
+    /// Whether a scenario takes the client's place. Away from its stops, it has nothing to say.
+    pub(crate) fn shows_guide(&self) -> bool {
+        let has_text = |guide: &Guide| guide.phase != Phase::Stopped || self.stop().is_some();
+        self.guide.as_ref().is_some_and(|guide| !guide.is_folded && has_text(guide))
     }
 
     /// The explanation that is on the screen.
     pub(crate) fn told(&self) -> Option<&Explanation> {
-        self.guide.as_ref().filter(|guide| !guide.is_folded)?.told.get(self.stop()?)
+        self.guide.as_ref().filter(|_| self.shows_guide())?.told.get(self.stop()?)
+    }
+
+    /// Whether the visitor has let time pass since the last stop.
+    pub(crate) fn has_left_stop(&self) -> bool {
+        let last = self.guide.as_ref().and_then(|guide| guide.told.last());
+        last.is_some_and(|told| self.present().time > told.lab.time)
     }
 
     pub(super) fn change_scenario(&mut self, change: Change) {
+        let has_left = self.has_left_stop();
         let Some(guide) = &mut self.guide else { return };
         match change {
-            Change::Left => {
-                guide.phase = Phase::Moving;
-                if let Some(told) = guide.told.last_mut() {
-                    told.left = Some(Rc::new(self.lab.clone()));
-                }
-            }
+            Change::Left => guide.phase = Phase::Moving,
             Change::Reached(told) => {
                 guide.phase = Phase::Stopped;
                 guide.told.push(told);
             }
             Change::Lost => guide.phase = Phase::Lost,
-            Change::Folded(is_folded) => guide.is_folded = is_folded,
-            Change::Revisited(stop) => match guide.told.get(stop).and_then(|it| it.left.clone()) {
-                Some(lab) => self.show_moment(Lab::clone(&lab), &[]),
-                None => self.look_back(None),
-            },
+            Change::Revisited(stop) => {
+                guide.is_folded = false;
+                let is_present = stop + 1 >= guide.told.len() && !has_left;
+                match guide.told.get(stop).filter(|_| !is_present).map(|it| Lab::clone(&it.lab)) {
+                    Some(lab) => self.show_moment(lab, &[]),
+                    None => self.look_back(None),
+                }
+            }
         }
-        let guide = self.guide.as_ref().filter(|guide| !guide.is_folded);
+        let guide = self.guide.as_ref().filter(|_| self.shows_guide());
         if let Some(tab) = guide.zip(self.stop()).map(|(it, stop)| it.scenario.stops[stop].tab) {
             self.change_workspace(workspace::Change::Tab(tab));
         }
