@@ -70,6 +70,8 @@ test("each node shows the last write that it has applied", async (t) => {
   await shows("z = 45");
   const { events } = await coracle.events({ node: behind, limit: 1000 });
   assert.ok(events.some(({ text }) => /snapshot/.test(text)), "the node has received no snapshot");
+  // The snapshot starts in columns that have scrolled out of view.
+  assert.deepEqual(await hidden(page, [[`${css.testId(`grid-${behind}`)} .is-snapshot .entry-label`]]), []);
 
   await id(page, "timeline-range").fill(String(Math.ceil(written / 100) * 100));
   assert.deepEqual(await values(), ["x = 1", "x = 1", "x = 1"]);
@@ -95,6 +97,20 @@ test("a leader in the minority counts its copies, and its side serves a stale re
   await choose(page, "read-options", `read-serializable-${first}`);
   await advance(page, 300);
   assert.deepEqual((await texts(page, page.locator(css.COMMAND_OUTPUT))).slice(-2), ["x 3", "x 1"]);
+
+  await id(page, "pause").click();
+  await choose(page, "read-options", `read-serializable-${first}`);
+  await comes(page.getByText(`at node ${first}, 1 revision behind`));
+});
+
+test("the preset partitions count only voters", async (t) => {
+  const { page, first, rest } = await visitor(t, QUICK);
+  for (let count = 0; count < 2; count += 1) {
+    await lab(page).act({ add_learner: true });
+    await advance(page, 500);
+  }
+  await choose(page, "partition", "partition-leader");
+  assert.deepEqual(await cuts(page), between([first], [...rest, 4, 5]));
 });
 
 test("an entry of an earlier term is marked as such, although a majority stores it", async (t) => {
@@ -236,6 +252,25 @@ test("the timeline keeps its width, has marks, follows a drag, and its moment ca
   await page.waitForURL(/#run=/);
   const other = await openPage(t, new URL(page.url()).hash, QUICK);
   await sees(id(other, "clock").getByText(moment));
+});
+
+test("the timeline keeps its scale under the pointer, and gets the focus from the clock's menu", async (t) => {
+  const { page } = await visitor(t, QUICK);
+  const scale = () => texts(page, page.locator(".timeline-scale span"));
+  await advance(page, 20_000);
+  const before = await scale();
+  const track = await id(page, "timeline").boundingBox();
+  await page.mouse.move(track.x + track.width / 2, track.y + track.height / 2);
+  await page.mouse.down();
+  await settled(page);
+  await advance(page, 12_000);
+  assert.deepEqual(await scale(), before);
+  await page.mouse.up();
+  assert.notDeepEqual(await scale(), before);
+
+  await id(page, "timeline-range").fill("5000");
+  await choose(page, "past", "to-now");
+  await sees(id(page, "timeline-range").and(page.locator(":focus")));
 });
 
 test("a scenario highlights the rows that it mentions, and goes back", async (t) => {
