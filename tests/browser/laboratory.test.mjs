@@ -64,13 +64,14 @@ test("each node shows the last write that it has applied", async (t) => {
 
   const behind = first === 1 ? 2 : 1;
   await coracle.act({ crash: behind });
-  for (let value = 1; value <= 45; value += 1) await coracle.exec(`put z ${value}`, { node: first });
+  for (let value = 1; value <= 51; value += 1) await coracle.exec(`put z ${value}`, { node: first });
   await coracle.act({ restart: behind });
   await coracle.run(1_000);
-  await shows("z = 45");
+  await shows("z = 51");
   const { events } = await coracle.events({ node: behind, limit: 1000 });
   assert.ok(events.some(({ text }) => /snapshot/.test(text)), "the node has received no snapshot");
-  // The snapshot starts in columns that have scrolled out of view.
+  // On a phone, the middle of the snapshot has scrolled out of view.
+  await arrange(page, SMALL_WINDOWS.phone);
   assert.deepEqual(await hidden(page, [[`${css.testId(`grid-${behind}`)} .is-snapshot .entry-label`]]), []);
 
   await id(page, "timeline-range").fill(String(Math.ceil(written / 100) * 100));
