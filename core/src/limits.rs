@@ -20,19 +20,29 @@ pub const MAX_TXN_OPS: usize = 128;
 pub const MAX_TXN_DEPTH: usize = 32;
 /// Longest lease, in seconds.
 pub const MAX_LEASE_TTL: i64 = 9_000_000_000;
-/// If more committed entries than this are not applied yet, proposals are rejected.
+/// Clients' writes are rejected while more committed entries than this wait to be applied.
 pub const MAX_COMMIT_APPLY_GAP: u64 = 5_000;
+/// The same for the leader's own proposals, and for the entries that a follower accepts (rule 21).
+pub const MAX_APPLY_BACKLOG: u64 = 65_536;
 /// If more applied bytes than this are only in memory, applying waits until they are written.
 pub const MAX_PENDING_BYTES: usize = 128 * 1024 * 1024;
 /// The backend's quota in bytes if the flag is 0.
 pub const DEFAULT_QUOTA_BYTES: i64 = 2 * 1024 * 1024 * 1024;
 /// Expired leases that are revoked together, plus one for each grant since the last such batch.
 pub const REVOKE_BATCH: usize = 512;
-/// The largest such batch. It must leave room below [`MAX_COMMIT_APPLY_GAP`] for clients' writes.
-pub const LARGEST_REVOKE_BATCH: usize = 3_072;
+/// The largest batch is this many times that size. It must leave room below
+/// [`MAX_COMMIT_APPLY_GAP`] for clients' writes.
+pub const REVOKE_BATCH_GROWTH: usize = 6;
+/// Grants are throttled while an expired lease has waited this long for its revocation.
+pub const LATE_EXPIRY: Duration = Duration::from_secs(1);
+/// How long a throttled grant waits before it is rejected.
+pub const GRANT_WAIT: Duration = Duration::from_secs(3);
 /// Renewals that the streams of a member have under way together. A follower sends each to the
 /// leader, on a connection that takes twice as many requests.
 pub const OVERLAPPING_RENEWALS: usize = 2_048;
+/// Unanswered messages with forwarded writes on that connection. The rest is left for renewals and
+/// reads.
+pub const FORWARDED_MESSAGES: usize = 1_536;
 /// Leases in one checkpoint entry.
 pub const MAX_LEASE_CHECKPOINT_BATCH: usize = 1_000;
 /// Keys that a range, a delete or a compaction visits under one lock of the key index.

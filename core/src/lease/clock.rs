@@ -24,12 +24,14 @@ pub(super) struct Clock {
     times: BTreeMap<i64, Times>,
     reports: BTreeSet<(Duration, i64)>,
     checkpoints: BTreeSet<(Duration, i64)>,
+    /// The leases that were reported as expired, by deadline.
+    reported: BTreeSet<(Duration, i64)>,
 }
 
 impl Clock {
     /// Each item frees a part of the clock's memory.
     pub(super) fn into_parts(self) -> impl Iterator<Item = ()> {
-        let ordered = self.reports.into_iter().chain(self.checkpoints);
+        let ordered = self.reports.into_iter().chain(self.checkpoints).chain(self.reported);
         self.times.into_iter().map(drop).chain(ordered.map(drop))
     }
 
@@ -47,6 +49,7 @@ impl Clock {
     pub(super) fn remove(&mut self, id: i64) {
         if let Some(times) = self.times.remove(&id) {
             self.reports.remove(&(times.report, id));
+            self.reported.remove(&(times.deadline, id));
             if let Some(at) = times.checkpoint {
                 self.checkpoints.remove(&(at, id));
             }
@@ -62,6 +65,11 @@ impl Clock {
         self.reports.first().map(|(at, _)| *at)
     }
 
+    /// The earliest deadline of any lease.
+    pub(super) fn first_deadline(&self) -> Option<Duration> {
+        self.reported.first().into_iter().chain(self.reports.first()).map(|(at, _)| *at).min()
+    }
+
     /// Up to `limit` expired leases, the earliest first. Each is reported again after
     /// [`LEASE_EXPIRY_RETRY`] if it still exists.
     pub(super) fn take_expired(&mut self, now: Duration, limit: usize) -> Vec<i64> {
@@ -73,6 +81,7 @@ impl Clock {
             self.reports.insert((again, id));
             if let Some(times) = self.times.get_mut(&id) {
                 times.report = again;
+                self.reported.insert((times.deadline, id));
             }
         }
         expired.into_iter().map(|(_, id)| id).collect()

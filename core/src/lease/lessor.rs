@@ -40,6 +40,8 @@ struct State {
     leases: BTreeMap<i64, Lease>,
     /// Only on the leader ("primary" in etcd).
     clock: Option<Clock>,
+    /// On a new leader that has not started its clock yet.
+    elected: Option<Elected>,
     /// While that clock lacks deadlines of leases from earlier terms.
     start: Option<Start>,
     /// What is left to free of earlier clocks.
@@ -56,12 +58,19 @@ struct State {
     grants: u64,
     /// Leases whose checkpoint was returned to be proposed, but is not applied yet.
     checkpointing: BTreeSet<i64>,
+    /// Leases whose checkpoint is cleared by an entry that is committed, but not applied yet.
+    cleared: BTreeSet<i64>,
     /// Tasks that wait until an expired lease is revoked.
     waiting: BTreeMap<i64, Vec<Waker>>,
     /// After [`Lessor::resume`]: leases whose deadlines have changed since the host stored them.
     unstored: Option<BTreeSet<i64>>,
     /// After [`Lessor::record_renewals`].
     renewals: Option<Renewals>,
+}
+
+struct Elected {
+    term: u64,
+    at: Duration,
 }
 
 #[derive(Default)]
@@ -150,7 +159,8 @@ impl Lessor {
         records: impl IntoIterator<Item = LeaseRecord>,
         attachments: impl IntoIterator<Item = (i64, Bytes)>,
     ) {
-        self.demote();
+        let waiting = self.state.lock().stop_clock();
+        waiting.for_each(Waker::wake);
         // The new leases are built, and the former ones freed, without the lock.
         let mut restored = State::default();
         for LeaseRecord { id, ttl, remaining_ttl } in records {
@@ -194,6 +204,7 @@ impl Lessor {
         let mut state = self.state.lock();
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         state.checkpointing.remove(&id);
+        state.cleared.remove(&id);
         state.unstored.as_mut().map(|unstored| unstored.insert(id));
         state.renewals.iter_mut().for_each(|renewals| renewals.remove(id));
         if let Some(clock) = &mut state.clock {
@@ -270,6 +281,7 @@ impl Lessor {
     pub fn checkpoint(&self, id: i64, remaining_ttl: i64) {
         let mut state = self.state.lock();
         state.checkpointing.remove(&id);
+        state.cleared.remove(&id);
         if let Some(lease) = state.leases.get_mut(&id) {
             lease.remaining_ttl = remaining_ttl;
         }
@@ -323,24 +335,39 @@ impl Lessor {
 
 /// The leader's part: the clock.
 impl Lessor {
-    /// Starts a new clock on the leader of a new term. Every lease ends after its remaining time
-    /// plus `extend` (one election timeout), because it could not be renewed without a leader.
-    /// With many leases, [`Lessor::advance`] does most of that.
-    pub fn promote(&self, now: Duration, extend: Duration) {
+    /// Records that this member has become the leader of `term`, and stops the clock of an earlier
+    /// term.
+    pub fn note_elected(&self, term: u64, now: Duration) {
+        self.demote();
+        self.state.lock().elected = Some(Elected { term, at: now });
+    }
+
+    /// Starts the clock of `term`, whose leader has applied the entries of all earlier terms.
+    /// Returns false if it has already started, or the term has ended.
+    ///
+    /// Every lease gets its remaining time, counted from `extend` (one election timeout) after the
+    /// election, because clients must first find the leader; or from `now`, if that is later. With
+    /// many leases, [`Lessor::advance`] does most of that.
+    pub fn promote(&self, term: u64, now: Duration, extend: Duration) -> bool {
         let mut state = self.state.lock();
-        let waiting = state.stop_clock();
+        let Some(elected) = state.elected.take_if(|elected| elected.term == term) else {
+            return false;
+        };
+        let at = elected.at.max(now.saturating_sub(extend));
         state.clock = Some(Clock::default());
         state.clocks += 1;
-        state.start = Some(Start::new(now, extend, state.grants, state.leases.len()));
+        state.start = Some(Start::new(at, extend, state.grants, state.leases.len()));
         state.continue_start();
-        drop(state);
-        waiting.for_each(Waker::wake);
+        true
     }
 
     /// Stops the clock because this member does not lead any more, and wakes all tasks in
     /// [`Lessor::settled`].
     pub fn demote(&self) {
-        let waiting = self.state.lock().stop_clock();
+        let mut state = self.state.lock();
+        state.elected = None;
+        let waiting = state.stop_clock();
+        drop(state);
         waiting.for_each(Waker::wake);
     }
 
@@ -365,7 +392,7 @@ impl Lessor {
     pub fn renew(&self, id: i64, now: Duration) -> Renewal {
         let mut state = self.state.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, unstored, renewals, .. } = &mut *state;
+        let State { leases, clock, checkpointing, cleared, unstored, renewals, .. } = &mut *state;
         let Some(clock) = clock else { return Renewal::NotPrimary };
         let Some(lease) = leases.get(&id) else { return Renewal::NotFound };
         if clock.deadline(id).is_some_and(|deadline| deadline <= now) {
@@ -374,8 +401,39 @@ impl Lessor {
         clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
         unstored.as_mut().map(|unstored| unstored.insert(id));
         renewals.iter_mut().for_each(|renewals| renewals.renew(id));
-        let clear_checkpoint = lease.remaining_ttl > 0 || checkpointing.contains(&id);
-        Renewal::Renewed { ttl: lease.ttl, clear_checkpoint }
+        let has_checkpoint = lease.remaining_ttl > 0 || checkpointing.contains(&id);
+        Renewal::Renewed {
+            ttl: lease.ttl,
+            clear_checkpoint: has_checkpoint && !cleared.contains(&id),
+        }
+    }
+
+    /// For a renewal that has arrived and may take as long as `limit`: gives lease `id` its full
+    /// TTL if it would expire meanwhile. That is safe without a quorum, because the holder is not
+    /// told.
+    pub fn hold(&self, id: i64, now: Duration, limit: Duration) {
+        let State { leases, clock: Some(clock), .. } = &mut *self.state.lock() else { return };
+        let Some((lease, deadline)) = leases.get(&id).zip(clock.deadline(id)) else { return };
+        let renewed = now.saturating_add(seconds(lease.ttl));
+        if now < deadline && deadline < renewed.min(now + limit) {
+            clock.set(id, now, renewed);
+        }
+    }
+
+    /// Records that the entry which clears the checkpoint of lease `id` is committed, so that
+    /// further renewals need none while it waits to be applied.
+    pub fn note_cleared(&self, id: i64) {
+        let mut state = self.state.lock();
+        let is_stored = state.leases.get(&id).is_some_and(|lease| lease.remaining_ttl > 0);
+        if state.clock.is_some() && (is_stored || state.checkpointing.contains(&id)) {
+            state.cleared.insert(id);
+        }
+    }
+
+    /// For how long the oldest expired lease has waited for its revocation; zero without a clock.
+    pub fn expiry_lag(&self, now: Duration) -> Duration {
+        let first = self.state.lock().clock.as_ref().and_then(Clock::first_deadline);
+        first.map_or(Duration::ZERO, |deadline| now.saturating_sub(deadline))
     }
 
     /// Waits until lease `id` is gone, or until the clock by which it expired has stopped because
@@ -437,8 +495,9 @@ impl Lessor {
     pub fn due_checkpoints(&self, now: Duration, limit: usize) -> Vec<LeaseCheckpoint> {
         let mut state = self.state.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, renewals, .. } = &mut *state;
+        let State { leases, clock, checkpointing, cleared, renewals, .. } = &mut *state;
         let due = clock.as_mut().map_or_else(Vec::new, |clock| clock.take_checkpoints(now, limit));
+        due.iter().for_each(|(id, _)| _ = cleared.remove(id));
         due.into_iter()
             // The time that `promote` added is not part of the TTL, so nothing of the TTL is used
             // up yet.
@@ -590,6 +649,7 @@ impl State {
         }
         self.start = None;
         self.unclocked.clear();
+        self.cleared.clear();
         std::mem::take(&mut self.waiting).into_values().flatten()
     }
 

@@ -17,14 +17,17 @@
 //!
 //! A new leader does not know when its predecessor saw the last renewal. So every lease starts
 //! again with its full TTL or, if there is a checkpoint, with the time left at that checkpoint,
-//! plus one election timeout, during which it could not be renewed. Checkpoints limit how much
-//! longer a lease can live if elections are frequent (Kubernetes #65497). A host that restarts its
-//! members often can store the times of renewals instead (`renewals`).
+//! plus one election timeout, during which it could not be renewed. The clock starts only when the
+//! leader has applied the entries of earlier terms, because it accepts no renewal before.
+//! Checkpoints limit how much longer a lease can live if elections are frequent (Kubernetes
+//! #65497). A host that restarts its members often can store the times of renewals instead
+//! (`renewals`).
 //!
 //! Invariants:
 //! - An expired lease is never renewed: between its deadline and the revocation it only waits for
 //!   the log, and its holder must not be told otherwise (LEASE-05).
 //! - A lease never expires earlier than its TTL after the last confirmed renewal.
+//! - A lease does not expire while renewals keep reaching the leader, however late it responds.
 //! - After a change of leader at most 750 leases expire in any second (LEASE-08).
 //! - No call holds the lock for more than one step's leases or keys, except those for the edge and
 //!   the laboratory, which have one thread.
@@ -39,9 +42,11 @@ mod clock;
 mod lessor;
 mod renewals;
 mod start;
+mod throttle;
 
 pub use lessor::{LeasePlace, LeaseView, Lessor, Renewal, TimeToLive, key_weight};
 pub use renewals::Renewed;
+pub use throttle::{Admission, GrantThrottle};
 
 #[cfg(test)]
 mod tests;

@@ -27,7 +27,7 @@ fn leader(now: Duration, leases: &[(i64, i64)]) -> Lessor {
     for &(id, ttl) in leases {
         lessor.grant(id, ttl).unwrap();
     }
-    lessor.promote(now, NO_EXTENSION);
+    promote(&lessor, now, NO_EXTENSION);
     lessor
 }
 
@@ -63,7 +63,7 @@ fn lease_02_grant_refuses_a_too_large_ttl() {
     let lessor = Lessor::default();
     assert_eq!(lessor.grant(1, MAX_LEASE_TTL + 1), Err(Error::LeaseTTLTooLarge));
     assert_eq!(lessor.grant(1, MAX_LEASE_TTL), Ok(()));
-    lessor.promote(at(1), at(1));
+    promote(&lessor, at(1), at(1));
     assert_eq!(remaining(&lessor, 1, at(1)), MAX_LEASE_TTL + 1);
 }
 
@@ -181,7 +181,7 @@ fn lease_08_the_clock_of_a_new_term_replaces_the_old_one() {
     let mut context = Context::from_waker(&waker);
     assert_eq!(lessor.renew(1, at(10)), Renewal::Expired);
     assert!(settled.as_mut().poll(&mut context).is_pending());
-    lessor.promote(at(11), NO_EXTENSION);
+    promote(&lessor, at(11), NO_EXTENSION);
     assert_eq!(remaining(&lessor, 1, at(11)), 10);
     // The task that waited for the revocation by the old clock continues.
     assert_eq!(count.0.load(Ordering::Relaxed), 1);
@@ -222,7 +222,7 @@ fn lease_07_the_leader_lists_the_next_to_expire_first() {
 fn lease_08_a_new_leader_starts_every_lease_over_plus_one_election_timeout() {
     let lessor = leader(at(0), &[(1, 10)]);
     lessor.demote();
-    lessor.promote(at(100), at(1));
+    promote(&lessor, at(100), at(1));
     assert_eq!(lessor.expired(at(110), 10), []);
     assert_eq!(lessor.expired(at(111), 10), [1]);
 }
@@ -236,7 +236,7 @@ fn lease_08_a_checkpointed_lease_starts_at_what_was_left() {
     lessor.checkpoint(1, 700);
     assert_eq!(lessor.records(), [LeaseRecord { id: 1, ttl: 1000, remaining_ttl: 700 }]);
     lessor.demote();
-    lessor.promote(at(5000), NO_EXTENSION);
+    promote(&lessor, at(5000), NO_EXTENSION);
     assert_eq!(remaining(&lessor, 1, at(5000)), 700);
     // Renewing it must remove the checkpoint, which takes another entry.
     assert_eq!(lessor.renew(1, at(5001)), Renewal::Renewed { ttl: 1000, clear_checkpoint: true });
@@ -258,7 +258,7 @@ fn lease_08_a_checkpoint_under_way_does_not_outlive_a_renewal() {
     assert_eq!(lessor.renew(1, at(302)), renewed(false));
     // Another leader's log may lack the checkpoint; there, what is applied counts.
     assert_eq!(lessor.due_checkpoints(at(602), 10).len(), 1);
-    lessor.promote(at(603), NO_EXTENSION);
+    promote(&lessor, at(603), NO_EXTENSION);
     assert_eq!(lessor.renew(1, at(604)), renewed(false));
 }
 
@@ -293,7 +293,7 @@ fn lease_08_after_a_promotion_at_most_750_leases_expire_in_a_second() {
     for id in 1..=5000 {
         lessor.grant(id, if id % 10 == 0 { 12 } else { 10 }).unwrap();
     }
-    lessor.promote(at(0), NO_EXTENSION);
+    promote(&lessor, at(0), NO_EXTENSION);
     while lessor.advance(at(0)) {}
     let mut per_tick = Vec::new();
     for tick in 0..400 {
@@ -334,7 +334,7 @@ fn lease_records_and_attachments_survive_a_restart() {
     let attachments = [(2, Bytes::from("b")), (2, Bytes::from("a")), (99, Bytes::from("x"))];
     let lessor = Lessor::open(records, attachments);
     assert!(!lessor.is_primary());
-    lessor.promote(at(0), NO_EXTENSION);
+    promote(&lessor, at(0), NO_EXTENSION);
     assert_eq!(remaining(&lessor, 2, at(0)), 7);
     assert_eq!(Vec::from_iter(lessor.revoke(2).unwrap()), ["a", "b"]);
     assert_eq!(lessor.revoke(99), Err(Error::LeaseNotFound));
@@ -355,7 +355,7 @@ fn lease_08_a_new_leader_serves_while_it_starts_its_clock_in_steps() {
     for steps_before in 0..12 {
         let lessor = Lessor::default().with_step(8);
         (1..=10).for_each(|id| lessor.grant(id, 10).unwrap());
-        lessor.promote(at(0), at(1));
+        promote(&lessor, at(0), at(1));
         assert_eq!(lessor.expired(at(1_000), 10), [], "no lease has a deadline yet");
         (0..steps_before).for_each(|_| _ = lessor.advance(at(1)));
         assert_eq!(remaining(&lessor, 10, at(5)), 6);
@@ -373,10 +373,49 @@ fn lease_08_a_new_leader_serves_while_it_starts_its_clock_in_steps() {
 fn lease_08_the_end_of_a_term_stops_the_start_and_frees_the_clock_in_steps() {
     let lessor = Lessor::default().with_step(8);
     (1..=20).for_each(|id| lessor.grant(id, 10).unwrap());
-    lessor.promote(at(0), NO_EXTENSION);
+    promote(&lessor, at(0), NO_EXTENSION);
     (0..15).for_each(|_| assert!(lessor.advance(at(0))));
     lessor.demote();
     let steps = std::iter::repeat_with(|| lessor.advance(at(1))).take_while(|more| *more).count();
     assert!((2..20).contains(&steps), "{steps}");
     assert!(!lessor.is_primary() && !lessor.has_expired(1, at(100)));
+}
+
+/// Starts the clock of a leader that has nothing left to apply when it is elected.
+fn promote(lessor: &Lessor, now: Duration, extend: Duration) {
+    lessor.note_elected(1, now);
+    assert!(lessor.promote(1, now, extend));
+}
+
+#[test]
+fn lease_08_the_clock_starts_once_in_its_term_when_the_leader_has_caught_up() {
+    for (caught_up, deadline) in [(100, 112), (101, 112), (130, 140)] {
+        let lessor = Lessor::default();
+        lessor.grant(1, 10).unwrap();
+        lessor.note_elected(2, at(100));
+        assert_eq!(lessor.expired(at(caught_up), 10), []);
+        assert!(!lessor.promote(1, at(caught_up), at(2)));
+        assert!(lessor.promote(2, at(caught_up), at(2)));
+        assert!(!lessor.promote(2, at(caught_up + 1), at(2)));
+        assert_eq!(lessor.next_expiry(), Some(at(deadline)));
+    }
+    let lessor = Lessor::default();
+    lessor.note_elected(2, at(0));
+    lessor.demote();
+    assert!(!lessor.promote(2, at(1), at(2)));
+}
+
+#[test]
+fn lease_05_an_arriving_renewal_holds_a_lease_but_does_not_revive_it() {
+    let lessor = Lessor::default();
+    lessor.grant(1, 10).unwrap();
+    promote(&lessor, at(0), NO_EXTENSION);
+    lessor.hold(1, at(9), at(7));
+    assert_eq!(lessor.expired(at(18), 10), []);
+    assert_eq!(lessor.expired(at(20), 10), [1]);
+    lessor.hold(1, at(20), at(7));
+    assert_eq!(lessor.renew(1, at(21)), Renewal::Expired);
+    assert_eq!(lessor.expiry_lag(at(21)), at(2));
+    lessor.revoke(1).unwrap();
+    assert_eq!(lessor.expiry_lag(at(21)), at(0));
 }

@@ -37,6 +37,16 @@ pub(super) struct Compaction {
     next: Option<(i64, i64)>,
 }
 
+/// The result of [`Store::compact_step_if`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CompactionStep {
+    /// More is left to do.
+    Continues,
+    /// Nothing was done, because the removal may not begin yet.
+    Held,
+    Finished,
+}
+
 impl Compaction {
     fn new(revision: i64, former: i64, finished: i64) -> Compaction {
         let hashing = Some(Pass::new(former, revision));
@@ -95,16 +105,29 @@ impl Store {
 
     /// Removes old changes, about `batch` of them; returns false if there are none left.
     pub fn compact_step(&self, batch: usize) -> Result<bool, Fatal> {
+        Ok(self.compact_step_if(batch, &|_| true)? == CompactionStep::Continues)
+    }
+
+    /// The same, but the removal of a compaction begins only when `may_remove` accepts its
+    /// revision. That function must not call the store.
+    pub fn compact_step_if(
+        &self,
+        batch: usize,
+        may_remove: &dyn Fn(i64) -> bool,
+    ) -> Result<CompactionStep, Fatal> {
         let mut compaction = self.compaction.lock();
         let Some(current) = compaction.as_mut() else {
-            return Ok(false);
+            return Ok(CompactionStep::Finished);
         };
         if let Some(hashing) = &mut current.hashing {
             if hashing.go_on(self)? {
                 self.remember(hashing.result());
                 current.hashing = None;
             }
-            return Ok(true);
+            return Ok(CompactionStep::Continues);
+        }
+        if self.removed_revision() < current.revision && !may_remove(current.revision) {
+            return Ok(CompactionStep::Held);
         }
         // Locked until the backend has the deletions too, because hashes rely on both agreeing.
         let mut index = self.index_mut();
@@ -118,14 +141,14 @@ impl Store {
         match next {
             Some(after) => {
                 current.after = after;
-                Ok(true)
+                Ok(CompactionStep::Continues)
             }
             None => {
                 self.record(FINISHED_COMPACTION, current.revision);
                 let Compaction { revision: finished, next, .. } = *current;
                 *compaction =
                     next.map(|(revision, former)| Compaction::new(revision, former, finished));
-                Ok(compaction.is_some())
+                Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::Continues))
             }
         }
     }

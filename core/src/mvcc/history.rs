@@ -81,8 +81,8 @@ impl Store {
     /// The events of the revisions from `from` on, oldest first: of at most `max_revisions`, and
     /// of no more than make up about [`WATCH_BATCH_BYTES`].
     ///
-    /// Fails with [`Error::Compacted`] if `from` is, or becomes meanwhile, older than the compact
-    /// revision.
+    /// Fails with [`Error::Compacted`] if `from` is, or becomes meanwhile, older than
+    /// [`Store::removed_revision`].
     pub fn events(&self, from: i64, max_revisions: usize) -> Answer<Vec<RevisionEvents>> {
         let current = self.current_revision();
         let mut revisions: Vec<RevisionEvents> = Vec::new();
@@ -118,7 +118,7 @@ impl Store {
             }
         }
         // Checked at the end, because changes may have been removed during the read.
-        if from < self.compact_revision() {
+        if from < self.removed_revision() {
             return Ok(Err(Error::Compacted));
         }
         Ok(Ok(revisions))
@@ -169,7 +169,7 @@ impl Store {
             }
             found.push(entry);
         }
-        if from < self.compact_revision() {
+        if from < self.removed_revision() {
             return Ok(Err(Error::Compacted));
         }
         Ok(Ok(Some((found, next))))

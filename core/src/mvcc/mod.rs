@@ -63,6 +63,7 @@ mod usage;
 #[cfg(test)]
 mod usage_tests;
 
+pub use compaction::CompactionStep;
 pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 pub use hash::{HashKv, HashKvSteps, HashSteps};
 pub use history::{ChangeSearch, LatestEvents, NumberedEvent, RevisionEvents};

@@ -297,7 +297,11 @@ impl Lab {
         }
         let from = random.below(model.current + 2);
         let events = store.events(from, 3).unwrap();
-        if from < model.compacted {
+        let removed = store.removed_revision();
+        assert!(
+            removed == model.compacted || (removed < model.compacted && store.compaction_pending())
+        );
+        if from < removed {
             assert_eq!(events, Err(Error::Compacted));
         } else {
             let events = events.unwrap();
@@ -315,7 +319,7 @@ impl Lab {
                 let superseded = |n: usize| {
                     let (main, key, _) = &events[n];
                     let mut later = events[n + 1..].iter();
-                    *main == model.compacted && later.any(|(m, k, _)| m == main && k == key)
+                    *main == removed && later.any(|(m, k, _)| m == main && k == key)
                 };
                 let certain = (0..events.len()).filter(|n| !superseded(*n));
                 certain.map(|n| events[n].clone()).collect::<Vec<_>>()

@@ -143,6 +143,14 @@ pub struct Limits {
     pub step_keys: usize,
     /// See [`limits::OVERLAPPING_RENEWALS`].
     pub overlapping_renewals: usize,
+    /// See [`limits::FORWARDED_MESSAGES`].
+    pub forwarded_messages: usize,
+    /// See [`limits::MAX_COMMIT_APPLY_GAP`].
+    pub commit_apply_gap: u64,
+    /// See [`limits::MAX_APPLY_BACKLOG`].
+    pub apply_backlog: u64,
+    /// See [`limits::REVOKE_BATCH`].
+    pub revoke_batch: usize,
     /// The memory for all long responses together, in bytes.
     pub response_budget_bytes: usize,
     /// A read that needs more memory than this is refused, and such a watcher ended, in bytes.
@@ -177,6 +185,10 @@ impl Limits {
         large_value_bytes: limits::LARGE_VALUE_BYTES,
         step_keys: limits::STEP_KEYS,
         overlapping_renewals: limits::OVERLAPPING_RENEWALS,
+        forwarded_messages: limits::FORWARDED_MESSAGES,
+        commit_apply_gap: limits::MAX_COMMIT_APPLY_GAP,
+        apply_backlog: limits::MAX_APPLY_BACKLOG,
+        revoke_batch: limits::REVOKE_BATCH,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
         largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
         buffered_read_bytes: Some(limits::BUFFERED_READ_BYTES),

@@ -38,6 +38,26 @@ struct Queued {
     failed: oneshot::Sender<Attempt>,
 }
 
+/// Counts the unanswered messages to the newest leader. Those to a former one, which may be dead,
+/// must not hold up writes.
+#[derive(Default)]
+struct Unanswered {
+    leader: u64,
+    slots: Slot,
+}
+
+/// Each unanswered message holds a clone.
+type Slot = Arc<()>;
+
+impl Unanswered {
+    fn take(&mut self, leader: u64, limit: usize) -> Option<Slot> {
+        if leader != self.leader {
+            *self = Unanswered { leader, slots: Slot::default() };
+        }
+        (Arc::strong_count(&self.slots) <= limit).then(|| self.slots.clone())
+    }
+}
+
 impl<R: AsyncRuntime> Node<R> {
     /// Forwards the command to the leader and waits until it is applied on *this* member, so that
     /// the client can read its own write here. The outcome is this member's own.
@@ -72,8 +92,10 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// Sends the queued commands until the node stops. No message waits for an earlier one.
+    /// Sends the queued commands until the node stops. No message waits for an earlier one. If too
+    /// many are unanswered, further commands are refused, and their callers retry.
     pub(super) async fn forward_batches(self: &Arc<Self>) {
+        let mut unanswered = Unanswered::default();
         loop {
             self.forwards.arrived.notified().await;
             let mut queued =
@@ -87,14 +109,20 @@ impl<R: AsyncRuntime> Node<R> {
                     bytes += next.command.len();
                     batch.push(next);
                 }
+                let Some(slot) = unanswered.take(leader, self.config.limits.forwarded_messages)
+                else {
+                    // Sending fails if the caller has given up.
+                    batch.into_iter().for_each(|queued| _ = queued.failed.send(Attempt::Refused));
+                    continue;
+                };
                 // `Node::spawn` takes time for each task that is running, and these are many.
                 let node = self.clone();
-                drop(R::spawn(async move { node.forward_batch(leader, batch).await }));
+                drop(R::spawn(async move { node.forward_batch(leader, batch, slot).await }));
             }
         }
     }
 
-    async fn forward_batch(&self, leader: u64, batch: Vec<Queued>) {
+    async fn forward_batch(&self, leader: u64, batch: Vec<Queued>, slot: Slot) {
         let term = self.leadership.term();
         let (commands, callers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|queued| (queued.command, queued.failed)).unzip();
@@ -107,6 +135,7 @@ impl<R: AsyncRuntime> Node<R> {
             Err(TransportError::Timeout(self.config.election_timeout))
         });
         let answer = select(call, silent).await.factor_first().0;
+        drop(slot);
 
         // Sending to a caller fails if it has its outcome, or has given up.
         let mut unknown = Vec::new();

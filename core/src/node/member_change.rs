@@ -35,7 +35,7 @@ use crate::apply::Outcome;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
 use crate::raft::types::AsyncRuntime;
-use crate::raft::{Evidence, ProposeError, RaftStatus};
+use crate::raft::{Awaited, Evidence, ProposeError, RaftStatus};
 use crate::sync::Mutex;
 
 /// A command's log index and outcome.
@@ -94,13 +94,19 @@ impl MemberChanges {
 }
 
 impl<R: AsyncRuntime> Node<R> {
-    /// Proposes a command on the leader. `change` is what it does to the members.
-    pub(super) async fn submit(&self, command: Bytes, change: Option<MemberChange>) -> Proposed {
+    /// Proposes a command on the leader. `change` is what it does to the members; such a command is
+    /// always awaited until it is applied.
+    pub(super) async fn submit(
+        &self,
+        command: Bytes,
+        change: Option<MemberChange>,
+        awaited: Awaited,
+    ) -> Proposed {
         if !self.is_writable() {
             return Err(ProposeError::NotAccepted);
         }
         let command = self.stamped(command);
-        let Some(change) = change else { return self.consensus.propose(command).await };
+        let Some(change) = change else { return self.consensus.propose(command, awaited).await };
         let (done, outcome) = oneshot::channel();
         {
             let mut queue = self.member_changes.queue();
@@ -138,7 +144,7 @@ impl<R: AsyncRuntime> Node<R> {
         let changing = async {
             if let Some(is_raft_first) = self.prepare_change(change).await {
                 outcome = Err(ProposeError::Unknown);
-                outcome = self.consensus.propose_in_term(term, command).await;
+                outcome = self.consensus.propose_in_term(term, command, Awaited::Apply).await;
                 // A removed member stays a learner for now, so that it learns of its removal.
                 self.follow_table(term, true).await;
                 if is_raft_first {

@@ -84,6 +84,7 @@ use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
 use crate::cluster::MemberIdentity;
 use crate::error::Error;
+use crate::lease::GrantThrottle;
 use crate::meters::{Histogram, Meters};
 use crate::platform::{Clock, Platform, Transport};
 use crate::raft::storage::log::LogMetrics;
@@ -115,6 +116,7 @@ pub struct Node<R: AsyncRuntime> {
     // Work in progress.
     read_index: ReadIndexQueue,
     forwards: ForwardQueue,
+    grant_throttle: GrantThrottle,
     incoming: IncomingSnapshot,
     member_changes: MemberChanges,
     leader_link: LeaderLink,
@@ -149,6 +151,8 @@ struct Counters {
     /// The newest revision whose compaction was reported as finished.
     finished_compaction: AtomicI64,
     proposals_pending: AtomicU64,
+    /// Messages with forwarded writes that this member has not answered yet.
+    forwarded_messages: AtomicU64,
     renewing: Renewing,
     proposals_failed: AtomicU64,
 }

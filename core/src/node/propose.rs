@@ -20,11 +20,14 @@ use crate::apply::{self, Outcome, Reply};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
 use crate::limits;
-use crate::raft::ProposeError;
+use crate::raft::{Awaited, ProposeError};
 use crate::trace::{Event, Note};
 
 /// Pause before a refused proposal is tried again, unless the leader changes earlier.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Behind this many unapplied entries, the leader responds to a forwarded command at its commit.
+/// Waiting messages would otherwise use up the connection, which also carries renewals.
+const EARLY_RESPONSE_BACKLOG: u64 = 256;
 
 /// The outcome of one attempt.
 pub(super) enum Attempt {
@@ -62,7 +65,8 @@ impl<R: AsyncRuntime> Proposer for Node<R> {
             comparison_mark: Some(mark),
             ..Command::default()
         };
-        Box::pin(self.propose_encoded_as_leader(term, command.encode_to_vec().into()))
+        let encoded = command.encode_to_vec().into();
+        Box::pin(self.propose_encoded_as_leader(term, encoded, Awaited::Apply))
     }
 
     fn has_leader(&self) -> bool {
@@ -95,6 +99,7 @@ impl<R: AsyncRuntime> Node<R> {
         let id = self.shared.command_ids.next();
         let change = MemberChange::of(&request);
         let encoded = self.encode(id, who, request, max_bytes)?;
+        check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
         if encoded.len() > limits::PORTABLE_MESSAGE_BYTES {
             Box::pin(self.check_large_command()).await?;
         }
@@ -116,13 +121,34 @@ impl<R: AsyncRuntime> Node<R> {
     /// Raft receives the request. It is tried once and not forwarded, because it follows from what
     /// only the leader of that term knows.
     pub(super) async fn propose_as_leader(&self, term: u64, request: CommandRequest) -> Outcome {
+        self.propose_encoded_as_leader(term, self.encode_own(request)?, Awaited::Apply).await
+    }
+
+    /// The same, but it returns when the entry is committed.
+    pub(super) async fn commit_as_leader(&self, term: u64, request: CommandRequest) -> Outcome {
+        self.propose_encoded_as_leader(term, self.encode_own(request)?, Awaited::Commit).await
+    }
+
+    /// The leader's own commands have a higher limit, so that clients cannot crowd them out.
+    fn encode_own(&self, request: CommandRequest) -> Result<Bytes, Error> {
         let id = self.shared.command_ids.next();
         let encoded =
             self.encode(id, &Identity::Internal, request, self.config.max_request_bytes)?;
-        self.propose_encoded_as_leader(term, encoded).await
+        check_backlog(self.backlog(), self.config.limits.apply_backlog).map(|()| encoded)
     }
 
-    async fn propose_encoded_as_leader(&self, term: u64, encoded: Bytes) -> Outcome {
+    /// How many committed entries wait to be applied. A member that has just installed a snapshot
+    /// may have applied more than it knows to be committed.
+    fn backlog(&self) -> u64 {
+        self.committed_index().saturating_sub(self.shared.applied.get())
+    }
+
+    async fn propose_encoded_as_leader(
+        &self,
+        term: u64,
+        encoded: Bytes,
+        awaited: Awaited,
+    ) -> Outcome {
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
             while !self.is_writable() {
@@ -132,7 +158,7 @@ impl<R: AsyncRuntime> Node<R> {
                 }
                 self.pause_for_leader().await?;
             }
-            match self.consensus.propose_in_term(term, self.stamped(encoded)).await {
+            match self.consensus.propose_in_term(term, self.stamped(encoded), awaited).await {
                 Ok((_, outcome)) => outcome,
                 Err(ProposeError::NotAccepted) => Err(Error::NotLeader),
                 Err(ProposeError::Unknown) => Err(Error::TimeoutDueToLeaderFail),
@@ -143,7 +169,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while
-    /// this member is too far behind in applying, or may have the wrong data.
+    /// this member may have the wrong data.
     fn encode(
         &self,
         id: u64,
@@ -160,7 +186,6 @@ impl<R: AsyncRuntime> Node<R> {
         if command.encoded_len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
-        check_backlog(self.committed_index(), self.shared.applied.get())?;
         let offers_origin = self.state.lineage.origin().is_none();
         Ok(Command { offers_origin, ..command }.encode_to_vec().into())
     }
@@ -224,7 +249,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
-        match self.submit(command, change).await {
+        match self.submit(command, change, Awaited::Apply).await {
             Ok((_, outcome)) => Attempt::Done(outcome),
             Err(ProposeError::NotAccepted) => Attempt::Refused,
             Err(ProposeError::Unknown) if self.stop.reason().is_none() => {
@@ -239,8 +264,13 @@ impl<R: AsyncRuntime> Node<R> {
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
         *self.forwards.received_at.lock() = Some(self.clock.now());
+        // Throttled grants must leave most of each follower's messages to other writes.
+        let handled = &self.counters.forwarded_messages;
+        let may_wait =
+            handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
+        let _handled = Pending::count(handled);
         let proposals = message.commands.into_iter().map(|command| async move {
-            match self.propose_forwarded(command).await {
+            match self.propose_forwarded(command, may_wait).await {
                 Ok(index) => ProposeResult { index, error: None },
                 Err(error) => ProposeResult { index: 0, error: Some(status(&error)) },
             }
@@ -251,12 +281,20 @@ impl<R: AsyncRuntime> Node<R> {
     /// Proposes a command that another member forwarded; returns its log index.
     ///
     /// A leader accepts no proposals just after its election, and while it changes the voters. The
-    /// command waits here, because a refusal would cost another round trip.
-    async fn propose_forwarded(&self, command: Bytes) -> Result<u64, Error> {
-        let change = self.check_on_leader(&command)?;
+    /// command waits here, because a refusal would cost another round trip. `may_wait` says whether
+    /// a grant may also wait for the throttle.
+    async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
+        let Forwarded { change, is_grant } = self.check_on_leader(&command)?;
+        if is_grant {
+            Box::pin(self.admit_grant(may_wait)).await?;
+        }
+        let backlog = self.backlog();
+        check_backlog(backlog, self.config.limits.commit_apply_gap)?;
+        let awaited =
+            if backlog > EARLY_RESPONSE_BACKLOG { Awaited::Commit } else { Awaited::Apply };
         let begun = self.clock.now();
         loop {
-            match self.submit(command.clone(), change).await {
+            match self.submit(command.clone(), change, awaited).await {
                 // If applying it fails, the member that forwarded it gets the same error from its
                 // own apply.
                 Ok((index, _)) => return Ok(index),
@@ -276,8 +314,8 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Makes the checks that only the leader can make: that the command can be decoded, and whether
-    /// a learner has caught up enough to be promoted. Returns what it does to the members.
-    fn check_on_leader(&self, command: &Bytes) -> Result<Option<MemberChange>, Error> {
+    /// a learner has caught up enough to be promoted.
+    fn check_on_leader(&self, command: &Bytes) -> Result<Forwarded, Error> {
         if !self.leadership.role().is_leader {
             return Err(Error::NotLeader);
         }
@@ -285,11 +323,20 @@ impl<R: AsyncRuntime> Node<R> {
         if let Some(CommandRequest::MemberPromote(request)) = &request {
             self.check_learner_ready(request.id)?;
         }
-        Ok(request.as_ref().and_then(MemberChange::of))
+        Ok(Forwarded {
+            change: request.as_ref().and_then(MemberChange::of),
+            is_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
+        })
     }
 }
 
-/// Counts a proposal as pending until it ends or its caller gives up.
+/// What the leader must know about a forwarded command.
+struct Forwarded {
+    change: Option<MemberChange>,
+    is_grant: bool,
+}
+
+/// Counts a proposal or a message as pending until it ends or its caller gives up.
 struct Pending<'a>(&'a AtomicU64);
 
 impl<'a> Pending<'a> {
@@ -306,8 +353,8 @@ impl Drop for Pending<'_> {
 }
 
 /// Rejects writes while too many committed entries wait to be applied. LIM-02.
-fn check_backlog(committed: u64, applied: u64) -> Result<(), Error> {
-    match committed.saturating_sub(applied) > limits::MAX_COMMIT_APPLY_GAP {
+fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
+    match backlog > limit {
         true => Err(Error::RequestTooManyRequests),
         false => Ok(()),
     }
@@ -331,10 +378,8 @@ mod tests {
 
     #[test]
     fn lim_02_five_thousand_writes_may_wait() {
-        assert_eq!(check_backlog(5_000, 0), Ok(()));
-        assert_eq!(check_backlog(5_001, 0), Err(Error::RequestTooManyRequests));
-        // A member that has just installed a snapshot may have applied more than it knows to be
-        // committed.
-        assert_eq!(check_backlog(7, 9), Ok(()));
+        let limit = crate::node::Limits::DEFAULT.commit_apply_gap;
+        assert_eq!(check_backlog(5_000, limit), Ok(()));
+        assert_eq!(check_backlog(5_001, limit), Err(Error::RequestTooManyRequests));
     }
 }

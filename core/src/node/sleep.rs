@@ -11,7 +11,6 @@ use crate::auth::SimpleTokens;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::lease::Lessor;
-use crate::limits::REVOKE_BATCH;
 use crate::mvcc::Weight;
 use crate::platform::on_worker;
 use crate::raft::types::AsyncRuntime;
@@ -41,9 +40,12 @@ impl<R: AsyncRuntime> Node<R> {
         deadlines: BTreeMap<i64, Duration>,
     ) -> Result<(), Error> {
         self.linearize().await?;
+        // Without a clock, the deadlines would be discarded.
+        self.start_lease_clock(self.leadership.term());
         self.state.lessor.resume(self.clock.now(), deadlines);
         loop {
-            let expired = self.state.lessor.expired(self.clock.now(), REVOKE_BATCH);
+            let expired =
+                self.state.lessor.expired(self.clock.now(), self.config.limits.revoke_batch);
             if expired.is_empty() {
                 return Ok(());
             }

@@ -15,7 +15,7 @@ use super::healing::{Healing, MemberFile, MissingState, Source};
 use super::leadership::Leadership;
 use super::read_index::ReadIndexQueue;
 use super::response_budget::ResponseBudget;
-use super::space::{Defragmenter, SpaceKeeper};
+use super::space::{Defragmenter, Retention, SpaceKeeper};
 use super::stop::StopSignal;
 use super::{LostCluster, Node, NodeConfig, StartError, StopReason};
 use crate::api::etcdserverpb::Member;
@@ -23,6 +23,7 @@ use crate::apply::Applier;
 use crate::backend::{Backend, DefragmentError};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
+use crate::lease::GrantThrottle;
 use crate::limits::CATCHUP_LOG_BYTES;
 use crate::mvcc::{Loaded, Store};
 use crate::platform::{Clock, Platform, Transport};
@@ -228,6 +229,7 @@ impl<R: AsyncRuntime> Opened<R> {
             trace: platform.trace(),
             read_index: ReadIndexQueue::new(),
             forwards: Default::default(),
+            grant_throttle: GrantThrottle::new(config.limits.revoke_batch),
             member_changes: Default::default(),
             leader_link: Default::default(),
             hand_over: Arc::new(hand_over),
@@ -255,7 +257,18 @@ impl<R: AsyncRuntime> Opened<R> {
         leadership: &Arc<Leadership>,
         transport: &Arc<dyn Transport>,
     ) -> SpaceKeeper {
+        let retention = Retention {
+            store: self.state.store.clone(),
+            hub: self.state.hub.clone(),
+            backend: self.state.backend.clone(),
+            quota: self.state.quota.clone(),
+            alarms: self.state.alarms.clone(),
+            clock: self.shared.clock.clone(),
+            state: Default::default(),
+        };
         let defragmenter = Defragmenter {
+            retention: Arc::new(retention),
+            requests: Arc::default(),
             backend: self.state.backend.clone(),
             store: self.state.store.clone(),
             worker: self.shared.worker.clone(),
@@ -420,6 +433,8 @@ fn seed_alone(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Ve
 
 fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> ConsensusOptions {
     ConsensusOptions {
+        commit_apply_gap: config.limits.commit_apply_gap,
+        apply_backlog: config.limits.apply_backlog,
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
         snapshot_count: config.snapshot_count,

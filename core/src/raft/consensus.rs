@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::impls::OneshotResponder;
+use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::WatchSenderOf;
@@ -23,8 +23,21 @@ use super::storage::log::LogStore;
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
 use super::workarounds::keep_elections_of_seeds;
-use crate::apply::Outcome;
+use crate::apply::{Outcome, Reply};
 use crate::sync::Mutex;
+
+/// What a proposal waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// The result of applying the entry on this member.
+    Apply,
+    /// Only its commit, which no backlog delays. The outcome is then [`Reply::Empty`].
+    Commit,
+}
+
+/// A proposal's log index and outcome.
+type Proposed = Result<(u64, Outcome), ProposeError>;
+type Responder<R> = ProgressResponder<TypeConfig<R>, ClientWriteResult<TypeConfig<R>>>;
 
 /// The Raft group of one member.
 pub struct Consensus<R: AsyncRuntime> {
@@ -72,31 +85,26 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Proposes an encoded command on the leader; returns its log index and the result of applying
-    /// it.
-    pub async fn propose(&self, command: Bytes) -> Result<(u64, Outcome), ProposeError> {
+    /// Proposes an encoded command on the leader.
+    pub async fn propose(&self, command: Bytes, awaited: Awaited) -> Proposed {
         let entering = self.writes.enter().ok_or(ProposeError::NotAccepted)?;
-        let (responder, receiver) = OneshotResponder::new_pair();
+        let (responder, proposed) = responder::<R>(awaited);
         self.raft
             .client_write_ff(ProposedCommand(command), Some(responder))
             .await
             .map_err(|_| ProposeError::Stopped)?;
         drop(entering);
-        outcome(receiver.await)
+        proposed.await
     }
 
     /// The same, but only if this member leads in `term`.
-    pub async fn propose_in_term(
-        &self,
-        term: u64,
-        command: Bytes,
-    ) -> Result<(u64, Outcome), ProposeError> {
+    pub async fn propose_in_term(&self, term: u64, command: Bytes, awaited: Awaited) -> Proposed {
         let entering = self.writes.enter().ok_or(ProposeError::NotAccepted)?;
-        let (responder, receiver) = OneshotResponder::new_pair();
+        let (responder, proposed) = responder::<R>(awaited);
         let write = self.raft.write(ProposedCommand(command)).responder(responder);
         write.with_leader(term).await.map_err(|_| ProposeError::Stopped)?;
         drop(entering);
-        outcome(receiver.await)
+        proposed.await
     }
 
     /// Appends the next membership on the way to these voters and learners. Returns when it is in
@@ -142,15 +150,30 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 }
 
-/// The outcome of a proposal that Raft accepted. `E` means that Raft dropped the sender of the
-/// answer.
-fn outcome<R: AsyncRuntime, E>(
-    answer: Result<ClientWriteResult<TypeConfig<R>>, E>,
-) -> Result<(u64, Outcome), ProposeError> {
-    match answer {
-        Ok(Ok(response)) => Ok((response.log_id.index, response.data)),
-        Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotAccepted),
-        // Other members may have an entry that Raft was processing when it stopped.
-        Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
-    }
+/// The responder for a proposal, and the future that it completes.
+fn responder<R: AsyncRuntime>(awaited: Awaited) -> (Responder<R>, impl Future<Output = Proposed>) {
+    let (responder, committed, applied) = match awaited {
+        Awaited::Apply => {
+            let (responder, applied) = Responder::<R>::complete_only();
+            (responder, None, applied)
+        }
+        Awaited::Commit => {
+            let (responder, committed, applied) = Responder::<R>::new();
+            (responder, Some(committed), applied)
+        }
+    };
+    let proposed = async move {
+        if let Some(committed) = committed
+            && let Ok(log_id) = committed.await
+        {
+            return Ok((log_id.index, Ok(Reply::Empty)));
+        }
+        match applied.await {
+            Ok(Ok(response)) => Ok((response.log_id.index, response.data)),
+            Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotAccepted),
+            // Other members may have an entry that Raft was processing when it stopped.
+            Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
+        }
+    };
+    (responder, proposed)
 }

@@ -26,6 +26,8 @@ pub enum PeerError {
     Removed,
     #[error("this member's disk hangs")]
     DiskHangs,
+    #[error("it has too many entries left to apply")]
+    Backlogged,
     #[error("the member is stopping")]
     Stopping,
     #[error("it is repairing its own files")]

@@ -105,6 +105,12 @@
 //! 20. A leader hands over if it needs three times as long to reach a majority as another voter
 //!     would need with the same load, and 35 ms longer (*T* / 30 if that is more). It measures
 //!     twice, 2 *T* apart, and does not repeat this for 30 *T*, a pause that doubles up to 960 *T*.
+//!
+//! ## Applying
+//!
+//! 21. Raft never waits for the state machine, so heartbeats and votes continue behind a backlog of
+//!     committed entries. The backlog is bounded where entries come in: the leader rejects
+//!     proposals, and a follower rejects messages with entries until it has caught up.
 
 pub(crate) mod ask;
 mod consensus;
@@ -122,7 +128,7 @@ pub mod types;
 pub(crate) mod well_formed;
 mod workarounds;
 
-pub use consensus::Consensus;
+pub use consensus::{Awaited, Consensus};
 pub use context::ConsensusHost;
 pub use error::{ConsensusError, PeerError, ProposeError};
 pub use options::ConsensusOptions;

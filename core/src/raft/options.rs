@@ -32,6 +32,10 @@ pub struct ConsensusOptions {
     pub snapshot_chunk_bytes: usize,
     /// The log may grow to this size for a member that catches up after a snapshot.
     pub catchup_log_bytes: u64,
+    /// See [`MAX_COMMIT_APPLY_GAP`](crate::limits::MAX_COMMIT_APPLY_GAP).
+    pub commit_apply_gap: u64,
+    /// See [`MAX_APPLY_BACKLOG`](crate::limits::MAX_APPLY_BACKLOG).
+    pub apply_backlog: u64,
 }
 
 impl ConsensusOptions {
@@ -64,6 +68,9 @@ pub(super) fn config(options: &ConsensusOptions, timeouts: &Timeouts) -> Config 
         // Rule 12: the commit index is written without a sync, so a restarted leader must be
         // elected again before it may rely on it.
         enable_leader_restore: Some(false),
+        // Rule 21: each commit takes a slot, and openraft's main task blocks when none is left. The
+        // second half is for entries that were accepted before the backlog reached its limit.
+        state_machine_channel_size: Some(options.apply_backlog * 2),
         ..Config::default()
     }
 }

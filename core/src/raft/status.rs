@@ -129,6 +129,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.metrics.borrow_watched().local_committed.map_or(0, |log_id| log_id.index)
     }
 
+    /// How many committed entries openraft has not seen applied.
+    pub(super) fn backlog(&self) -> u64 {
+        let metrics = self.metrics.borrow_watched();
+        let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
+        index(metrics.local_committed).saturating_sub(index(metrics.last_applied))
+    }
+
     /// This member's current term.
     pub(super) fn term(&self) -> u64 {
         self.metrics.borrow_watched().current_term

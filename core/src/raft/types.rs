@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 pub use openraft::AsyncRuntime;
-use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, OneshotResponder};
+use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, ProgressResponder};
 use openraft::metrics::RaftMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
@@ -63,7 +63,7 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     type Entry = Entry;
     type AsyncRuntime = R;
     type Responder<T>
-        = OneshotResponder<Self, T>
+        = ProgressResponder<Self, T>
     where
         T: OptionalSend + 'static;
     type Batch<T>

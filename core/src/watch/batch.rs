@@ -59,11 +59,16 @@ pub(super) struct Batch {
 struct Repeatable {
     prev_kv: bool,
     fragment: bool,
+    compacted: i64,
 }
 
 impl Repeatable {
     fn of(watcher: &Watcher) -> Repeatable {
-        Repeatable { prev_kv: watcher.prev_kv, fragment: watcher.fragment }
+        Repeatable {
+            prev_kv: watcher.prev_kv,
+            fragment: watcher.fragment,
+            compacted: watcher.compacted,
+        }
     }
 }
 
@@ -103,16 +108,7 @@ impl Delivery {
         match &self.events {
             Events::Held(places) => Source::Batch(places[position as usize]),
             Events::Unmatched(index) => Source::Batch(Place::new(*index, position as usize)),
-            Events::Stored(stored) if stored.is_current => Source::Unremoved,
             Events::Stored(_) => Source::History,
-        }
-    }
-
-    /// Events up to this revision get no previous values.
-    fn compacted(&self, hub: &Hub) -> i64 {
-        match &self.events {
-            Events::Stored(stored) if stored.is_current => hub.history.removed_revision(),
-            _ => hub.history.compact_revision(),
         }
     }
 }
@@ -139,8 +135,8 @@ struct Draft {
     /// The last place where the response may be cut.
     cut: Option<Cut>,
     measured: Option<Measured>,
-    /// [`Delivery::compacted`] when the draft began.
-    compacted: i64,
+    /// The removed revision when the draft began. Events up to it get no previous values.
+    removed: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -214,14 +210,18 @@ impl Batch {
         self.deliver(found, revision - 1);
         for (&serial, watcher) in watchers {
             let events = match &entry.unlisted {
-                Some(keys) if watcher.range.touches(keys) => {
-                    Events::Stored(StoredEvents::new(watcher))
-                }
+                Some(keys) if watcher.range.touches(keys) => Events::Stored(Box::default()),
                 Some(_) => continue,
                 None => Events::Unmatched(index),
             };
             self.deliveries.push_back(Delivery { serial, events, next: 0, revision });
         }
+    }
+
+    /// The oldest revision for which the batch may still read the history.
+    pub(super) fn oldest(&self) -> Option<i64> {
+        let is_open = !self.deliveries.is_empty() || self.unsent.is_some();
+        self.entries.first().filter(|_| is_open).map(|entry| entry.revision)
     }
 
     /// The watcher that gets the next response.
@@ -276,11 +276,11 @@ impl Batch {
         let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
         self.repeatable = None;
         let mut draft = self.draft.take().unwrap_or_else(|| {
-            let compacted = delivery.compacted(hub);
-            Draft { position: delivery.next, compacted, ..Draft::default() }
+            let removed = hub.history.removed_revision();
+            Draft { position: delivery.next, removed, ..Draft::default() }
         });
         let filled = self.fill(&mut draft, &mut delivery, watcher, hub, in_pieces)?;
-        let is_valid = !draft.is_outdated(delivery.compacted(hub));
+        let is_valid = !draft.is_outdated(hub.history.removed_revision());
         let cut = match filled {
             Filled::Cancelled(response) => {
                 self.deliveries.push_front(delivery);
@@ -457,7 +457,7 @@ impl Batch {
         hub: &Hub,
     ) -> Result<usize, Fatal> {
         if watcher.prev_kv {
-            event.prev_kv = self.previous.read(event, source, hub)?;
+            event.prev_kv = self.previous.read(event, source, watcher, hub)?;
         }
         let length = event.encoded_len();
         self.work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
@@ -482,9 +482,9 @@ impl Draft {
     }
 
     /// Whether a compaction has removed previous values that may have been measured.
-    fn is_outdated(&self, compacted: i64) -> bool {
+    fn is_outdated(&self, removed: i64) -> bool {
         self.measured.as_ref().is_some_and(|Measured { revision, .. }| {
-            self.compacted < *revision && *revision <= compacted
+            self.removed < *revision && *revision <= removed
         })
     }
 }

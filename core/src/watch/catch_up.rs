@@ -33,6 +33,11 @@ impl CatchUp {
         self.groups.is_empty()
     }
 
+    /// The oldest revision that a watcher needs.
+    pub(super) fn oldest(&self) -> Option<i64> {
+        self.groups.first_key_value().map(|(next, _)| *next)
+    }
+
     /// Adds a watcher that needs `next` as its next revision.
     pub(super) fn insert(&mut self, next: i64, serial: u64) {
         self.groups.entry(next).or_default().insert(serial);
@@ -73,9 +78,8 @@ pub(super) fn read_past(
     (ranges, is_dense): (&[KeyRange<&[u8]>], bool),
     max_bytes: usize,
 ) -> Result<Past, Fatal> {
-    let compacted = hub.history.compact_revision();
-    if from < compacted {
-        return Ok(Past::Compacted(compacted));
+    if from < hub.history.removed_revision() {
+        return Ok(Past::Compacted(hub.history.compact_revision()));
     }
     if let Some(entries) = hub.recent(from, until, WATCH_BATCH_REVISIONS, max_bytes) {
         let next = entries.last().map_or(until, |entry| entry.revision + 1);

@@ -2,8 +2,10 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering as Memory};
-use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
@@ -45,8 +47,6 @@ struct State {
     /// The newest revisions, without gaps, up to `published`.
     ring: VecDeque<Arc<RevisionEvents>>,
     ring_bytes: usize,
-    /// The unlisted revisions that the ring or a stream may still hold, by revision.
-    unlisted: BTreeMap<i64, Weak<RevisionEvents>>,
     interests: Interests<StreamHandle>,
     streams: BTreeMap<u64, StreamHandle>,
     /// Streams to wake at the next publication, whatever its keys.
@@ -63,8 +63,16 @@ pub(super) struct StreamSignal {
     /// The first matching revision that the stream has not processed; 0 if there is none. Only
     /// changed while the hub is locked.
     pending: AtomicI64,
+    /// The oldest revision that is no longer pending, but that a watcher has not been sent yet; 0
+    /// if there is none.
+    unsent: AtomicI64,
+    /// When the consumer last asked for a response, in milliseconds, or [`IDLE`].
+    read_at: AtomicU64,
     pub(super) waker: AtomicWaker,
 }
+
+/// The consumer has taken all responses, so it is not to blame for the time until the next one.
+const IDLE: u64 = u64::MAX;
 
 /// A [`StreamSignal`], ordered by ID so that streams are woken in a fixed order.
 #[derive(Clone)]
@@ -98,7 +106,6 @@ impl Hub {
             published: history.current_revision(),
             ring: VecDeque::new(),
             ring_bytes: 0,
-            unlisted: BTreeMap::new(),
             interests: Interests::default(),
             streams: BTreeMap::new(),
             awaiting: BTreeSet::new(),
@@ -118,6 +125,8 @@ impl Hub {
         let signal = Arc::new(StreamSignal {
             id: state.next_stream,
             pending: AtomicI64::new(0),
+            unsent: AtomicI64::new(0),
+            read_at: AtomicU64::new(IDLE),
             waker: AtomicWaker::new(),
         });
         state.next_stream += 1;
@@ -155,30 +164,26 @@ impl Hub {
             let streams = state.streams.values();
             woken.extend(streams.filter(|stream| stream.mark(entry.revision)).cloned());
         }
-        if entry.unlisted.is_some() {
-            state.unlisted.retain(|_, held| held.strong_count() > 0);
-            state.unlisted.insert(entry.revision, Arc::downgrade(&entry));
-        }
         woken.extend(std::mem::take(&mut state.awaiting));
         state.push(entry, &self.options);
         drop(guard);
         wake_all(woken);
     }
 
-    /// Whether a stream that keeps up has yet to read an unlisted revision up to `revision`.
-    pub fn has_readers(&self, revision: i64) -> bool {
-        let state = self.state.lock();
-        state.unlisted.range(..=revision).any(|(&unlisted, held)| {
-            let is_in_ring = unlisted >= state.low();
-            let mut pending = state.streams.values().filter_map(StreamHandle::pending);
-            held.strong_count() > usize::from(is_in_ring)
-                || (is_in_ring && pending.any(|from| (state.low()..=unlisted).contains(&from)))
+    /// Whether a stream's next revision is among `revisions`, and its consumer has read within
+    /// `patience` (see [`WatchStream::note_reading`]).
+    pub fn has_readers(
+        &self,
+        revisions: RangeInclusive<i64>,
+        now: Duration,
+        patience: Duration,
+    ) -> bool {
+        self.state.lock().streams.values().any(|stream| {
+            let unsent = Some(stream.0.unsent.load(Memory::Acquire)).filter(|unsent| *unsent != 0);
+            let mut needed = unsent.into_iter().chain(stream.pending());
+            needed.any(|revision| revisions.contains(&revision))
+                && stream.stalled_for(now) < patience
         })
-    }
-
-    /// Makes [`Hub::has_readers`] ignore the unlisted revisions up to `revision`.
-    pub fn give_up_readers(&self, revision: i64) {
-        self.state.lock().unlisted.retain(|unlisted, _| *unlisted > revision);
     }
 
     /// Continues at `revision` after a raft snapshot was installed in the store. Watchers continue
@@ -273,6 +278,7 @@ impl Hub {
             None => Position::CaughtUp(end),
             Some(from) if from >= state.low() => Position::Pending(from),
             Some(from) => {
+                stream.keep(from);
                 stream.set_pending(None);
                 Position::Behind { from, cursor: end }
             }
@@ -293,6 +299,7 @@ impl Hub {
         };
         let entries = state.slice(from, state.published + 1, max_revisions, max_bytes);
         let next = entries.last().map_or(from, |entry| entry.revision + 1);
+        stream.keep(from);
         stream.set_pending((next <= state.published).then_some(next));
         let backlog = usize::try_from(state.published + 1 - from).unwrap_or(usize::MAX);
         RingSlice { entries, backlog }
@@ -381,6 +388,31 @@ impl StreamHandle {
     fn pending(&self) -> Option<i64> {
         let revision = self.0.pending.load(Memory::Relaxed);
         (revision != 0).then_some(revision)
+    }
+
+    /// Must precede the end of `revision` as a pending one, so that [`Hub::has_readers`] never
+    /// misses it.
+    fn keep(&self, revision: i64) {
+        let unsent = self.0.unsent.load(Memory::Relaxed);
+        self.set_unsent(Some(if unsent == 0 { revision } else { unsent.min(revision) }));
+    }
+
+    pub(super) fn set_unsent(&self, revision: Option<i64>) {
+        self.0.unsent.store(revision.unwrap_or(0), Memory::Release);
+    }
+
+    /// `None` means that the consumer has taken all responses.
+    pub(super) fn set_read_at(&self, now: Option<Duration>) {
+        self.0.read_at.store(now.map_or(IDLE, |now| now.as_millis() as u64), Memory::Relaxed);
+    }
+
+    /// For how long the consumer has left a response untaken. For one that was idle, that time
+    /// starts now.
+    fn stalled_for(&self, now: Duration) -> Duration {
+        let millis = now.as_millis() as u64;
+        let read_at =
+            self.0.read_at.compare_exchange(IDLE, millis, Memory::Relaxed, Memory::Relaxed);
+        now.saturating_sub(Duration::from_millis(read_at.err().unwrap_or(millis)))
     }
 
     fn set_pending(&self, revision: Option<i64>) {

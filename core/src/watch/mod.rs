@@ -29,7 +29,10 @@
 //!
 //! A revision with very many events is *unlisted*: the ring and the batches have only the bounds of
 //! its keys, and each watcher reads its events from the history, a page at a time (`stored`).
-//! For a limited time, a compaction leaves it there for synced watchers ([`Hub::has_readers`]).
+//!
+//! A new watcher below the compact revision is cancelled. Any other one reads compacted
+//! revisions for as long as they are stored, and their removal waits for streams that keep reading
+//! ([`Hub::has_readers`]).
 //!
 //! Invariants:
 //! - a watcher gets "created", then events ordered by revision and sub-revision, then "canceled";
@@ -73,18 +76,18 @@ pub use stream::{SavedStream, WatchStream};
 
 /// Reads past revisions from the key-value store.
 ///
-/// Published revisions can be read here. From [`History::compact_revision`] up to the current
+/// Published revisions can be read here. From [`History::removed_revision`] up to the current
 /// revision, all events are available.
 pub trait History: Send + Sync + 'static {
     /// The newest revision. It may be ahead of the last published one, but never behind.
     fn current_revision(&self) -> i64;
 
-    /// The compact revision, below which there is no history; negative if the store was never
+    /// The compact revision, below which no watcher may start; negative if the store was never
     /// compacted.
     fn compact_revision(&self) -> i64;
 
     /// At most `max_revisions` revisions from `from` on, in order. There may be fewer. Fails with
-    /// [`Error::Compacted`] if `from` is below the compact revision.
+    /// [`Error::Compacted`] if `from` is below [`History::removed_revision`].
     fn events(
         &self,
         from: i64,

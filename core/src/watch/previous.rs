@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::EVENT_OVERHEAD_BYTES;
 use super::batch::Place;
 use super::hub::Hub;
+use super::watcher::Watcher;
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::error::Fatal;
@@ -43,7 +44,7 @@ impl Newest {
 }
 
 impl SharedPrevious {
-    /// The value that `kv` has replaced, unless it is compacted.
+    /// The value that `kv` has replaced, unless it is removed.
     fn before(&self, kv: &KeyValue, hub: &Hub) -> Result<Option<KeyValue>, Fatal> {
         let revision = kv.mod_revision;
         if revision > hub.history.compact_revision()
@@ -53,6 +54,9 @@ impl SharedPrevious {
             return Ok(Some(known.clone()));
         }
         let value = hub.history.value_at(&kv.key, revision - 1)?;
+        if value.is_none() && revision <= hub.history.compact_revision() {
+            return hub.history.unremoved_value_at(&kv.key, revision - 1);
+        }
         if let Some(value) = &value {
             self.newest.lock().insert(revision, value, hub.options.ring_bytes / NEWEST_PART);
         }
@@ -70,8 +74,6 @@ impl SharedPrevious {
 pub(super) enum Source {
     Batch(Place),
     History,
-    /// The history, including what is compacted but still stored.
-    Unremoved,
 }
 
 /// The previous values for one batch of a stream.
@@ -84,23 +86,21 @@ pub(super) struct PreviousValues {
 
 impl PreviousValues {
     /// The previous key-value of `event`'s key; `None` if the key was created by the event, or if
-    /// the value is compacted.
+    /// the value is removed, or was compacted before `watcher` was created.
     pub(super) fn read(
         &mut self,
         event: &Event,
         source: Source,
+        watcher: &Watcher,
         hub: &Hub,
     ) -> Result<Option<KeyValue>, Fatal> {
         let Some(kv) = &event.kv else { return Ok(None) };
-        if event.r#type() == EventType::Put && kv.create_revision == kv.mod_revision {
+        let is_created = event.r#type() == EventType::Put && kv.create_revision == kv.mod_revision;
+        if is_created || kv.mod_revision <= watcher.compacted {
             return Ok(None);
         }
-        let place = match source {
-            Source::Batch(place) => place,
-            Source::History if kv.mod_revision <= hub.history.compact_revision() => {
-                return Ok(None);
-            }
-            _ => return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1),
+        let Source::Batch(place) = source else {
+            return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1);
         };
         if let Some(known) = self.values.get(&place) {
             return Ok(known.clone());

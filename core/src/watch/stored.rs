@@ -18,9 +18,6 @@ const DECODE_WORK: usize = 192;
 
 #[derive(Clone, Default)]
 pub(super) struct StoredEvents {
-    /// Whether the watcher was synced. It then gets previous values that are compacted, but not
-    /// removed yet.
-    pub(super) is_current: bool,
     search: ChangeSearch,
     /// The watcher's events with the sub-revisions `covered`.
     page: Vec<NumberedEvent>,
@@ -41,10 +38,6 @@ pub(super) enum Read {
 }
 
 impl StoredEvents {
-    pub(super) fn new(watcher: &Watcher) -> Box<StoredEvents> {
-        Box::new(StoredEvents { is_current: watcher.synced, ..StoredEvents::default() })
-    }
-
     /// Looks for the first event from the sub-revision `position` on, and moves `position` to it.
     pub(super) fn read(
         &mut self,

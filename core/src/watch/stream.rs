@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -59,6 +60,9 @@ pub struct WatchStream {
     in_pieces: bool,
     /// Replies to requests, and cancellations.
     replies: VecDeque<WatchResponse>,
+    /// Cancellations of new watchers below the compact revision. As in etcd, they follow the replies
+    /// to the requests that have arrived together.
+    rejections: VecDeque<WatchResponse>,
     /// Unanswered progress requests, each with the revision that it must reach.
     progress_requests: VecDeque<i64>,
     /// Watchers that should get a progress notification.
@@ -94,6 +98,7 @@ impl WatchStream {
             batch: Batch::default(),
             in_pieces: false,
             replies: VecDeque::new(),
+            rejections: VecDeque::new(),
             progress_requests: VecDeque::new(),
             progress_due: BTreeSet::new(),
             next_serial: 0,
@@ -125,7 +130,8 @@ impl WatchStream {
     /// Whether so many replies are waiting that the caller should take some before it reads another
     /// request: a client that sends requests without reading must not fill the memory.
     pub fn is_backlogged(&self) -> bool {
-        self.replies.len() + self.progress_requests.len() >= WATCH_STREAM_REPLIES
+        self.replies.len() + self.rejections.len() + self.progress_requests.len()
+            >= WATCH_STREAM_REPLIES
     }
 
     /// Makes progress notifications due for all watchers that asked for them, are synced, and had
@@ -142,6 +148,8 @@ impl WatchStream {
     }
 
     fn create(&mut self, request: WatchCreateRequest) {
+        // Read first, so that it is not above `current`.
+        let compacted = self.hub.history.compact_revision();
         let current = self.hub.history.current_revision();
         if request.start_revision < 0 {
             return self.refuse(current, Error::Compacted.message());
@@ -152,11 +160,15 @@ impl WatchStream {
         let Some(id) = self.choose_id(request.watch_id) else {
             return self.refuse(current, "mvcc: duplicate watch ID provided on the WatchStream");
         };
-        self.add(Watcher::new(id, range, &request, current));
         self.replies.push_back(WatchResponse { created: true, ..reply(current, id) });
+        self.add(Watcher::new(id, range, &request, compacted, current));
     }
 
     fn add(&mut self, mut watcher: Watcher) {
+        if watcher.next < watcher.compacted {
+            self.compacted_ids.insert(watcher.id);
+            return self.rejections.push_back(compacted(watcher.id, watcher.compacted));
+        }
         let serial = self.next_serial;
         self.next_serial += 1;
         self.interests.add(&watcher.range, &serial);
@@ -172,6 +184,7 @@ impl WatchStream {
         *self.floors.entry(watcher.progress_floor).or_default() += 1;
         self.serials.insert(watcher.id, serial);
         self.watchers.insert(serial, watcher);
+        self.note_unsent();
     }
 
     /// The ID for a new watcher: the requested one or, if that is 0, the next free one. `None` if
@@ -206,6 +219,7 @@ impl WatchStream {
         if let Some(serial) = serial {
             self.remove(serial);
         }
+        self.rejections.retain(|rejection| rejection.watch_id != id);
         if self.compacted_ids.remove(&id) || serial.is_some() {
             let current = self.hub.history.current_revision();
             self.replies.push_back(WatchResponse { canceled: true, ..reply(current, id) });
@@ -289,11 +303,33 @@ impl WatchStream {
     /// As [`WatchStream::next`], or if a compaction has removed them. The caller must then abort
     /// the message and end the stream, and the client resumes after its last whole response.
     pub fn next_piece(&mut self) -> Answer<Vec<u8>> {
-        self.batch.next_piece(&self.hub)
+        let piece = self.batch.next_piece(&self.hub);
+        self.note_unsent();
+        piece
+    }
+
+    /// Records that the consumer is about to take a response or a piece. The hub keeps compacted
+    /// history only for a stream that keeps reading.
+    pub fn note_reading(&self, now: Duration) {
+        self.handle.set_read_at(Some(now));
+    }
+
+    /// Tells the hub the oldest revision that the watchers need, apart from the pending ones.
+    fn note_unsent(&self) {
+        self.handle.set_unsent(self.batch.oldest().into_iter().chain(self.catch_up.oldest()).min());
     }
 
     /// As [`WatchStream::next`], for callers with a poll function of their own.
     pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<WatchResponse, Fatal>>> {
+        let polled = self.poll_passes(context);
+        self.note_unsent();
+        polled
+    }
+
+    fn poll_passes(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<WatchResponse, Fatal>>> {
@@ -314,7 +350,10 @@ impl WatchStream {
                 Ok(Pass::Worked) => {}
                 Ok(Pass::ReadHistory) if self.batch.next_serial().is_some() => {}
                 Ok(Pass::ReadHistory) => break,
-                Ok(Pass::Idle) => return Poll::Pending,
+                Ok(Pass::Idle) => {
+                    self.handle.set_read_at(None);
+                    return Poll::Pending;
+                }
                 Ok(Pass::Closed) => return Poll::Ready(None),
                 Err(fatal) => return Poll::Ready(Some(Err(fatal))),
             }
@@ -354,6 +393,10 @@ impl WatchStream {
                 pending = true;
             }
             Position::Behind { from, cursor } => self.fall_behind(from, cursor),
+        }
+        if !self.rejections.is_empty() {
+            self.replies.append(&mut self.rejections);
+            return Ok(Pass::Worked);
         }
         if self.report_progress() {
             return Ok(Pass::Worked);
@@ -605,13 +648,15 @@ impl WatchStream {
 
     /// Makes this new stream continue `saved`, without any reply.
     pub fn resume(&mut self, saved: SavedStream) {
+        let compacted = self.hub.history.compact_revision();
+        self.compacted_ids = saved.compacted_ids.into_iter().collect();
         for request in &saved.watchers {
             let Some(range) = watched_range(request) else { continue };
-            let mut watcher = Watcher::new(request.watch_id, range, request, saved.revision);
+            let mut watcher =
+                Watcher::new(request.watch_id, range, request, compacted, saved.revision);
             watcher.next = watcher.next.max(saved.revision + 1);
             self.add(watcher);
         }
-        self.compacted_ids = saved.compacted_ids.into_iter().collect();
         self.next_watch_id = saved.next_watch_id;
     }
 }

@@ -18,6 +18,8 @@ pub(super) struct Watcher {
     pub(super) next: i64,
     /// Whether it gets its events from the stream's passes over the ring.
     pub(super) synced: bool,
+    /// The compact revision when it was created. Events up to it get no previous values.
+    pub(super) compacted: i64,
     /// No progress is reported below this revision (WATCH-03, etcd #20221).
     pub(super) progress_floor: i64,
     pub(super) progress_notify: bool,
@@ -30,11 +32,12 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// The watcher for a request at the store's revision `current`.
+    /// The watcher for a request at the store's revisions `compacted` and `current`.
     pub(super) fn new(
         id: i64,
         range: KeyRange<Bytes>,
         request: &WatchCreateRequest,
+        compacted: i64,
         current: i64,
     ) -> Watcher {
         let filtered = |kind: FilterType| request.filters.contains(&(kind as i32));
@@ -44,6 +47,7 @@ impl Watcher {
             range,
             next: if start == 0 { current + 1 } else { start },
             synced: false,
+            compacted,
             progress_floor: if start == 0 { current } else { start },
             progress_notify: request.progress_notify,
             quiet: true,

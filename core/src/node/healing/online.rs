@@ -12,7 +12,7 @@ use crate::error::{Damage, Fatal};
 use crate::journal::{self, Action};
 use crate::node::NodeConfig;
 use crate::node::hand_over::HandOver;
-use crate::node::space::Defragmenter;
+use crate::node::space::{Defragmenter, HeldHistory};
 use crate::raft::LogStore;
 use crate::raft::types::AsyncRuntime;
 
@@ -108,7 +108,7 @@ impl<R: AsyncRuntime> Healer<R> {
     /// Succeeds if the damaged pages are unused or cached. The copy checks all that it reads.
     async fn copy_database(&self) -> bool {
         let (backend, damaged) = (&self.defragmenter.backend, self.defragmenter.backend.number());
-        self.defragmenter.run::<R>(backend.same_format()).await.is_ok()
+        self.defragmenter.run::<R>(backend.same_format(), HeldHistory::Copy).await.is_ok()
             && backend.number() > damaged
     }
 }

@@ -23,6 +23,7 @@ use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::{TransportError, yield_now};
 use crate::quota::LEASE_COST;
+use crate::raft::Role;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
@@ -49,6 +50,7 @@ impl<R: AsyncRuntime> Node<R> {
         // The log carries the final TTL, so that members with other timers agree.
         request.ttl = request.ttl.max(self.min_lease_ttl());
         let who = self.identify(by).await?;
+        self.admit_grant(true).await?;
         match self.propose(&who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
                 response.header = Some(self.header(self.state.store.current_revision()));
@@ -144,8 +146,12 @@ impl<R: AsyncRuntime> Node<R> {
         id: i64,
     ) -> Result<LeaseKeepAliveReply, Error> {
         loop {
-            if !self.leadership.role().is_leader {
+            let Role { term, is_leader, .. } = self.leadership.role();
+            if !is_leader {
                 return Err(Error::NotLeader);
+            }
+            if self.permit(who).lease_change(id).is_ok() {
+                self.state.lessor.hold(id, self.clock.now(), self.request_timeout());
             }
             let committed = self.confirm_leader().await?;
             let has_caught_up = self.consensus.has_applied_this_term();
@@ -155,13 +161,14 @@ impl<R: AsyncRuntime> Node<R> {
                 let applied = R::timeout(APPLY_LIMIT, applied).await;
                 applied.map_err(|_| Error::TimeoutWaitAppliedIndex)?;
             }
+            self.start_lease_clock(term);
             self.permit(who).lease_change(id)?;
             match self.state.lessor.renew(id, self.clock.now()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
                     if clear_checkpoint && self.state.lessor.records_renewals() {
                         self.spread_renewal(id).await?;
                     } else if clear_checkpoint {
-                        self.clear_checkpoint(id).await?;
+                        self.clear_checkpoint(term, id).await?;
                     }
                     self.meters.leases_renewed.add(1);
                     self.trace.emit(|| Event::LeaseKeptAlive { id, ttl });
@@ -169,14 +176,20 @@ impl<R: AsyncRuntime> Node<R> {
                 }
                 Renewal::NotFound => return Ok(LeaseKeepAliveReply { ttl: 0 }),
                 // Its revocation is proposed already, and must not be overtaken by a renewal.
-                Renewal::Expired => self.state.lessor.settled(id).await,
+                Renewal::Expired => {
+                    let settled = R::timeout(self.request_timeout(), self.state.lessor.settled(id));
+                    settled.await.map_err(|_| Error::Timeout)?;
+                }
                 Renewal::NotPrimary => return Err(Error::NotLeader),
             }
         }
     }
 
-    async fn clear_checkpoint(&self, id: i64) -> Result<(), Error> {
-        self.propose(&Identity::Internal, cleared_checkpoint(id)).await.map(|_| ())
+    /// The commit suffices, because the next leader applies the entry before it starts its clock.
+    async fn clear_checkpoint(&self, term: u64, id: i64) -> Result<(), Error> {
+        self.commit_as_leader(term, cleared_checkpoint(id)).await.map_err(ask_next_leader)?;
+        self.state.lessor.note_cleared(id);
+        Ok(())
     }
 
     /// Makes all members record a renewal or, if one does not, removes the lease's mark
@@ -196,11 +209,10 @@ impl<R: AsyncRuntime> Node<R> {
                 return Ok(());
             }
         }
-        match self.propose_as_leader(term, cleared_checkpoint(id)).await {
-            // Renewing twice does no harm, so the next leader is asked.
-            Err(Error::TimeoutDueToLeaderFail) => Err(Error::NotLeader),
-            outcome => outcome.map(|_| ()),
-        }
+        self.propose_as_leader(term, cleared_checkpoint(id))
+            .await
+            .map(drop)
+            .map_err(ask_next_leader)
     }
 
     /// Records a renewal that member `from` spreads, if that is the leader. The answer is then a
@@ -278,10 +290,12 @@ impl<R: AsyncRuntime> Node<R> {
         who: &Identity,
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
+        let term = self.leadership.term();
         self.linearize().await?;
         if !self.leadership.role().is_leader {
             return Err(Error::NotLeader);
         }
+        self.start_lease_clock(term);
         // As in etcd, a lease never shows its full TTL: the time of a new lease begins now, and it
         // is read a nanosecond later.
         let now = self.clock.now();
@@ -370,6 +384,11 @@ impl<R: AsyncRuntime> Node<R> {
 fn cleared_checkpoint(id: i64) -> CommandRequest {
     let checkpoints = vec![pb::LeaseCheckpoint { id, remaining_ttl: 0 }];
     CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints })
+}
+
+/// Renewing twice does no harm, so a renewal whose leader has failed goes to the next one.
+fn ask_next_leader(error: Error) -> Error {
+    if error == Error::TimeoutDueToLeaderFail { Error::NotLeader } else { error }
 }
 
 /// The leader's error. A leader that is stopping no longer leads: the next one is asked.

@@ -21,6 +21,7 @@ use crate::mvcc::{HashKv, HashSteps};
 use crate::node::Node;
 use crate::node::healing::Healing;
 use crate::node::propose::mismatch;
+use crate::node::space::HeldHistory;
 use crate::platform::{Clock, Worker, in_steps, on_worker};
 use crate::quota::put_cost;
 use crate::raft::types::AsyncRuntime;
@@ -166,7 +167,7 @@ impl<R: AsyncRuntime> Node<R> {
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
         self.require_admin(by).await?;
-        self.space.defragmenter.run::<R>(self.state.backend.options()).await?;
+        self.space.defragmenter.run::<R>(self.state.backend.options(), HeldHistory::Await).await?;
         Ok(pb::DefragmentResponse { header: None })
     }
 

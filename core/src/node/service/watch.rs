@@ -150,6 +150,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
 
     /// See [`WatchStream::next_piece`].
     pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
+        self.stream.note_reading(self.node.clock.now());
         self.node.or_stop(self.stream.next_piece())?
     }
 
@@ -167,6 +168,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
             self.stream.progress_tick();
             (self.progress, self.progress_at) = self.node.progress_sleep();
         }
+        self.stream.note_reading(self.node.clock.now());
         match self.stream.poll_next(context) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(None) => Poll::Ready(None),

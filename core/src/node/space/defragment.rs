@@ -1,15 +1,17 @@
 //! Copies the database into a new file, in steps between which the member goes on.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_channel::oneshot;
 
+use super::{HELD_PAUSE, Retention};
 use crate::backend::{Backend, BackendOptions, DefragmentError};
 use crate::error::{Code, Error, Fatal};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
 use crate::meters::Meters;
-use crate::mvcc::Store;
+use crate::mvcc::{CompactionStep, Store};
 use crate::node::healing::Healing;
 use crate::node::stop::StopSignal;
 use crate::platform::{Clock, Worker, in_steps};
@@ -24,6 +26,24 @@ pub(in crate::node) struct Defragmenter {
     pub stop: Arc<StopSignal>,
     pub meters: Arc<Meters>,
     pub clock: Clock,
+    pub retention: Arc<Retention>,
+    /// Counts the runs with [`HeldHistory::Await`].
+    pub requests: Arc<AtomicU64>,
+}
+
+/// What to do about compacted revisions that watchers are still reading.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::node) enum HeldHistory {
+    /// Waits for their removal, for an operator who expects their space back.
+    Await,
+    /// Copies them, because a repair or the other members' turns must not wait for a client.
+    Copy,
+}
+
+/// Why the steps on the worker have ended.
+enum Stepped {
+    Held,
+    Done(Result<(), Error>),
 }
 
 impl Defragmenter {
@@ -31,26 +51,42 @@ impl Defragmenter {
     pub(in crate::node) async fn run<R: AsyncRuntime>(
         &self,
         options: BackendOptions,
+        held: HeldHistory,
     ) -> Result<(), Error> {
-        let Defragmenter { backend, store, worker, healing, stop, meters, clock } = self.clone();
+        let Defragmenter {
+            backend,
+            store,
+            worker,
+            healing,
+            stop,
+            meters,
+            clock,
+            retention,
+            requests,
+        } = self.clone();
+        let request =
+            requests.fetch_add((held == HeldHistory::Await).into(), Ordering::Relaxed) + 1;
         let measured = backend.clone();
         let compact_revision = store.compact_revision();
-        let step = move || -> Result<Option<Result<(), Error>>, Fatal> {
+        let step = move || -> Result<Option<Stepped>, Fatal> {
             // The next start removes an unfinished copy.
             if stop.reason().is_some() {
-                return Ok(Some(Err(Error::Stopped)));
+                return Ok(Some(Stepped::Done(Err(Error::Stopped))));
             }
             // Compacted revisions are removed first: the copy would only take their space again.
             if store.is_removing(compact_revision) {
-                store.compact_step(limits::COMPACTION_BATCH)?;
-                return Ok(None);
+                match (retention.compact_step(limits::COMPACTION_BATCH)?, held) {
+                    (CompactionStep::Held, HeldHistory::Await) => return Ok(Some(Stepped::Held)),
+                    (CompactionStep::Held, HeldHistory::Copy) => {}
+                    _ => return Ok(None),
+                }
             }
             match backend.defragment_step_with(options) {
-                Ok(continues) => Ok((!continues).then_some(Ok(()))),
+                Ok(continues) => Ok((!continues).then_some(Stepped::Done(Ok(())))),
                 Err(DefragmentError::Fatal(fatal)) => Err(fatal),
                 Err(error) => {
                     crate::log!(warn, %error, "failed to defragment");
-                    Ok(Some(Err(Error::Other(Code::Unknown, error.to_string()))))
+                    Ok(Some(Stepped::Done(Err(Error::Other(Code::Unknown, error.to_string())))))
                 }
             }
         };
@@ -67,10 +103,20 @@ impl Defragmenter {
                 current_db_size_in_use = humanize_bytes(in_use),
                 "defragmenting"
             );
-            meters.defrag_inflight.add(1);
-            let done =
-                in_steps(&worker, step).await.unwrap_or_else(|fatal| Err(healing.report(fatal)));
-            meters.defrag_inflight.subtract(1);
+            let done = loop {
+                meters.defrag_inflight.add(1);
+                let stepped = in_steps(&worker, step.clone()).await;
+                meters.defrag_inflight.subtract(1);
+                match stepped {
+                    Ok(Stepped::Done(done)) => break done,
+                    Err(fatal) => break Err(healing.report(fatal)),
+                    Ok(Stepped::Held) => R::sleep(HELD_PAUSE).await,
+                }
+                // The retries of a client that times out must not pile up.
+                if sender.is_canceled() && requests.load(Ordering::Relaxed) != request {
+                    return;
+                }
+            };
             let took = clock.since(start);
             meters.backend_defrag.took(took);
             if done.is_ok() {

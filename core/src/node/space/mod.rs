@@ -3,6 +3,7 @@
 
 mod compaction;
 mod defragment;
+mod retention;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-pub(super) use self::defragment::Defragmenter;
+pub(super) use self::defragment::{Defragmenter, HeldHistory};
+pub(super) use self::retention::{HELD_PAUSE, Retention};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
@@ -138,6 +140,7 @@ impl SpaceKeeper {
 
     /// Waits while the member is making room for `cost` bytes; returns whether it has.
     pub(super) async fn wait_for_room<R: AsyncRuntime>(&self, cost: u64) -> bool {
+        self.defragmenter.retention.release();
         let compacts = matches!(self.config.auto_compaction, Some(AutoCompaction::Space(_)));
         let defragments =
             || self.defragmenter.store.compaction_pending() || self.usage().reason().is_some();
@@ -149,6 +152,7 @@ impl SpaceKeeper {
             if self.clock.since(begun) >= QUOTA_WAIT {
                 return false;
             }
+            self.defragmenter.retention.release();
             self.turn.wake.notify();
             R::sleep(ROOM_POLL).await;
         }
@@ -183,7 +187,7 @@ impl SpaceKeeper {
     async fn defragment_in_turn<R: AsyncRuntime>(&self) -> Duration {
         let backend = &self.defragmenter.backend;
         let (begun, before, number) = (self.clock.now(), backend.size(), backend.number());
-        if self.defragmenter.run::<R>(backend.same_format()).await.is_err() {
+        if self.defragmenter.run::<R>(backend.same_format(), HeldHistory::Copy).await.is_err() {
             return FAILURE_PAUSE;
         }
         // Nothing is copied while a snapshot is being received.

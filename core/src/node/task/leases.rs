@@ -14,7 +14,8 @@ use crate::api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseCheckpointRequest, LeaseRevokeRequest, RequestOp, TxnRequest,
 };
 use crate::apply::Outcome;
-use crate::lease::{Lessor, key_weight};
+use crate::error::Error;
+use crate::lease::{Admission, Lessor, key_weight};
 use crate::limits;
 use crate::node::Node;
 use crate::platform::yield_now;
@@ -41,6 +42,7 @@ impl<R: AsyncRuntime> Node<R> {
         loop {
             R::sleep(LEASE_TICK).await;
             self.advance_lease_clock().await;
+            self.admit_grants_if_on_time();
             let Role { term, is_leader, .. } = self.leadership.role();
             if !is_leader || !self.state.lessor.is_primary() {
                 continue;
@@ -52,6 +54,29 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
+    fn is_expiry_late(&self) -> bool {
+        self.state.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
+    }
+
+    /// Throttles a grant on a leader whose expiry is late. A rejected grant has had no effect.
+    pub(in crate::node) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
+        if !self.is_expiry_late() {
+            return Ok(());
+        }
+        let is_admitted = match self.grant_throttle.admit(may_wait) {
+            Admission::Proceed => true,
+            Admission::Wait(turn) => R::timeout(limits::GRANT_WAIT, turn).await.is_ok(),
+            Admission::Reject => false,
+        };
+        is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)
+    }
+
+    fn admit_grants_if_on_time(&self) {
+        if !self.is_expiry_late() {
+            self.grant_throttle.open();
+        }
+    }
+
     async fn advance_lease_clock(&self) {
         while self.state.lessor.advance(self.clock.now()) {
             yield_now().await;
@@ -60,10 +85,12 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Proposes revocations and checkpoints until none is due. While one batch is revoked, the
     /// leadership is confirmed for the next. A batch grows by the grants since the one before, up
-    /// to a limit, so that revocations keep up with them.
+    /// to a limit, so that revocations keep up with them. It has that size while expiry is late.
     async fn revoke_and_checkpoint(self: &Arc<Self>, term: u64) {
         let mut grants = self.state.lessor.grants();
-        let mut expired = self.find_expired(term, limits::REVOKE_BATCH).await;
+        let smallest = self.config.limits.revoke_batch;
+        let largest = smallest * limits::REVOKE_BATCH_GROWTH;
+        let mut expired = self.find_expired(term, smallest).await;
         loop {
             let Expired { ids, is_full } = std::mem::take(&mut expired);
             if !is_full {
@@ -73,8 +100,8 @@ impl<R: AsyncRuntime> Node<R> {
             }
             self.advance_lease_clock().await;
             let former = std::mem::replace(&mut grants, self.state.lessor.grants());
-            let size = limits::REVOKE_BATCH + (grants - former) as usize;
-            let next = self.find_expired(term, size.min(limits::LARGEST_REVOKE_BATCH));
+            let growth = if self.is_expiry_late() { largest } else { (grants - former) as usize };
+            let next = self.find_expired(term, largest.min(smallest + growth));
             let revoked = join(self.revoke_all(term, ids), self.propose_checkpoints(term));
             expired = join(revoked, next).await.1;
         }
@@ -134,7 +161,13 @@ impl<R: AsyncRuntime> Node<R> {
         let now = self.clock.now();
         ids.retain(|id| self.state.lessor.has_expired(*id, now));
         let revocations = ids.into_iter().map(|id| self.revoke_expired(term, id));
-        FuturesUnordered::from_iter(revocations).count().await;
+        let mut revocations = FuturesUnordered::from_iter(revocations);
+        while let Some(outcome) = revocations.next().await {
+            if outcome.is_ok() {
+                self.grant_throttle.note_revocation();
+            }
+        }
+        self.admit_grants_if_on_time();
     }
 
     async fn revoke_expired(&self, term: u64, id: i64) -> Outcome {

@@ -36,15 +36,17 @@ impl<R: AsyncRuntime> Node<R> {
             // Another member may have led between two terms of this leader.
             (true, true) if former.term == role.term => {}
             (_, true) => {
-                // Every lease gets its full time again, because the former leader's clock is not
-                // known. LEASE-08.
-                let extend = self.config.election_timeout;
-                self.state.lessor.promote(self.clock.now(), extend);
-                self.trace_leases();
+                self.state.lessor.note_elected(role.term, self.clock.now());
                 self.member_changes.wake.notify();
                 self.spawn(|node| async move {
                     node.forget_lost_members().await;
                     node.propose_first_members().await;
+                });
+                self.spawn(|node| async move {
+                    let caught_up = node.consensus.wait_applied_after(role.term - 1);
+                    if node.while_leading(role.term, caught_up).await.is_some() {
+                        node.start_lease_clock(role.term);
+                    }
                 });
             }
             (true, false) => {
@@ -52,6 +54,14 @@ impl<R: AsyncRuntime> Node<R> {
                 self.state.lessor.demote();
             }
             (false, false) => {}
+        }
+    }
+
+    /// Gives every lease its full time again, because the former leader's clock is not known
+    /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
+    pub(in crate::node) fn start_lease_clock(&self, term: u64) {
+        if self.state.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
+            self.trace_leases();
         }
     }
 

@@ -8,7 +8,9 @@ use futures_util::future::select;
 
 use crate::error::Error;
 use crate::humanize::humanize_bytes;
+use crate::mvcc::CompactionStep;
 use crate::node::Node;
+use crate::node::space::HELD_PAUSE;
 use crate::platform::on_worker;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
@@ -17,10 +19,6 @@ use crate::trace::Event;
 const IDLE_TICK: Duration = Duration::from_secs(1);
 /// How many small flushes may follow each other without their spacing, after a time without any.
 const SMALL_FLUSH_BURST: u32 = 5;
-/// How long the removal of compacted revisions waits for watchers that read a huge one, and how
-/// often it looks at them.
-const READERS_WAIT: Duration = Duration::from_secs(20);
-const READERS_TICK: Duration = Duration::from_millis(20);
 
 impl<R: AsyncRuntime> Node<R> {
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
@@ -100,15 +98,6 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// Watchers that keep up get other revisions from memory, whatever is compacted meanwhile.
-    async fn wait_for_readers(&self) {
-        let (revision, begun) = (self.state.store.compact_revision(), self.clock.now());
-        while self.state.hub.has_readers(revision) && self.clock.since(begun) < READERS_WAIT {
-            R::sleep(READERS_TICK).await;
-        }
-        self.state.hub.give_up_readers(revision);
-    }
-
     /// Waits until this member's backend holds nothing that is compacted at this moment. CMP-02.
     pub(in crate::node) async fn finish_compaction(&self) -> Result<(), Error> {
         let compact_revision = self.state.store.compact_revision();
@@ -117,24 +106,31 @@ impl<R: AsyncRuntime> Node<R> {
         }
         let begun = self.clock.now();
         while self.state.store.is_removing(compact_revision) {
-            self.wait_for_readers().await;
-            let (store, meters) = (self.state.store.clone(), self.meters.clone());
+            let (retention, meters) =
+                (self.space.defragmenter.retention.clone(), self.meters.clone());
             let (backend, batch) = (self.state.backend.clone(), self.config.compaction_batch_limit);
             let clock = self.clock.clone();
             let step = on_worker(&self.shared.worker, move || {
                 let start = clock.now();
-                let left = store.compact_step(batch)?;
+                let step = retention.compact_step(batch)?;
+                if step == CompactionStep::Held {
+                    return Ok(step);
+                }
                 if backend.pending_bytes() > backend.options().pending_bytes {
                     backend.flush()?;
                 }
                 meters.compaction_pause.observe(millis(clock.since(start)));
-                Ok(left)
+                Ok(step)
             });
-            if let Err(fatal) = step.await {
-                self.fail(fatal);
-                return Err(Error::Stopped);
-            }
-            R::sleep(self.config.compaction_sleep_interval).await;
+            let pause = match step.await {
+                Ok(CompactionStep::Held) => HELD_PAUSE,
+                Ok(_) => self.config.compaction_sleep_interval,
+                Err(fatal) => {
+                    self.fail(fatal);
+                    return Err(Error::Stopped);
+                }
+            };
+            R::sleep(pause).await;
         }
         // Requests with `physical` wait here too, beside the task that does the work; only one of
         // them reports.

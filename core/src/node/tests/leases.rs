@@ -151,6 +151,8 @@ fn lease_08_a_leader_whose_term_changed_starts_the_clock_anew() {
     role.term += 2;
     let again = node.clone();
     cluster.run_on(1, async move { again.take_role(role) });
+    assert!(!node.state.lessor.is_primary(), "it has applied no entry of that term");
+    node.start_lease_clock(role.term);
     assert_eq!(left(&cluster, &node), TTL);
     // A change of role within a term does not restart the clock.
     cluster.run(Duration::from_secs(5));

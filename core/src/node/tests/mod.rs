@@ -1,6 +1,7 @@
 //! Nodes in virtual time: behaviour that depends on when things happen.
 
 mod abandoned;
+mod backlog;
 mod clocks;
 pub(crate) mod cluster;
 mod differences;

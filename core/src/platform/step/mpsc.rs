@@ -1,24 +1,48 @@
-//! Bounded queues between tasks. They use the crate `async-channel`, which serves waiters in order.
+//! Bounded queues between tasks.
+//!
+//! openraft asks for large capacities that it rarely uses, and a bounded channel of the crate
+//! `async-channel` allocates all its slots at once. So this module bounds an unbounded one.
 
+use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
 
 use openraft_rt::{
     Mpsc, MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError,
 };
 
-/// The largest queue. async-channel allocates all places at once, and openraft asks for 65,536 of
-/// 216 bytes, three times per node. If a queue is full, its senders wait.
-const MOST_MESSAGES: usize = 4096;
+use crate::sync::Mutex;
 
 /// openraft's multi-producer channel.
 pub struct StepMpsc;
 
-pub struct Sender<T>(Arc<async_channel::Sender<T>>);
+pub struct Sender<T>(Arc<Sending<T>>);
 /// Unlike that of async-channel, it can still be upgraded when the receiver is gone, as openraft
 /// requires.
-pub struct WeakSender<T>(Weak<async_channel::Sender<T>>);
-pub struct Receiver<T>(async_channel::Receiver<T>);
+pub struct WeakSender<T>(Weak<Sending<T>>);
+
+pub struct Receiver<T> {
+    queue: async_channel::Receiver<T>,
+    blocked: Arc<Blocked>,
+}
+
+struct Sending<T> {
+    queue: async_channel::Sender<T>,
+    capacity: usize,
+    blocked: Arc<Blocked>,
+}
+
+/// The senders that wait for a free slot, in the order of their arrival.
+#[derive(Default)]
+struct Blocked(Mutex<Vec<Waker>>);
+
+impl Blocked {
+    fn wake(&self) {
+        let wakers = std::mem::take(&mut *self.0.lock());
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
@@ -37,9 +61,11 @@ impl Mpsc for StepMpsc {
     type Receiver<T: OptionalSend> = Receiver<T>;
     type WeakSender<T: OptionalSend> = WeakSender<T>;
 
-    fn channel<T: OptionalSend>(buffer: usize) -> (Sender<T>, Receiver<T>) {
-        let (sender, receiver) = async_channel::bounded(buffer.min(MOST_MESSAGES));
-        (Sender(Arc::new(sender)), Receiver(receiver))
+    fn channel<T: OptionalSend>(capacity: usize) -> (Sender<T>, Receiver<T>) {
+        let (sender, receiver) = async_channel::unbounded();
+        let blocked = Arc::<Blocked>::default();
+        let sending = Sending { queue: sender, capacity, blocked: blocked.clone() };
+        (Sender(Arc::new(sending)), Receiver { queue: receiver, blocked })
     }
 
     fn buffer_size_range() -> RangeInclusive<usize> {
@@ -49,7 +75,17 @@ impl Mpsc for StepMpsc {
 
 impl<T: OptionalSend> MpscSender<StepMpsc, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
-        self.0.send(message).await.map_err(|error| SendError(error.0))
+        let Sending { queue, capacity, blocked } = &*self.0;
+        // The executor has one thread, so nothing happens between the check and the next statement.
+        poll_fn(|context| {
+            if queue.len() < *capacity || queue.is_closed() {
+                return Poll::Ready(());
+            }
+            blocked.0.lock().push(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
+        queue.try_send(message).map_err(|error| SendError(error.into_inner()))
     }
 
     fn downgrade(&self) -> WeakSender<T> {
@@ -59,14 +95,25 @@ impl<T: OptionalSend> MpscSender<StepMpsc, T> for Sender<T> {
 
 impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
     async fn recv(&mut self) -> Option<T> {
-        self.0.recv().await.ok()
+        let message = self.queue.recv().await.ok();
+        self.blocked.wake();
+        message
     }
 
     fn try_recv(&mut self) -> Result<T, TryRecvError> {
-        self.0.try_recv().map_err(|error| match error {
+        let message = self.queue.try_recv().map_err(|error| match error {
             async_channel::TryRecvError::Empty => TryRecvError::Empty,
             async_channel::TryRecvError::Closed => TryRecvError::Disconnected,
-        })
+        });
+        self.blocked.wake();
+        message
+    }
+}
+
+impl<T> Drop for Receiver<T> {
+    fn drop(&mut self) {
+        self.queue.close();
+        self.blocked.wake();
     }
 }
 

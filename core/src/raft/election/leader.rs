@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Sends heartbeats until the term ends, or until this member has to end its leadership.
     async fn send_heartbeats(&self, term: u64) -> Option<Exit> {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
-        let (mut health, mut former_progress) = (LeaderHealth::default(), (None, 0));
+        let (mut health, mut former_progress) = (LeaderHealth::default(), (0, 0));
         loop {
             let former = context.now();
             R::sleep(timeouts.heartbeat).await;
@@ -87,7 +87,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 (metrics.last_applied, metrics.local_committed)
             };
             let apply = (self.apply_progress)();
-            let progress = (applied, apply.deleted_keys);
+            let progress = (apply.applied, apply.deleted_keys);
             let is_apply_stalled = applied < committed && progress == former_progress;
             let apply_stall = is_apply_stalled.then_some(ApplyStall { allowance: apply.allowance });
             former_progress = progress;

@@ -21,6 +21,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         message: pb::AppendEntries,
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let context = &self.context;
+        if !message.entries.is_empty() && self.is_backlogged() {
+            return Err(PeerError::Backlogged);
+        }
         let previous = message.prev_log_id.map(LogId::from);
         if message.pipelined && context.state().received != previous {
             Box::pin(self.wait_for_entry(previous)).await;
@@ -75,6 +78,14 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
         }
         Ok(response)
+    }
+
+    /// Rule 21. Unapplied entries cannot be purged, so a large log lowers the limit.
+    fn is_backlogged(&self) -> bool {
+        let (options, backlog) = (&self.context.options, self.backlog());
+        let is_log_large =
+            || self.context.log.size().is_ok_and(|(_, bytes)| bytes > options.catchup_log_bytes);
+        backlog > options.apply_backlog || (backlog > options.commit_apply_gap && is_log_large())
     }
 
     /// Waits for an entry whose message was overtaken or lost.

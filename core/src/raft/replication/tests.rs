@@ -81,6 +81,8 @@ fn asked<F: Future<Output = ()>>(
     let clock = executor.clone();
     let model = Cluster::new(1).raft(1).context.clone();
     let options = ConsensusOptions {
+        commit_apply_gap: crate::limits::MAX_COMMIT_APPLY_GAP,
+        apply_backlog: crate::limits::MAX_APPLY_BACKLOG,
         snapshot_log_bytes: u64::MAX,
         heartbeat_interval: Duration::from_millis(100),
         election_timeout: Duration::from_secs(1),

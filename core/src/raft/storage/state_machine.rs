@@ -70,6 +70,8 @@ enum Thread {
 /// What tells a leader whether applying is slow or hangs.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct ApplyProgress {
+    /// The applied index. openraft's own advances only after a whole batch of commits.
+    pub applied: u64,
     /// Grows while a long entry deletes keys.
     pub deleted_keys: u64,
     /// For how long the current long entry and the next flush may show no progress.
@@ -233,11 +235,15 @@ impl StateMachine {
 
     pub(in crate::raft) fn progress(&self) -> impl Fn() -> ApplyProgress + Send + Sync + use<> {
         let (applier, long_work) = (Arc::downgrade(&self.applier), self.long_work.clone());
+        let shared = Arc::downgrade(&self.shared);
         move || {
-            let Some(applier) = applier.upgrade() else { return ApplyProgress::default() };
+            let Some((applier, shared)) = applier.upgrade().zip(shared.upgrade()) else {
+                return ApplyProgress::default();
+            };
             let keys = long_work.load(Ordering::Relaxed) + applier.backend.unflushed_records();
             let allowance = TIME_PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX);
-            ApplyProgress { deleted_keys: applier.store.deleted_keys(), allowance }
+            let (applied, deleted_keys) = (shared.applied.get(), applier.store.deleted_keys());
+            ApplyProgress { applied, deleted_keys, allowance }
         }
     }
 

@@ -90,6 +90,7 @@ impl Script {
             }
             ["heal"] => self.transcript.lock().links.clear(),
             ["disk", node, time] => self.cluster.slow_down(tag(node), "wal", millis(time)),
+            ["backend", node, time] => self.cluster.slow_down(tag(node), "backend", millis(time)),
             ["crash", node] => self.cluster.kill(tag(node)),
             ["stop", node] => self.cluster.stop(tag(node)),
             ["start", node, ref flags @ ..] => self.start(tag(node), flags),
@@ -135,6 +136,10 @@ impl Script {
                     Some(("pre-vote", value)) => config.pre_vote = value.parse().unwrap(),
                     Some(("lease-reads", value)) => config.lease_reads = value.parse().unwrap(),
                     Some(("election-timeout", time)) => config.election_timeout = millis(time),
+                    Some(("apply-backlog", entries)) => {
+                        config.limits.apply_backlog = entries.parse().unwrap();
+                        config.limits.step_keys = 0;
+                    }
                     _ => panic!("no flag: {flag}"),
                 }
             }

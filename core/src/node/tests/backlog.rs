@@ -1,0 +1,305 @@
+//! Leases, watches and the leadership, while members fall behind with applying or expiry.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use super::cluster::{CLIENT, Cluster, On};
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::watch_request::RequestUnion;
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::node::{NodeConfig, NodeWatch};
+use crate::platform::step::{StepRuntime, Tag};
+use crate::raft::types::AsyncRuntime;
+
+const BY: &Caller = &Caller::Internal;
+const LEASE: i64 = 7;
+const TTL: i64 = 3;
+
+fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// A deletion is a long entry. A leader hands over after 10 s without progress.
+fn slow_deletions(config: &mut NodeConfig) {
+    config.limits.step_keys = 1;
+    (config.heartbeat_interval, config.election_timeout) = (seconds(1) / 10, seconds(2));
+}
+
+/// Keeps the members `tags` from applying for between `length` and twice as long.
+fn stall(cluster: &Cluster, tags: &[Tag], length: Duration) {
+    cluster.run(seconds(1));
+    tags.iter().for_each(|tag| cluster.slow_down(*tag, "backend", length));
+    let node = cluster.nodes[&cluster.leader()].clone();
+    let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
+    drop(cluster.spawn_on(CLIENT, async move { node.delete_range(BY, delete).await }));
+    cluster.run(seconds(1) / 20);
+    tags.iter().for_each(|tag| cluster.slow_down(*tag, "backend", Duration::ZERO));
+}
+
+fn grant(cluster: &Cluster, ttl: i64) {
+    let node = &cluster.nodes[&cluster.leader()];
+    node.lease_grant(BY, pb::LeaseGrantRequest { id: LEASE, ttl }).on(cluster).unwrap();
+}
+
+/// Renews the lease at `tag`, and returns how long that took.
+fn renew(cluster: &Cluster, tag: Tag) -> Result<Duration, Error> {
+    let (begun, request) = (cluster.executor.now(), pb::LeaseKeepAliveRequest { id: LEASE });
+    let renewed = cluster.nodes[&tag].lease_keep_alive(BY, request).on(cluster)?;
+    assert!(renewed.ttl > 0, "the lease has expired");
+    Ok(cluster.executor.now() - begun)
+}
+
+/// Sends puts to `tag`, each after the commit of the one before. Returns how many were rejected.
+fn put_one_by_one(cluster: &Cluster, tag: Tag, count: usize) -> usize {
+    let is_rejected = |_: &usize| {
+        let node = cluster.nodes[&tag].clone();
+        let put = pb::PutRequest { key: "k".into(), ..Default::default() };
+        let mut result = cluster.spawn_on(tag, async move { node.put(BY, put).await });
+        cluster.run(Duration::from_millis(if cluster.nodes.len() > 1 { 5 } else { 1 }));
+        matches!(result.try_recv(), Ok(Some(Err(Error::RequestTooManyRequests))))
+    };
+    (0..count).filter(is_rejected).count()
+}
+
+#[test]
+fn lease_08_a_new_leader_starts_the_clock_when_it_has_applied_earlier_terms() {
+    let mut cluster = Cluster::with(3, slow_deletions);
+    grant(&cluster, TTL);
+    stall(&cluster, &[1, 2, 3], seconds(11));
+    cluster.kill(cluster.leader());
+    let tag = cluster.others(0)[0];
+    let timeouts = (0..20).take_while(|_| renew(&cluster, tag).is_err()).count();
+    assert!((1..20).contains(&timeouts), "{timeouts}");
+    cluster.run(seconds(TTL as u64 + 1));
+    assert!(!cluster.nodes[&tag].state.lessor.exists(LEASE), "an abandoned lease expires");
+}
+
+#[test]
+fn lim_02_renewals_continue_behind_more_commits_than_the_gap() {
+    let cluster = Cluster::with(1, slow_deletions);
+    grant(&cluster, 60);
+    stall(&cluster, &[1], seconds(8));
+    assert_eq!(put_one_by_one(&cluster, 1, 5_010), 10);
+    assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO));
+}
+
+#[test]
+fn lim_02_forwarded_writes_are_rejected_past_the_gap_and_do_not_use_up_the_connection() {
+    let cluster = Cluster::with(3, |config| {
+        slow_deletions(config);
+        (config.limits.commit_apply_gap, config.limits.forwarded_messages) = (400, 300);
+    });
+    let leader = cluster.leader();
+    stall(&cluster, &[leader], seconds(8));
+    assert!(put_one_by_one(&cluster, cluster.others(leader)[0], 410) > 0);
+    let progress = cluster.nodes[&leader].progress();
+    assert_eq!(progress.committed - progress.applied, 401);
+    assert_eq!(cluster.leader(), leader);
+}
+
+#[test]
+fn a_follower_limits_its_unanswered_messages_with_writes() {
+    let cluster = Cluster::with(3, |config| config.limits.forwarded_messages = 5);
+    let sent = Arc::new(AtomicUsize::new(0));
+    let counted = sent.clone();
+    cluster.run(seconds(1));
+    cluster.route(move |sent, _| {
+        let is_write = matches!(sent.request, Request::Propose(_)) && !sent.is_answer;
+        counted.fetch_add(is_write.into(), Ordering::Relaxed);
+        Some(if is_write { seconds(1) } else { Duration::ZERO })
+    });
+    let follower = cluster.others(cluster.leader())[0];
+    let before = cluster.nodes[&follower].progress().revision;
+    put_one_by_one(&cluster, follower, 20);
+    assert_eq!(sent.load(Ordering::Relaxed), 5);
+    cluster.until("all are applied", |nodes| nodes[&follower].progress().revision == before + 20);
+}
+
+#[test]
+fn a_lagging_follower_bounds_its_backlog_and_still_confirms_renewals() {
+    let cluster = Cluster::with(3, |config| {
+        slow_deletions(config);
+        config.limits.apply_backlog = 50;
+    });
+    grant(&cluster, 60);
+    let (leader, followers) = (cluster.leader(), cluster.others(cluster.leader()));
+    stall(&cluster, &followers, seconds(4));
+    put_one_by_one(&cluster, leader, 100);
+    for follower in &followers {
+        let progress = cluster.nodes[follower].progress();
+        assert!((50..55).contains(&(progress.last_log_index - progress.applied)));
+        assert!(renew(&cluster, *follower).unwrap() < seconds(1) / 10);
+    }
+    cluster.run(seconds(10));
+    assert!(cluster.leader() == leader && followers.iter().all(|tag| cluster.serves(*tag)));
+}
+
+#[test]
+fn a_leader_that_works_through_one_large_batch_of_commits_keeps_leading() {
+    let cluster = Cluster::with(3, |config| config.limits.step_keys = 1);
+    let (leader, term) = (cluster.leader(), cluster.nodes[&1].leadership.term());
+    cluster.slow_down(leader, "backend", Duration::from_millis(50));
+    let node = &cluster.nodes[&leader];
+    let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
+    let deletions = (0..40).map(|_| node.delete_range(BY, delete.clone()));
+    futures_util::future::try_join_all(deletions).on(&cluster).unwrap();
+    assert_eq!(node.leadership.term(), term);
+}
+
+#[test]
+fn lease_05_a_checkpointed_lease_is_renewed_behind_a_full_backlog_with_one_entry() {
+    let cluster = Cluster::with(1, |config| {
+        slow_deletions(config);
+        config.limits.commit_apply_gap = 5;
+    });
+    let node = cluster.nodes[&1].clone();
+    grant(&cluster, 600);
+    let checkpoints = vec![pb::LeaseCheckpoint { id: LEASE, remaining_ttl: 300 }];
+    let checkpoint = CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints });
+    node.propose_as_leader(node.leadership.term(), checkpoint).on(&cluster).unwrap();
+    stall(&cluster, &[1], seconds(8));
+    assert!(put_one_by_one(&cluster, 1, 10) > 0);
+    let last = node.progress().last_log_index;
+    (0..3).for_each(|_| assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO)));
+    assert_eq!(node.progress().last_log_index, last + 1);
+    cluster.run(seconds(20));
+    assert_eq!(node.state.lessor.record(LEASE).unwrap().remaining_ttl, 0);
+}
+
+#[test]
+fn lease_09_renewals_that_time_out_behind_a_backlog_keep_the_lease() {
+    let cluster = Cluster::with(1, |config| {
+        slow_deletions(config);
+        config.fast_lease_keep_alive = false;
+    });
+    grant(&cluster, TTL);
+    stall(&cluster, &[1], seconds(8));
+    let timeouts = (0..20).take_while(|_| renew(&cluster, 1).is_err()).count();
+    assert!((TTL as usize + 1..20).contains(&timeouts), "{timeouts}");
+}
+
+#[test]
+fn lease_03_expiry_outruns_a_storm_of_grants_at_all_members() {
+    let cluster = Cluster::with(3, |config| config.limits.revoke_batch = 1);
+    cluster.delay(Duration::from_millis(20));
+    for tag in (1..=3).cycle().take(18) {
+        let node = cluster.nodes[&tag].clone();
+        drop(cluster.spawn_on(tag, async move {
+            loop {
+                _ = node.lease_grant(BY, pb::LeaseGrantRequest { id: 0, ttl: 1 }).await;
+            }
+        }));
+    }
+    let leader = &cluster.nodes[&cluster.leader()];
+    let lags = (0..15).map(|_| {
+        cluster.run(seconds(1));
+        leader.state.lessor.expiry_lag(cluster.executor.now())
+    });
+    let longest = lags.max().unwrap();
+    assert!(seconds(1) < longest && longest < seconds(4), "{longest:?}");
+    grant(&cluster, TTL);
+}
+
+/// One member whose watch hub keeps two revisions, and a watcher of `k` with previous values.
+fn watched(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch<StepRuntime>) {
+    let mut cluster = Cluster::unstarted(1);
+    let small = |config: &mut NodeConfig| {
+        (config.limits.watch_ring_revisions, config.limits.watch_batch_bytes) = (2, 1);
+        (config.heartbeat_interval, config.election_timeout) = (seconds(1) / 10, seconds(1));
+        adjust(config);
+    };
+    cluster.start_with(1, small).unwrap();
+    cluster.put(1, "k", "first");
+    let watch = watch_from(&cluster, 0);
+    (cluster, watch)
+}
+
+fn watch_from(cluster: &Cluster, start_revision: i64) -> NodeWatch<StepRuntime> {
+    let create =
+        pb::WatchCreateRequest { key: "k".into(), start_revision, prev_kv: true, ..<_>::default() };
+    let mut watch = cluster.nodes[&1].watch(Caller::Internal).on(cluster);
+    watch.request(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    assert!(watch.next().on(cluster).unwrap().created);
+    watch
+}
+
+fn put_and_compact(cluster: &Cluster, puts: usize, bytes: usize) {
+    (0..puts).for_each(|_| cluster.put(1, "k", vec![1; bytes]));
+    let node = &cluster.nodes[&1];
+    let request = pb::CompactionRequest { revision: node.progress().revision, physical: false };
+    node.compact(BY, request).on(cluster).unwrap();
+}
+
+#[test]
+fn watch_09_compaction_and_defragmentation_wait_for_a_watcher_that_keeps_reading() {
+    let (cluster, mut watch) = watched(|_| ());
+    let node = cluster.nodes[&1].clone();
+    put_and_compact(&cluster, 5, 100_000);
+    let operator = node.clone();
+    let defragment = async move { operator.defragment(BY, pb::DefragmentRequest {}).await };
+    let mut defragmented = cluster.spawn_on(1, defragment);
+    for _ in 0..5 {
+        cluster.run(seconds(15));
+        assert!(watch_from(&cluster, 3).next().on(&cluster).unwrap().canceled, "a new watcher");
+        assert!(defragmented.try_recv().unwrap().is_none());
+        assert!(!node.space.own_space().defragments, "other members may take their turns");
+        let events = watch.next().on(&cluster).unwrap().events;
+        assert!(events.len() == 1 && events[0].prev_kv.is_some());
+    }
+    cluster.wait(defragmented).unwrap();
+    assert!(node.state.backend.size() < 200_000);
+}
+
+#[test]
+fn watch_09_a_watcher_that_has_stopped_reading_holds_no_history() {
+    for (stopped_before, wait) in [(0, 19..22), (25, 0..2)] {
+        let (cluster, mut watch) = watched(|_| ());
+        cluster.run(seconds(stopped_before));
+        put_and_compact(&cluster, 5, 10);
+        let begun = cluster.executor.now();
+        cluster.nodes[&1].finish_compaction().on(&cluster).unwrap();
+        assert!(wait.contains(&(cluster.executor.now() - begun).as_secs()));
+        assert!(watch.next().on(&cluster).unwrap().canceled);
+    }
+}
+
+#[test]
+fn watch_09_a_watcher_that_was_idle_for_long_is_not_taken_for_stalled() {
+    let (cluster, mut watch) = watched(|_| ());
+    assert!(cluster.executor.enter(CLIENT, || watch.next().now_or_never()).is_none());
+    cluster.run(seconds(30));
+    put_and_compact(&cluster, 5, 10);
+    cluster.run(seconds(5));
+    assert_eq!(watch.next().on(&cluster).unwrap().events.len(), 1);
+}
+
+#[test]
+fn mnt_02_a_slow_watcher_is_cancelled_before_its_history_exceeds_the_quota() {
+    let (cluster, mut watch) = watched(|config| config.quota_backend_bytes = 1_000_000);
+    for _ in 0..40 {
+        put_and_compact(&cluster, 5, 10_000);
+        cluster.run(seconds(1) / 4);
+    }
+    assert!(!cluster.nodes[&1].has_alarms());
+    assert!(watch.next().on(&cluster).unwrap().canceled);
+}
+
+#[test]
+fn mnt_02_a_watcher_delays_the_recovery_from_nospace_only_briefly() {
+    let (cluster, _watch) = watched(|_| ());
+    let node = &cluster.nodes[&1];
+    (0..5).for_each(|_| cluster.put(1, "k", "v"));
+    let (action, alarm) = (pb::alarm_request::AlarmAction::Activate, pb::AlarmType::Nospace);
+    let raise = pb::AlarmRequest { action: action.into(), member_id: 1, alarm: alarm.into() };
+    node.alarm(BY, raise).on(&cluster).unwrap();
+    put_and_compact(&cluster, 0, 0);
+    let defragment =
+        async { StepRuntime::timeout(seconds(3), node.defragment(BY, <_>::default())).await };
+    assert!(matches!(defragment.on(&cluster), Ok(Ok(_))));
+}
