@@ -89,6 +89,10 @@ fn of_simulator(action: &Action) -> String {
         Action::Fault(n, _) => format!("Node {n}'s disk fails."),
         Action::HangDisk(n, hung) if hung.log || hung.state => format!("Node {n}'s disk hangs."),
         Action::HangDisk(n, _) => format!("Node {n}'s disk works again."),
+        Action::SlowBackend(n, millis) => format!("Node {n}'s backend takes {millis} ms per job."),
+        Action::SlowWatchers(n, millis) => {
+            format!("New watchers of node {n} take {millis} ms to read each response.")
+        }
         Action::BlockCalls(a, b) => format!("Node {a} can answer node {b}, but no longer call it."),
         Action::Bandwidth(a, b, bytes) => {
             format!("The link between {} now carries {bytes} bytes a second.", ends(*a, *b))

@@ -111,6 +111,10 @@ impl Conductor {
             Action::SelfHealing(is_on) => self.self_healing = is_on,
             Action::FillDisk(node, full) => self.change_disk(node, |disk| disk.full = full),
             Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
+            Action::SlowBackend(node, millis) => {
+                self.change_disk(node, |disk| disk.backend_latency_ms = millis);
+            }
+            Action::SlowWatchers(node, millis) => self.input(node, Input::SlowWatchers { millis }),
             Action::SlowDisk(node, millis) => {
                 self.change_disk(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
             }
@@ -439,6 +443,8 @@ fn nodes_of(action: &Action) -> Vec<NodeNumber> {
         | Action::FillDisk(node, _)
         | Action::SlowDisk(node, _)
         | Action::HangDisk(node, _)
+        | Action::SlowBackend(node, _)
+        | Action::SlowWatchers(node, _)
         | Action::SkewClock(node, _)
         | Action::Elect(node)
         | Action::Transfer(node)

@@ -54,7 +54,7 @@ use crate::conductor::is_client;
 use crate::looks::Watch;
 use crate::protocol::{
     Body, ClientCall, DiskFaults, Fault, Input, LastWrite, Nanos, NodeNumber, NodeSetup,
-    NodeStatus, Packet, Refusal, StepInput, StepOutput, Stopped, Tamper,
+    NodeStatus, Packet, Refusal, StepInput, StepOutput, Stopped, Tamper, Tuning,
 };
 
 /// The node that runs in a process.
@@ -78,6 +78,9 @@ const LOW_LIMITS: Limits = Limits {
 };
 /// The low limits of the simulator, whose nodes also lose unsynced writes.
 const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, step_keys: 3, ..LOW_LIMITS };
+/// With [`Tuning::low_backlog_limits`](crate::protocol::Tuning::low_backlog_limits). It exceeds the
+/// 1,024 entries that openraft prefetches, so that its queue of commits is used too.
+pub const LOW_COMMIT_APPLY_GAP: u64 = 1_200;
 
 /// A process: a disk, and at most one node that uses it.
 pub struct NodeProcess {
@@ -112,6 +115,8 @@ pub(crate) struct State {
     pub(crate) caller: Option<ClientCall>,
     pub(crate) disk: DiskFaults,
     held_jobs: HeldJobs,
+    /// How long the client of a new watch stream takes to read each response.
+    pub(crate) watch_pause: Duration,
     /// The fault that will occur in one of the next operations of the disk.
     pub(crate) fault: Option<Fault>,
     /// There is no power: nothing reaches the disk or the network.
@@ -286,6 +291,9 @@ impl NodeProcess {
             Input::Disconnect { node: peer, member } => {
                 self.shared.lock().waiting.retain(|_, (to, _)| *to != peer);
                 self.with_node(move |node| async move { node.peer_ended(member) });
+            }
+            Input::SlowWatchers { millis } => {
+                self.shared.lock().watch_pause = Duration::from_millis(millis.into());
             }
             Input::Elect => self.with_node(|node| async move { node.campaign().await }),
             Input::Transfer { to } => self.with_node(move |node| async move {
@@ -552,11 +560,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         trusts_disks: !tuning.loses_unsynced,
         compare_interval: Duration::from_secs(tuning.compare_seconds.unwrap_or(0).into()),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
-        limits: match (tuning.low_limits, tuning.loses_unsynced) {
-            (true, true) => LOWEST_LIMITS,
-            (true, false) => LOW_LIMITS,
-            (false, _) => LIMITS,
-        },
+        limits: limits(tuning),
         // With a low limit, compactions take so long that members crash during them.
         compaction_batch_limit: if tuning.low_limits { 1 } else { COMPACTION_BATCH },
         bootstrap_patience: Duration::from_secs(setup.is_wiped.into()),
@@ -568,6 +572,23 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         },
         backend_cache_bytes: CACHE_BYTES,
         ..NodeConfig::single(&name, &member_url(setup.number))
+    }
+}
+
+fn limits(tuning: &Tuning) -> Limits {
+    let limits = match (tuning.low_limits, tuning.loses_unsynced) {
+        (true, true) => LOWEST_LIMITS,
+        (true, false) => LOW_LIMITS,
+        (false, _) => LIMITS,
+    };
+    match tuning.low_backlog_limits {
+        true => Limits {
+            commit_apply_gap: LOW_COMMIT_APPLY_GAP,
+            apply_backlog: LOW_COMMIT_APPLY_GAP + 100,
+            revoke_batch: 2,
+            ..limits
+        },
+        false => limits,
     }
 }
 

@@ -101,7 +101,7 @@ impl Platform for Lab {
                 logging::report_sync(latency);
                 latency
             }
-            false => Duration::ZERO,
+            false => Duration::from_millis(shared.lock().disk.backend_latency_ms.into()),
         };
         let below = Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(latency)));
         Arc::new(DiskWorker { below, shared: self.shared.clone(), writes_log })

@@ -14,10 +14,11 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use coracle_core::node::KeepAliveStep;
-use coracle_core::platform::step::{Executor, Tag};
+use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, Abortable, Either, select};
+use openraft_rt::AsyncRuntime;
 use prost::Message;
 
 use super::watchers::Watchers;
@@ -211,6 +212,7 @@ async fn watch(
     let mut watch = node.watch(by.clone()).await;
     let mut lost = Box::pin(node.leader_lost());
     let mut open = true;
+    let pause = replies.shared.lock().watch_pause;
     let mut watchers = Watchers::new(replies.shared.clone(), replies.client, replies.call);
     loop {
         let event = {
@@ -237,6 +239,9 @@ async fn watch(
             Either::Right(Some(response)) => {
                 watchers.answered(&response);
                 replies.send(&response);
+                if !pause.is_zero() {
+                    StepRuntime::sleep(pause).await;
+                }
             }
             Either::Right(None) => return Err(failure(Error::Stopped)),
         }

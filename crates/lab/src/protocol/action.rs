@@ -110,6 +110,12 @@ pub enum Action {
     /// For visitors too: mends all links and removes their own settings. Unlike [`Action::Heal`],
     /// it leaves nodes, disks and clocks alone.
     HealNetwork(bool),
+    /// Only for the simulator: each job of the node's backend worker takes this many milliseconds.
+    /// The worker applies long entries, and flushes, compacts and defragments.
+    SlowBackend(NodeNumber, u16),
+    /// Only for the simulator: the clients of watch streams that the node opens from now on take
+    /// this many milliseconds to read each response.
+    SlowWatchers(NodeNumber, u16),
 }
 
 /// A rule of Raft. The nodes still follow it, so only its effect can be switched off.

@@ -35,6 +35,8 @@ pub struct DiskFaults {
     pub latency_us: u32,
     pub full: bool,
     pub hung: HungFiles,
+    /// The duration of each job of the backend's worker.
+    pub backend_latency_ms: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +87,10 @@ pub enum Input {
     Disconnect {
         node: NodeNumber,
         member: u64,
+    },
+    /// See [`Action::SlowWatchers`](super::Action::SlowWatchers).
+    SlowWatchers {
+        millis: u16,
     },
 }
 

@@ -57,6 +57,8 @@ pub struct Tuning {
     pub batch_interval_ms: u32,
     /// Whether internal limits are so low that the code behind them runs often.
     pub low_limits: bool,
+    /// The same for the limits of unapplied entries and of revocations.
+    pub low_backlog_limits: bool,
     /// Whether nodes store their unsynced writes, so that [`Fault::PowerLoss`] can remove them.
     pub loses_unsynced: bool,
     /// The same as `--compare-interval`. Off by default, because its entries would distract.
@@ -74,6 +76,7 @@ impl Default for Tuning {
             lease_reads: false,
             batch_interval_ms: 100,
             low_limits: false,
+            low_backlog_limits: false,
             loses_unsynced: false,
             compare_seconds: None,
         }
