@@ -373,6 +373,7 @@ impl Cluster {
                 let usual = f64::from(self.settings.disk_latency_us) / 1000.0;
                 self.act([Action::SlowDisk(node, usual)]);
             }
+            Kind::SlowBackend => self.act([Action::SlowBackend(node, 0)]),
             Kind::Pause => {
                 self.act([Action::Resume(node)]);
                 // It may notice only now what happened to its disk.

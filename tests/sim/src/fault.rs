@@ -145,6 +145,8 @@ kinds! {
     AlterValue "is killed, and a stored value changes without any damage"
     /// As `Damage` at a stop, but whatever the other members have lost.
     LateDamage "is killed, and a file is damaged"
+    /// The amount is the duration of each job of its backend worker, in milliseconds.
+    SlowBackend "applies long entries slowly"
 }
 
 impl Kind {

@@ -9,6 +9,7 @@
 //! | [`load`], [`watchers`], [`commands`], [`users`] | the clients, which use etcdctl |
 //! | [`run`] | runs a plan and checks the result |
 //! | [`check`], [`raft`], [`leases`], [`renewals`], [`durability`], [`probes`] | the checks |
+//! | `backlog` | the clients and the checks of runs in which members fall behind |
 //! | [`membership`] | the lists of members that the nodes show |
 //! | [`shrink`], [`report`], [`panics`] | turn a failure into something that can be examined |
 //!
@@ -17,6 +18,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backlog;
 pub mod check;
 pub mod cluster;
 pub mod commands;

@@ -1,5 +1,7 @@
 //! What a seed determines before a run starts: the settings, the faults and the load.
 
+pub(crate) mod backlog;
+mod bootstrap;
 mod connections;
 mod directed;
 mod features;
@@ -12,6 +14,7 @@ mod scenario;
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
+pub use self::backlog::Backlog;
 use self::directed::Directed;
 pub use self::features::Selection;
 use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic, mostly_large};
@@ -42,6 +45,8 @@ pub struct Plan {
     pub self_healing: bool,
     /// Whether clients mostly delete and compact, and watchers often begin at a compacted revision.
     pub compacts_deletions: bool,
+    /// What the members fall behind with, in a run that is directed at that.
+    pub backlog: Option<Backlog>,
     /// The name of the situation at which the run is directed, such as `torn-logs`.
     pub situation: Option<String>,
 }
@@ -61,6 +66,7 @@ impl Plan {
         let millis = (minutes * 60_000.0) as u64;
         let mut directed = Directed::draw(seed);
         let narrow = narrow::Situation::of(seed).filter(|_| nodes.is_none());
+        let backlog = Backlog::of(seed).filter(|_| nodes.is_none());
         let nodes = nodes.or(directed.as_mut().map(Directed::nodes));
         let checks_liveness = random.chance(50) || directed.is_some();
         // The check takes about the last quarter of the time.
@@ -94,11 +100,16 @@ impl Plan {
             expects: None,
             self_healing: false,
             compacts_deletions: false,
+            backlog: None,
             situation: None,
         };
         scenario::add(&mut plan, &mut random);
         if let Some(situation) = narrow {
             situation.apply(&mut plan);
+        } else if let Some(backlog) = backlog {
+            backlog.apply(&mut plan, minutes);
+        } else if bootstrap::is_disturbed(seed) {
+            bootstrap::disturb(&mut plan);
         } else if let Some(directed) = directed {
             directed.apply(&mut plan);
         } else {
@@ -106,6 +117,7 @@ impl Plan {
             if !leaders::direct(&mut plan, nodes.is_none()) {
                 healing::add(&mut plan);
                 losses::add(&mut plan, nodes);
+                backlog::add_slow_backends(&mut plan);
             }
         }
         plan

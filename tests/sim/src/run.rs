@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use alloc_metrics::thread_metrics;
 use coracle_lab::protocol::{Condition, Lab, MILLISECOND, Nanos, NodeNumber, NodeView};
 
+use crate::backlog::{self, Clients, World};
 use crate::check::Report;
 use crate::cluster::Cluster;
 use crate::commands::{Command, Commands};
@@ -58,6 +59,7 @@ pub struct Run<'a> {
     watchers: Watchers,
     space: Space,
     users: Option<Users>,
+    backlog_clients: Vec<Box<dyn Clients>>,
     /// Answers to the commands that the run itself started.
     answers: BTreeMap<u64, Command>,
     next_fault: usize,
@@ -97,6 +99,7 @@ impl<'a> Run<'a> {
             watchers,
             space: Space::default(),
             users: plan.has_users.then(|| Users::new(plan.seed)),
+            backlog_clients: backlog::clients(plan),
             answers: BTreeMap::new(),
             next_fault: 0,
             leader_before: None,
@@ -162,6 +165,7 @@ impl<'a> Run<'a> {
         let call = self.load.next().filter(|_| self.is_loaded);
         let next = [fault, call, self.cluster.next_trigger_check()]
             .into_iter()
+            .chain(self.backlog_clients.iter().map(|clients| clients.next()))
             .flatten()
             .min()
             .unwrap_or(Nanos::MAX);
@@ -200,10 +204,24 @@ impl<'a> Run<'a> {
         if self.is_loaded && self.load.next().is_some_and(|next| next <= now) {
             self.give_commands(now);
         }
+        self.any_backlog_clients(|clients, world| {
+            clients.tend(world);
+            false
+        });
         self.excuse_if_deceived();
         if let Some(witness) = &mut self.witness {
             witness(&mut self.cluster.lab);
         }
+    }
+
+    /// Calls `visit` for each group of these clients, until it returns true.
+    fn any_backlog_clients(
+        &mut self,
+        visit: impl Fn(&mut dyn Clients, &mut World<'_>) -> bool,
+    ) -> bool {
+        let Run { cluster, commands, backlog_clients, is_loaded, .. } = self;
+        let mut world = World { cluster, commands, is_loaded: *is_loaded };
+        backlog_clients.iter_mut().any(|clients| visit(&mut **clients, &mut world))
     }
 
     /// Checks that the nodes, their disks and the history do not use more memory than the plan
@@ -235,6 +253,9 @@ impl<'a> Run<'a> {
     fn listen(&mut self) {
         let now = self.now();
         for (id, command) in self.commands.take(&mut self.cluster.lab) {
+            if self.any_backlog_clients(|clients, world| clients.listen(id, &command, world)) {
+                continue;
+            }
             let starts = self.cluster.lab.starts(command.node);
             if self.watchers.told(id, &command, starts, now) || command.exit.is_none() {
                 continue;

@@ -33,6 +33,12 @@ properties! {
     LeasesNotEarly "leases, never early";
     LeasesNotEndless "leases, never endless";
     LeaseRenewals "lease renewals";
+    RenewedLeases "renewed leases";
+    PromptRenewals "prompt renewals";
+    BoundedBacklog "bounded backlog";
+    TimelyExpiry "timely expiry";
+    ReadingWatchers "reading watchers";
+    WatchersWithinQuota "watchers within the quota";
     EqualStates "equal states";
     RunningMembers "running members";
     Recovery "recovery";

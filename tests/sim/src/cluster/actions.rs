@@ -37,6 +37,9 @@ impl Cluster {
             Kind::DiskError => vec![Action::Fault(node, DiskFault::DiskError(amount))],
             Kind::FullDisk => vec![Action::FillDisk(node, true)],
             Kind::SlowDisk => vec![Action::SlowDisk(node, amount.into())],
+            Kind::SlowBackend => {
+                vec![Action::SlowBackend(node, amount.try_into().unwrap_or(u16::MAX))]
+            }
             Kind::Pause => vec![Action::Pause(node)],
             Kind::Isolate => vec![Action::Isolate(node)],
             Kind::Partition => partition(node, others, amount),
