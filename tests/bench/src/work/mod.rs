@@ -29,8 +29,8 @@ const LONG_TTL: i64 = 3_600;
 /// The members flush a deletion, and a new leader visits its leases, after they have answered.
 const AFTERMATH: Duration = Duration::from_secs(8);
 const HEAD: &str = "| work | system | time | processor time | peak memory | longest get | put | \
-                    renewal | unplanned elections | lost leases |\n\
-                    |---|---|---|---|---|---|---|---|---|---|\n";
+                    renewal | failed puts | unplanned elections | lost leases |\n\
+                    |---|---|---|---|---|---|---|---|---|---|---|\n";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -103,13 +103,16 @@ fn measure(cluster: &Cluster, work: Work, size: u64) -> Result<String> {
     let successor = before.iter().copied().find(|it| !it.leads).context("no follower")?;
     let probed = if work == Work::Leader { successor } else { leader };
     let is_done = AtomicBool::new(false);
-    let (usage, waits) = thread::scope(|scope| {
+    let endpoints = cluster.endpoints();
+    let (usage, waits, failed) = thread::scope(|scope| {
+        let load = scope.spawn(|| probe::load(&endpoints, &is_done));
         let probe = scope.spawn(|| probe::run(probed.endpoint, &is_done));
         thread::sleep(Duration::from_millis(200));
         let carry_out = || block_on(carry_out(leader.endpoint, work, size, successor.id));
         let usage = meter::measure(&cluster.roster(), AFTERMATH, carry_out);
         is_done.store(true, Ordering::Relaxed);
-        anyhow::Ok((usage?, probe.join().map_err(|_| anyhow!("the probe has panicked"))??))
+        let waits = probe.join().map_err(|_| anyhow!("the probe has panicked"))??;
+        anyhow::Ok((usage?, waits, load.join().map_err(|_| anyhow!("the load has panicked"))??))
     })?;
     let term = members(cluster)?.iter().map(|member| member.term).max().unwrap_or_default();
     let elections = (term - leader.term).saturating_sub(u64::from(work == Work::Leader));
@@ -126,7 +129,7 @@ fn measure(cluster: &Cluster, work: Work, size: u64) -> Result<String> {
     let (system, lost) = (cluster.system(), u8::from(waits.has_lost_lease));
     Ok(format!(
         "| {name} | {system} | {took} | {cpu} | {memory} | {get} | {put} | {renewal} | \
-         {elections} | {lost} |"
+         {failed} | {elections} | {lost} |"
     ))
 }
 

@@ -1,4 +1,5 @@
-//! A client that makes small requests beside the large work, and notes its longest waits.
+//! Clients that make small requests during the large work: a steady load of puts, and a probe that
+//! records its longest waits.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,13 +8,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use coracle_api::etcdserverpb as pb;
 use prost::Message;
-use tokio::time::sleep;
+use tokio::task::JoinSet;
+use tokio::time::{interval, sleep};
 
 use crate::client::{Connection, Rpc, framed};
-use crate::load::block_on;
+use crate::load::{block_on, connect};
 
 const PAUSE: Duration = Duration::from_millis(10);
 const LEASE_SECONDS: i64 = 5;
+/// The load attempts 1,000 puts per second, whether earlier ones have finished or not.
+const LOAD_SPACING: Duration = Duration::from_millis(1);
 
 /// The longest time of each kind of request until it succeeded.
 pub(super) struct Waits {
@@ -46,6 +50,24 @@ pub(super) fn run(endpoint: SocketAddr, is_done: &AtomicBool) -> Result<Waits> {
             longest(is_done, renew),
         );
         Ok(Waits { get, put, renewal, has_lost_lease })
+    })
+}
+
+/// Attempts puts at all `endpoints` in turn, until `is_done`. Returns how many have failed.
+pub(super) fn load(endpoints: &[SocketAddr], is_done: &AtomicBool) -> Result<usize> {
+    block_on(async {
+        let connections = connect(endpoints, endpoints.len()).await?;
+        let put = framed(&pb::PutRequest { key: "load".into(), ..Default::default() });
+        let (mut ticks, mut puts) = (interval(LOAD_SPACING), JoinSet::new());
+        for connection in connections.iter().cycle() {
+            ticks.tick().await;
+            if is_done.load(Ordering::Relaxed) {
+                break;
+            }
+            let (mut caller, put) = (connection.caller(Rpc::Put)?, put.clone());
+            puts.spawn(async move { caller.call(put).await.is_err() });
+        }
+        Ok(puts.join_all().await.into_iter().filter(|has_failed| *has_failed).count())
     })
 }
 
