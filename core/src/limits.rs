@@ -43,6 +43,9 @@ pub const OVERLAPPING_RENEWALS: usize = 2_048;
 /// Unanswered messages with forwarded writes on that connection. The rest is left for renewals and
 /// reads.
 pub const FORWARDED_MESSAGES: usize = 1_536;
+/// Unanswered requests for a lease's time to live on that connection. Each waits for the leader's
+/// apply.
+pub const FORWARDED_TTL_REQUESTS: u64 = 256;
 /// Leases in one checkpoint entry.
 pub const MAX_LEASE_CHECKPOINT_BATCH: usize = 1_000;
 /// Keys that a range, a delete or a compaction visits under one lock of the key index.

@@ -41,6 +41,12 @@ impl Backend {
         state.database.size().total_with(state.pending.revision_bytes() + flushing)
     }
 
+    /// The bytes of the revisions that the next flushes will add.
+    pub(crate) fn unflushed_revision_bytes(&self) -> u64 {
+        let state = self.state();
+        state.pending.revision_bytes() + state.flushing.as_ref().map_or(0, |it| it.revision_bytes())
+    }
+
     /// [`Backend::size`] at the last flush.
     pub(crate) fn flushed_size(&self) -> u64 {
         self.state().database.size().total_with(0)

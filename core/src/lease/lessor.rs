@@ -415,7 +415,7 @@ impl Lessor {
         let State { leases, clock: Some(clock), .. } = &mut *self.state.lock() else { return };
         let Some((lease, deadline)) = leases.get(&id).zip(clock.deadline(id)) else { return };
         let renewed = now.saturating_add(seconds(lease.ttl));
-        if now < deadline && deadline < renewed.min(now + limit) {
+        if now < deadline && deadline < renewed.min(now.saturating_add(limit)) {
             clock.set(id, now, renewed);
         }
     }

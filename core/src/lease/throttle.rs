@@ -25,6 +25,14 @@ pub struct GrantThrottle {
 struct State {
     tokens: usize,
     waiting: VecDeque<oneshot::Sender<()>>,
+    /// Whether a grant was delayed or rejected since expiry was last on time.
+    is_engaged: bool,
+}
+
+impl State {
+    fn full(tokens: usize) -> State {
+        State { tokens, waiting: VecDeque::new(), is_engaged: false }
+    }
 }
 
 /// What a grant must do.
@@ -38,10 +46,7 @@ impl GrantThrottle {
     /// `burst` is the number of grants that pass before the first one waits.
     pub fn new(burst: usize) -> GrantThrottle {
         let burst = burst * GRANT_COST;
-        GrantThrottle {
-            burst,
-            state: Mutex::new(State { tokens: burst, waiting: VecDeque::new() }),
-        }
+        GrantThrottle { burst, state: Mutex::new(State::full(burst)) }
     }
 
     /// Decides on a grant that arrives while expiry is late.
@@ -50,6 +55,9 @@ impl GrantThrottle {
         if state.tokens >= GRANT_COST {
             state.tokens -= GRANT_COST;
             return Admission::Proceed;
+        }
+        if !std::mem::replace(&mut state.is_engaged, true) {
+            crate::log!(warn, "lease expiry is late; throttling lease grants");
         }
         while state.waiting.pop_front_if(|first| first.is_canceled()).is_some() {}
         if !may_wait || state.waiting.len() >= MAX_WAITING {
@@ -76,7 +84,7 @@ impl GrantThrottle {
 
     /// Admits all waiting grants, because expiry has caught up or this member no longer leads.
     pub fn open(&self) {
-        let full = State { tokens: self.burst, waiting: VecDeque::new() };
+        let full = State::full(self.burst);
         let former = std::mem::replace(&mut *self.state.lock(), full);
         former.waiting.into_iter().for_each(|waiting| _ = waiting.send(()));
     }

@@ -109,7 +109,7 @@ impl Store {
     }
 
     /// The same, but the removal of a compaction begins only when `may_remove` accepts its
-    /// revision. That function must not call the store.
+    /// revision. That function runs under the store's lock for compactions.
     pub fn compact_step_if(
         &self,
         batch: usize,

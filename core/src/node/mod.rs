@@ -153,6 +153,8 @@ struct Counters {
     proposals_pending: AtomicU64,
     /// Messages with forwarded writes that this member has not answered yet.
     forwarded_messages: AtomicU64,
+    /// Requests for a lease's time to live that the leader has not answered yet.
+    forwarded_ttl_requests: AtomicU64,
     renewing: Renewing,
     proposals_failed: AtomicU64,
 }

@@ -139,7 +139,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// How many committed entries wait to be applied. A member that has just installed a snapshot
     /// may have applied more than it knows to be committed.
-    fn backlog(&self) -> u64 {
+    pub(super) fn backlog(&self) -> u64 {
         self.committed_index().saturating_sub(self.shared.applied.get())
     }
 
@@ -337,10 +337,10 @@ struct Forwarded {
 }
 
 /// Counts a proposal or a message as pending until it ends or its caller gives up.
-struct Pending<'a>(&'a AtomicU64);
+pub(super) struct Pending<'a>(&'a AtomicU64);
 
 impl<'a> Pending<'a> {
-    fn count(gauge: &'a AtomicU64) -> Pending<'a> {
+    pub(super) fn count(gauge: &'a AtomicU64) -> Pending<'a> {
         gauge.fetch_add(1, Ordering::Relaxed);
         Pending(gauge)
     }

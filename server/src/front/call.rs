@@ -419,6 +419,11 @@ impl Responses {
         }
     }
 
+    /// The bytes that wait for the client.
+    pub(crate) fn buffered(&self) -> usize {
+        self.send.as_ref().map_or(0, Outbound::buffered)
+    }
+
     /// Sends one message. If the client is gone, the next [`Responses::poll_ready`] reports it.
     pub(crate) fn send(&mut self, message: &impl Message) {
         if let Some(send) = &mut self.send {

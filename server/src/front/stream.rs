@@ -83,6 +83,11 @@ impl ResponseStream {
         self.connection.lock().poll_room(self.key, cx).map(|ready| ready.is_ok())
     }
 
+    /// The bytes of the response that wait for the client.
+    pub(super) fn buffered(&self) -> usize {
+        self.connection.lock().waiting(self.key)
+    }
+
     /// Sends a whole response; `write` appends the `length` bytes of its data.
     pub(super) fn reply(
         mut self,

@@ -120,6 +120,14 @@ impl Outbound {
         }
     }
 
+    /// The bytes that wait for the client. A local caller takes a whole message at once.
+    pub(super) fn buffered(&self) -> usize {
+        match self {
+            Outbound::Http2(stream) => stream.buffered(),
+            Outbound::Local(_) => 0,
+        }
+    }
+
     /// Sends a message; returns its size. If the client is gone, the next [`Outbound::poll_ready`]
     /// reports it.
     pub(super) fn send(&self, message: &impl Message) -> usize {

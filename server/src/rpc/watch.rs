@@ -4,6 +4,7 @@
 //! connection has room for a response. A slow client delays only its own stream.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
@@ -17,6 +18,7 @@ use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
 use coracle_core::platform::yield_now;
 use prost::Message;
+use tokio::time::{Sleep, sleep};
 
 use super::Context;
 use crate::activity::WatchHolder;
@@ -29,6 +31,8 @@ use crate::platform::TurnRuntime;
 const BURST: usize = 512;
 /// Searches for events in such a turn. One that reads the history can take milliseconds.
 const SEARCHES: usize = 2;
+/// How often a stream without room checks whether its client is still reading.
+const DRAIN_CHECK: Duration = Duration::from_secs(2);
 
 pub(super) async fn watch(
     context: &Context,
@@ -44,6 +48,7 @@ pub(super) async fn watch(
         requests,
         half_closed: false,
         has_lost_piece: false,
+        draining: None,
         watch,
         sends: context.watch_sends.clone(),
         holder,
@@ -60,10 +65,18 @@ struct Stream {
     half_closed: bool,
     /// A piece of the current response could not be read, so it cannot be completed.
     has_lost_piece: bool,
+    /// Set while the connection has no room for the stream.
+    draining: Option<Draining>,
     watch: NodeWatch<TurnRuntime>,
     sends: Arc<WatchSends>,
     holder: Option<WatchHolder>,
     watchers: Watchers,
+}
+
+struct Draining {
+    /// The bytes that waited for the client at the last check.
+    buffered: usize,
+    next_check: Pin<Box<Sleep>>,
 }
 
 impl Stream {
@@ -87,9 +100,12 @@ impl Stream {
         let mut searches = 0;
         for _ in 0..BURST {
             match responses.poll_ready(cx) {
-                Poll::Ready(true) => {}
+                Poll::Ready(true) => self.draining = None,
                 Poll::Ready(false) => return Poll::Ready(Abort::Gone),
-                Poll::Pending => return self.wait(true),
+                Poll::Pending => {
+                    self.follow_draining(responses, cx);
+                    return self.wait(true);
+                }
             }
             if self.watch.unsent_bytes() > 0 {
                 match self.watch.next_piece() {
@@ -114,6 +130,24 @@ impl Stream {
         }
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// A slow client can take minutes for one response. The node must learn that it keeps reading,
+    /// or a compaction would cancel its watchers.
+    fn follow_draining(&mut self, responses: &Responses, cx: &mut task::Context<'_>) {
+        loop {
+            let draining = self.draining.get_or_insert_with(|| Draining {
+                buffered: responses.buffered(),
+                next_check: Box::pin(sleep(DRAIN_CHECK)),
+            });
+            if draining.next_check.as_mut().poll(cx).is_pending() {
+                return;
+            }
+            if responses.buffered() < draining.buffered {
+                self.watch.note_reading();
+            }
+            self.draining = None;
+        }
     }
 
     /// Sends the rest of a long response, because the stream's status can only follow a whole one.

@@ -2,6 +2,10 @@
 //!
 //! A client library renews all its leases on one stream, and each renewal takes a round trip to a
 //! majority. One that must wait for the log delays the later answers, but not the later renewals.
+//!
+//! If it has waited a second for apply, a stream with one lease fails, as in etcd. On a stream with
+//! several, the renewal moves to the end of the queue instead. The other leases must not depend on
+//! a new stream, which with authentication needs a login, and so waits for apply too.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,6 +17,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::lease::LeaderBehind;
 use crate::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::auth::Caller;
 use crate::error::Error;
@@ -29,8 +34,10 @@ pub struct NodeKeepAlive<'a, R: AsyncRuntime> {
     node: &'a Node<R>,
     by: &'a Caller,
     running: FuturesUnordered<BoxFuture<'a, Renewed>>,
-    /// One for each unanswered request, in their order; `None` while it is running.
-    answers: VecDeque<Option<Answer>>,
+    /// One for each unanswered request, in their order.
+    answers: VecDeque<Slot>,
+    first_lease: Option<i64>,
+    has_several_leases: bool,
     /// How many answers were returned.
     answered: u64,
     has_last_request: bool,
@@ -44,6 +51,12 @@ pub(in crate::node) struct Renewing {
     /// Those that have any.
     streams: AtomicUsize,
     renewals: AtomicUsize,
+}
+
+struct Slot {
+    lease: i64,
+    /// `None` while the renewal is running.
+    answer: Option<Answer>,
 }
 
 struct Renewed {
@@ -71,6 +84,8 @@ impl<R: AsyncRuntime> Node<R> {
             by,
             running: FuturesUnordered::new(),
             answers: VecDeque::new(),
+            first_lease: None,
+            has_several_leases: false,
             answered: 0,
             has_last_request: false,
             counted: 0,
@@ -103,16 +118,26 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<KeepAliveStep, Error>> {
-        while let Poll::Ready(Some(Renewed { number, answer })) = self.running.poll_next_unpin(cx) {
-            self.answers[(number - self.answered) as usize] = Some(answer);
-        }
-        self.count(self.running.len());
-        if let Some(answer) = self.answers.pop_front_if(|first| first.is_some()).flatten() {
+        loop {
+            while let Poll::Ready(Some(Renewed { number, answer })) =
+                self.running.poll_next_unpin(cx)
+            {
+                self.answers[(number - self.answered) as usize].answer = Some(answer);
+            }
+            self.count(self.running.len());
+            let first = self.answers.pop_front_if(|first| first.answer.is_some());
+            let Some(Slot { lease, answer: Some(answer) }) = first else { break };
             self.answered += 1;
             if self.answers.is_empty() {
                 self.answers.shrink_to(ANSWERS_PER_RENEWAL);
             }
-            return Poll::Ready(answer.map(KeepAliveStep::Answer));
+            if !self.has_several_leases || answer != Err(Error::TimeoutWaitAppliedIndex) {
+                return Poll::Ready(answer.map(KeepAliveStep::Answer));
+            }
+            // A later request for the same lease takes its place, so that retries do not pile up.
+            if self.answers.iter().all(|later| later.lease != lease) {
+                self.take(Some(Ok(LeaseKeepAliveRequest { id: lease })));
+            }
         }
         match self.has_last_request && self.is_idle() {
             true => Poll::Ready(Ok(KeepAliveStep::End)),
@@ -136,13 +161,20 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
             Some(Ok(request)) => {
                 let (node, by) = (self.node, self.by);
                 let number = self.answered + self.answers.len() as u64;
-                self.answers.push_back(None);
+                self.answers.push_back(Slot { lease: request.id, answer: None });
+                self.has_several_leases |=
+                    *self.first_lease.get_or_insert(request.id) != request.id;
+                let behind = if self.has_several_leases {
+                    LeaderBehind::Report
+                } else {
+                    LeaderBehind::Retry
+                };
                 self.running.push(Box::pin(async move {
-                    Renewed { number, answer: node.lease_keep_alive(by, request).await }
+                    Renewed { number, answer: node.renew(by, request, behind).await }
                 }));
             }
             Some(Err(error)) => {
-                self.answers.push_back(Some(Err(error)));
+                self.answers.push_back(Slot { lease: 0, answer: Some(Err(error)) });
                 self.has_last_request = true;
             }
             None => self.has_last_request = true,

@@ -3,6 +3,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +22,7 @@ use crate::error::{Code, Error};
 use crate::lease::Renewal;
 use crate::limits;
 use crate::node::Node;
-use crate::node::propose::mismatch;
+use crate::node::propose::{Pending, mismatch};
 use crate::platform::{TransportError, yield_now};
 use crate::quota::LEASE_COST;
 use crate::raft::Role;
@@ -31,6 +33,15 @@ use crate::trace::Event;
 const APPLY_LIMIT: Duration = Duration::from_secs(1);
 const NO_LEASE: LeaseTimeToLiveReply =
     LeaseTimeToLiveReply { ttl: -1, granted_ttl: 0, keys: Vec::new() };
+
+/// What a follower does if the leader reports that a renewal has waited [`APPLY_LIMIT`] for apply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LeaderBehind {
+    /// As in etcd, it asks until its own time is up.
+    Retry,
+    /// It returns the error, as the leader does.
+    Report,
+}
 
 impl<R: AsyncRuntime> Node<R> {
     /// Lease.LeaseGrant. LEASE-01, LEASE-02.
@@ -83,10 +94,19 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
+        self.renew(by, request, LeaderBehind::Retry).await
+    }
+
+    pub(super) async fn renew(
+        &self,
+        by: &Caller,
+        request: pb::LeaseKeepAliveRequest,
+        behind: LeaderBehind,
+    ) -> Result<pb::LeaseKeepAliveResponse, Error> {
         // etcd takes the header's revision before it renews.
         let header = Some(self.header(self.state.store.current_revision()));
         let who = self.identify(by).await?;
-        let renew = self.renew_on_leader(&who, request.id);
+        let renew = self.renew_on_leader(&who, request.id, behind);
         let ttl = R::timeout(self.request_timeout(), renew)
             .await
             .unwrap_or(Err(Error::Timeout))
@@ -94,7 +114,12 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(pb::LeaseKeepAliveResponse { header, id: request.id, ttl })
     }
 
-    async fn renew_on_leader(&self, who: &Identity, id: i64) -> Result<i64, Error> {
+    async fn renew_on_leader(
+        &self,
+        who: &Identity,
+        id: i64,
+        behind: LeaderBehind,
+    ) -> Result<i64, Error> {
         loop {
             let role = self.leadership.role();
             let renewed = match role.leader {
@@ -105,6 +130,11 @@ impl<R: AsyncRuntime> Node<R> {
             match renewed {
                 Ok(reply) => return Ok(reply.ttl),
                 Err(Error::NotLeader | Error::LeaderChanged) => self.pause_for_leader().await?,
+                Err(Error::TimeoutWaitAppliedIndex)
+                    if !role.is_leader && behind == LeaderBehind::Retry =>
+                {
+                    self.pause_for_leader().await?;
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -150,16 +180,22 @@ impl<R: AsyncRuntime> Node<R> {
             if !is_leader {
                 return Err(Error::NotLeader);
             }
-            if self.permit(who).lease_change(id).is_ok() {
-                self.state.lessor.hold(id, self.clock.now(), self.request_timeout());
-            }
+            let hold = |limit| {
+                if self.permit(who).lease_change(id).is_ok() {
+                    self.state.lessor.hold(id, self.clock.now(), limit);
+                }
+            };
+            hold(self.request_timeout());
             let committed = self.confirm_leader().await?;
             let has_caught_up = self.consensus.has_applied_this_term();
             if !self.config.fast_lease_keep_alive || !self.state.lessor.exists(id) || !has_caught_up
             {
                 let applied = self.shared.applied.wait(committed);
-                let applied = R::timeout(APPLY_LIMIT, applied).await;
-                applied.map_err(|_| Error::TimeoutWaitAppliedIndex)?;
+                if R::timeout(APPLY_LIMIT, applied).await.is_err() {
+                    // The next renewal may arrive only after the deadline.
+                    hold(Duration::MAX);
+                    return Err(Error::TimeoutWaitAppliedIndex);
+                }
             }
             self.start_lease_clock(term);
             self.permit(who).lease_change(id)?;
@@ -176,11 +212,22 @@ impl<R: AsyncRuntime> Node<R> {
                 }
                 Renewal::NotFound => return Ok(LeaseKeepAliveReply { ttl: 0 }),
                 // Its revocation is proposed already, and must not be overtaken by a renewal.
-                Renewal::Expired => {
-                    let settled = R::timeout(self.request_timeout(), self.state.lessor.settled(id));
-                    settled.await.map_err(|_| Error::Timeout)?;
-                }
+                Renewal::Expired => self.await_revocation(id).await?,
                 Renewal::NotPrimary => return Err(Error::NotLeader),
+            }
+        }
+    }
+
+    /// Fails if a backlog delays the revocation of the expired lease `id`.
+    async fn await_revocation(&self, id: i64) -> Result<(), Error> {
+        let mut settled = pin!(self.state.lessor.settled(id));
+        loop {
+            let (applied, has_backlog) = (self.shared.applied.get(), self.backlog() > 0);
+            if R::timeout(APPLY_LIMIT, settled.as_mut()).await.is_ok() {
+                return Ok(());
+            }
+            if has_backlog && self.shared.applied.get() == applied {
+                return Err(Error::TimeoutWaitAppliedIndex);
             }
         }
     }
@@ -274,6 +321,12 @@ impl<R: AsyncRuntime> Node<R> {
         leader: u64,
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
+        let unanswered = &self.counters.forwarded_ttl_requests;
+        if unanswered.load(Ordering::Relaxed) >= limits::FORWARDED_TTL_REQUESTS {
+            // The caller retries. Renewals need the rest of the connection.
+            return Err(Error::NotLeader);
+        }
+        let _unanswered = Pending::count(unanswered);
         let message = PeerMessage::LeaseTimeToLive(*request);
         match self.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseTimeToLive(reply)) => Ok(reply),
@@ -396,7 +449,7 @@ fn refusal(status: Status) -> Error {
     match Error::from_wire(status.code, status.message) {
         Error::Stopped => Error::NotLeader,
         // The leader's clock may run fast. As in etcd, this member asks until its own time is up.
-        Error::Timeout | Error::TimeoutWaitAppliedIndex => Error::NotLeader,
+        Error::Timeout => Error::NotLeader,
         error => error,
     }
 }

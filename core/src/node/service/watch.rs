@@ -148,9 +148,14 @@ impl<R: AsyncRuntime> NodeWatch<R> {
         self.stream.unsent_bytes()
     }
 
+    /// Records that the client has read more, for a host that buffers a long response.
+    pub fn note_reading(&self) {
+        self.stream.note_reading(self.node.clock.now());
+    }
+
     /// See [`WatchStream::next_piece`].
     pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
-        self.stream.note_reading(self.node.clock.now());
+        self.note_reading();
         self.node.or_stop(self.stream.next_piece())?
     }
 
@@ -168,7 +173,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
             self.stream.progress_tick();
             (self.progress, self.progress_at) = self.node.progress_sleep();
         }
-        self.stream.note_reading(self.node.clock.now());
+        self.note_reading();
         match self.stream.poll_next(context) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(None) => Poll::Ready(None),

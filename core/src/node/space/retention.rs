@@ -26,6 +26,8 @@ const ALARM_WAIT: Duration = Duration::from_secs(2);
 /// The data may grow to this share of the quota while history is held, in percent. The rest is for
 /// the writes that arrive until the removal has freed space.
 const HELD_SHARE: u64 = 70;
+/// Writes continue for about this many flushes until the removal has freed space.
+const FLUSHES_AHEAD: u64 = 4;
 
 pub(in crate::node) struct Retention {
     pub store: Arc<Store>,
@@ -73,6 +75,7 @@ impl Retention {
             return true;
         }
         let in_use = self.backend.size_in_use();
+        let expected = in_use + self.backend.unflushed_revision_bytes() * FLUSHES_AHEAD;
         let has_alarm = self.alarms.is_raised(AlarmType::Nospace);
         let mut state = self.state.lock();
         let hold = state.hold.filter(|hold| hold.revision == revision).unwrap_or_else(|| {
@@ -83,9 +86,11 @@ impl Retention {
         });
         state.hold = Some(hold);
         let needs_space = revision <= state.released
-            || in_use > hold.most_in_use
+            || expected > hold.most_in_use
             || (has_alarm && now - hold.since >= ALARM_WAIT);
         if needs_space {
+            // A compaction that is queued behind this one must not get a new allowance.
+            state.released = self.store.compact_revision();
             crate::log!(
                 warn,
                 compact_revision = revision,

@@ -13,7 +13,7 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::node::{NodeConfig, NodeWatch};
+use crate::node::{KeepAliveStep, NodeConfig, NodeWatch};
 use crate::platform::step::{StepRuntime, Tag};
 use crate::raft::types::AsyncRuntime;
 
@@ -178,10 +178,63 @@ fn lease_09_renewals_that_time_out_behind_a_backlog_keep_the_lease() {
         slow_deletions(config);
         config.fast_lease_keep_alive = false;
     });
-    grant(&cluster, TTL);
-    stall(&cluster, &[1], seconds(8));
-    let timeouts = (0..20).take_while(|_| renew(&cluster, 1).is_err()).count();
-    assert!((TTL as usize + 1..20).contains(&timeouts), "{timeouts}");
+    grant(&cluster, 30);
+    stall(&cluster, &[1], seconds(60));
+    let times_out = |_: &usize| {
+        cluster.run(seconds(9));
+        renew(&cluster, 1).is_err()
+    };
+    let timeouts = (0..20).take_while(times_out).count();
+    assert!((4..20).contains(&timeouts), "{timeouts}");
+}
+
+#[test]
+fn lease_09_an_unknown_lease_behind_a_backlog_does_not_end_the_stream_of_others() {
+    for at_leader in [true, false] {
+        let cluster = Cluster::with(3, slow_deletions);
+        let leader = cluster.leader();
+        grant(&cluster, 60);
+        stall(&cluster, &[leader], seconds(4));
+        let tag = if at_leader { leader } else { cluster.others(leader)[0] };
+        let mut stream = cluster.nodes[&tag].keep_alive(BY);
+        let mut requests =
+            [LEASE, 8, 8, LEASE].map(|id| Ok(pb::LeaseKeepAliveRequest { id })).into_iter();
+        let (begun, mut answers) = (cluster.executor.now(), Vec::new());
+        loop {
+            match stream.next(async { requests.next() }).on(&cluster).unwrap() {
+                KeepAliveStep::Read => {}
+                KeepAliveStep::Answer(it) => {
+                    answers.push((it.ttl, cluster.executor.now() - begun < seconds(2)))
+                }
+                KeepAliveStep::End => break,
+            }
+        }
+        assert_eq!(answers, [(60, true), (60, true), (0, false)]);
+    }
+}
+
+#[test]
+fn lease_06_requests_for_the_time_to_live_do_not_use_up_the_connection() {
+    let cluster = Cluster::with(3, slow_deletions);
+    let leader = cluster.leader();
+    grant(&cluster, 60);
+    stall(&cluster, &[leader], seconds(2));
+    let sent = Arc::new(AtomicUsize::new(0));
+    let counted = sent.clone();
+    cluster.lose(move |sent| {
+        let is_asked = matches!(sent.request, Request::LeaseTimeToLive(_)) && !sent.is_answer;
+        counted.fetch_add(is_asked.into(), Ordering::Relaxed);
+        false
+    });
+    let node = cluster.nodes[&cluster.others(leader)[0]].clone();
+    let answers = cluster.spawn_on(CLIENT, async move {
+        let ask =
+            |_| node.lease_time_to_live(BY, pb::LeaseTimeToLiveRequest { id: LEASE, keys: false });
+        futures_util::future::try_join_all((0..300).map(ask)).await
+    });
+    cluster.run(seconds(1));
+    assert_eq!(sent.load(Ordering::Relaxed), 256);
+    cluster.wait(answers).unwrap();
 }
 
 #[test]
@@ -288,6 +341,17 @@ fn mnt_02_a_slow_watcher_is_cancelled_before_its_history_exceeds_the_quota() {
     }
     assert!(!cluster.nodes[&1].has_alarms());
     assert!(watch.next().on(&cluster).unwrap().canceled);
+}
+
+#[test]
+fn mnt_02_a_slow_watcher_causes_no_alarm_on_a_nearly_full_member_with_fast_writes() {
+    let (cluster, _watch) = watched(|config| config.quota_backend_bytes = 8_000_000);
+    (0..600).for_each(|number| cluster.put(1, format!("other{number}"), vec![1; 10_000]));
+    for _ in 0..40 {
+        put_and_compact(&cluster, 10, 10_000);
+        cluster.run(seconds(1) / 20);
+    }
+    assert!(!cluster.nodes[&1].has_alarms());
 }
 
 #[test]
