@@ -47,6 +47,9 @@ pub struct NodeConfig {
     pub heartbeat_interval: Duration,
     /// `--election-timeout`
     pub election_timeout: Duration,
+    /// Limits the random part of election timeouts, which is 0.9 of the timeout by default. Only
+    /// the laboratory sets it, to show why elections need randomness.
+    pub election_spread: Option<Duration>,
     /// `--snapshot-count`: applied entries between raft snapshots.
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`: entries kept in the log behind a raft snapshot.
@@ -248,6 +251,7 @@ impl NodeConfig {
             downgrade_check_time: Duration::from_secs(5),
             fast_lease_keep_alive: true,
             warning_apply_duration: Duration::from_millis(100),
+            election_spread: None,
             lease_reads: false,
             self_healing: false,
             scrub_interval: Duration::ZERO,

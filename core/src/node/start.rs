@@ -422,6 +422,7 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
     ConsensusOptions {
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
+        election_spread: config.election_spread,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
         pre_vote: config.pre_vote,

@@ -75,7 +75,10 @@ impl<R: AsyncRuntime> Context<R> {
         options: ConsensusOptions,
         log: LogStore<R>,
     ) -> Result<Context<R>, ConsensusError> {
-        let timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
+        let mut timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
+        if let Some(spread) = options.election_spread {
+            timeouts = timeouts.with_spread(spread);
+        }
         let state = Mutex::new(State {
             timer: ElectionTimer::start(host.clock.now(), options.former_promise),
             ballot: Ballot::default(),

@@ -11,6 +11,8 @@ use super::timeouts::Timeouts;
 pub struct ConsensusOptions {
     pub heartbeat_interval: Duration,
     pub election_timeout: Duration,
+    /// See [`NodeConfig::election_spread`](crate::node::NodeConfig::election_spread).
+    pub election_spread: Option<Duration>,
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
     /// See [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).

@@ -96,6 +96,16 @@ impl Timeouts {
         Ok(timeouts)
     }
 
+    /// Narrows the random part of each wait before a campaign to at most `spread`.
+    pub(super) fn with_spread(mut self, spread: Duration) -> Timeouts {
+        for wait in [&mut self.campaign, &mut self.early_campaign] {
+            wait.end = wait.end.min(wait.start + spread);
+        }
+        // A coarser poll would round narrow waits to the same value.
+        self.poll = Duration::from_millis(1);
+        self
+    }
+
     fn assert_order(&self) {
         // A follower gets several heartbeats before it stands.
         assert!(self.heartbeat.max(self.repeat) * 2 < self.campaign.start);
@@ -138,6 +148,17 @@ mod tests {
             [(1, 3, false), (1, 4, true), (100, 201, false), (100, 202, true), (1, 50_000, true)]
         {
             assert_eq!(Timeouts::new(millis(heartbeat), millis(election)).is_ok(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn a_spread_narrows_the_waits_and_never_widens_them() {
+        let millis = Duration::from_millis;
+        for (spread, campaign_end, early_end) in [(0, 1_100, 200), (5_000, 2_000, 1_000)] {
+            let timeouts = Timeouts::of_etcd().with_spread(millis(spread));
+            timeouts.assert_order();
+            assert_eq!(timeouts.campaign, millis(1_100)..millis(campaign_end));
+            assert_eq!(timeouts.early_campaign, millis(200)..millis(early_end));
         }
     }
 }

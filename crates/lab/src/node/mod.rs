@@ -540,6 +540,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         advertise_client_urls: vec![format!("http://{name}:2379")],
         heartbeat_interval: Duration::from_millis(setup.heartbeat_ms.into()),
         election_timeout: Duration::from_millis(setup.election_ms.into()),
+        election_spread: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
         snapshot_count: setup.snapshot_count.into(),
         snapshot_catchup_entries: catchup_entries.into(),
         quota_backend_bytes: tuning.quota_bytes,

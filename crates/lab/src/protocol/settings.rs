@@ -61,6 +61,8 @@ pub struct Tuning {
     pub loses_unsynced: bool,
     /// The same as `--compare-interval`. Off by default, because its entries would distract.
     pub compare_seconds: Option<u32>,
+    /// Limits the random part of election timeouts.
+    pub election_spread_ms: Option<u32>,
 }
 
 impl Default for Tuning {
@@ -76,6 +78,7 @@ impl Default for Tuning {
             low_limits: false,
             loses_unsynced: false,
             compare_seconds: None,
+            election_spread_ms: None,
         }
     }
 }
