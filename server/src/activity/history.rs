@@ -57,7 +57,7 @@ impl History {
         if self.open.as_ref().is_some_and(|open| open.at_ms != at_ms) {
             self.close();
         }
-        add(self.open.get_or_insert_with(|| Sample { at_ms, ..Sample::default() }), sample);
+        self.open.get_or_insert_with(|| Sample { at_ms, ..Sample::default() }).add(sample);
     }
 
     pub(super) fn close(&mut self) {
@@ -108,7 +108,7 @@ impl History {
         {
             let at_ms = old.at_ms / COARSE_MS * COARSE_MS;
             match self.coarse.back_mut().filter(|last| last.at_ms == at_ms) {
-                Some(last) => add(last, &old),
+                Some(last) => last.add(&old),
                 None => self.coarse.push_back(Sample { at_ms, ..old }),
             }
             self.coarse.drain(..self.coarse.len().saturating_sub(COARSE));
@@ -132,10 +132,10 @@ impl History {
         for sample in self.coarse.iter().chain(&self.fine).chain(&self.open) {
             let at_ms = sample.at_ms / step_ms * step_ms;
             if at_ms <= until_ms && at_ms + step_ms > from_ms {
-                add(
-                    steps.entry(at_ms).or_insert_with(|| Sample { at_ms, ..Sample::default() }),
-                    sample,
-                );
+                steps
+                    .entry(at_ms)
+                    .or_insert_with(|| Sample { at_ms, ..Sample::default() })
+                    .add(sample);
             }
         }
         let events = self.events.values().flatten();
@@ -183,22 +183,4 @@ impl History {
 
 fn deleted(event: &Occurrence) -> u64 {
     event.deletion.as_ref().map_or(0, |deletion| deletion.keys)
-}
-
-/// Extends `sum` by the interval of `more`.
-pub(super) fn add(sum: &mut Sample, more: &Sample) {
-    macro_rules! combine {
-        ($with:ident: $($field:ident)*) => { $(sum.$field = sum.$field.$with(more.$field);)* };
-    }
-    combine!(plus: reads puts deletes txns syncs);
-    combine!(saturating_add: millis others failed slow read_bytes written_bytes);
-    combine!(saturating_add: cpu_us node_cpu_us node_wait_us);
-    combine!(max: longest_us lag size keys watchers memory connections leases);
-    sum.durations.add(&more.durations);
-    for (peer, trips) in &more.round_trips {
-        match sum.round_trips.iter_mut().find(|(known, _)| known == peer) {
-            Some((_, known)) => *known = known.plus(*trips),
-            None => sum.round_trips.push((peer.clone(), *trips)),
-        }
-    }
 }

@@ -152,7 +152,7 @@ impl Recorder {
         recent.steady_growth = self.history.lock().steady_growth(now_ms());
         let latest = self.latest.lock();
         recent.minute = latest.counters.minute();
-        latest.samples.iter().for_each(|sample| history::add(&mut recent.sample, sample));
+        latest.samples.iter().for_each(|sample| recent.sample.add(sample));
         let growth = recent.sample.size - latest.samples.front().map_or(0, |first| first.size);
         Recent { growth, cores: latest.cores, round_trips: latest.round_trips(), ..recent }
     }

@@ -18,7 +18,7 @@ use coracle_net::socket::Remote;
 
 use super::operations::{self, Kind, Operation, folder};
 use super::tally::{Pair, Tally};
-use super::{Recorder, history, now_ms, port};
+use super::{Recorder, now_ms, port};
 
 /// Threads beyond this number share their tables.
 const SHARDS: usize = 16;
@@ -69,7 +69,7 @@ impl Requests {
         let mut sample = Sample::default();
         for shard in &self.shards {
             let mut shard = shard.lock();
-            history::add(&mut sample, &take(&mut shard.sample));
+            sample.add(&take(&mut shard.sample));
             let rows = take(&mut shard.rows);
             drop(shard);
             self.collected.lock().extend(rows.into_values());

@@ -20,7 +20,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::events::Events;
 use super::file::HistoryFile;
 use super::minute::Totals;
-use super::{Progress, Question, Recorder, history, now_ms};
+use super::{Progress, Question, Recorder, now_ms};
 use crate::config::Config;
 use crate::console::Reporter;
 use crate::console::site::json;
@@ -209,7 +209,7 @@ impl Sampler<'_> {
             leases: Some(info.leases),
             ..counted
         };
-        history::add(&mut sample, &std::mem::take(&mut self.pending));
+        sample.add(&std::mem::take(&mut self.pending));
         recorder.periods.lock().add(until_ms.saturating_sub(millis), until_ms, &tally);
         recorder.history.lock().measure(&sample);
         recorder.holders.lock().tick(member, before.info.revision);

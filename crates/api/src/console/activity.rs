@@ -124,6 +124,26 @@ impl From<Timing> for [u64; 2] {
 }
 
 impl Sample {
+    /// Extends this interval by another one.
+    pub fn add(&mut self, more: &Sample) {
+        macro_rules! combine {
+            ($with:ident: $($field:ident)*) => {
+                $(self.$field = self.$field.$with(more.$field);)*
+            };
+        }
+        combine!(plus: reads puts deletes txns syncs);
+        combine!(saturating_add: millis others failed slow read_bytes written_bytes);
+        combine!(saturating_add: cpu_us node_cpu_us node_wait_us);
+        combine!(max: longest_us lag size keys watchers memory connections leases);
+        self.durations.add(&more.durations);
+        for (peer, trips) in &more.round_trips {
+            match self.round_trips.iter_mut().find(|(known, _)| known == peer) {
+                Some((_, known)) => *known = known.plus(*trips),
+                None => self.round_trips.push((peer.clone(), *trips)),
+            }
+        }
+    }
+
     /// The 99th percentile of the reads and writes.
     pub fn p99_ms(&self) -> Option<f64> {
         Some(self.durations.percentile(99)?.min(self.longest_us) as f64 / 1e3)
