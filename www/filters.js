@@ -52,7 +52,7 @@ function options(words, known, restMax = 0) {
     }
   }
   if (found.rest.length > restMax) {
-    throw new Error(`there is no file ${found.rest[restMax]}; put a text with blanks in quotes`);
+    throw new Error(`there is no file ${found.rest[restMax]}; quote text that contains spaces`);
   }
   return found;
 }
@@ -147,7 +147,7 @@ function awk(words, input) {
   const given = options(words, "F:", 1);
   const program = /^\s*(?:\/(.*)\/)?\s*\{\s*print\s*(\$(\d+|NF)(\s*,\s*\$(\d+|NF))*)[\s;]*\}\s*$/;
   const [, pattern = "", printed] = program.exec(given.rest[0]) ?? [];
-  if (!printed) throw new Error("this terminal has only programs such as '/text/ {print $1, $3}'");
+  if (!printed) throw new Error("this terminal supports only programs such as '/text/ {print $1, $3}'");
   const sign = given.F?.[0].length > 1 ? new RegExp(given.F[0]) : (given.F?.[0] ?? " ");
   const lines = linesOf(input).filter((line) => line.match(translate(pattern, false)));
   return output(lines.map((line) => {

@@ -12,10 +12,10 @@ const STARTS = {
   counter: "An increment is lost",
   "lost-answers": "The count is too high",
   transfer: "The total is wrong",
-  registration: "A living service is not listed",
+  registration: "A live service is not listed",
   lock: "Two clients hold the lock",
   fencing: "A word is lost",
-  cache: "A change is missed",
+  cache: "A change was missed",
   queue: "A job is lost",
 };
 
@@ -29,7 +29,7 @@ function hasCausesFirst(verdict) {
     if (kind === "request") requests.add(text.replace(/ \(\d+ times\)$/, ""));
     if (kind === "arrival") assert.ok(request < index && verdict.events[request].course === "delayed", message);
     if (is_requested) assert.match(verdict.events[index - 1].text, /put |delete |revoke /, message);
-    const [, client, asked, answer] = /^Answer to (\w+): (.*?) → (.*?)(\. The answer is lost| \(\d+ times\))?$/.exec(text) ?? [];
+    const [, client, asked, answer] = /^Response to (\w+): (.*?) → (.*?)(\. The response is lost| \(\d+ times\))?$/.exec(text) ?? [];
     if (!client) continue;
     assert.ok(requests.has(`${client}: ${asked}`), message);
     const value = store.get(asked.slice("get ".length)) ?? null;

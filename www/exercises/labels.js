@@ -30,7 +30,7 @@ function revisionParts(run, { revision, changes, values, is_requested }) {
   for (const { key, value, has_lease } of others.slice(0, CHANGES_MAX)) {
     const name = html("code", "", shortKey(run, key));
     if (value === null) {
-      const cause = has_lease && !is_requested ? "ends with its lease" : "deleted";
+      const cause = has_lease && !is_requested ? "expires with its lease" : "deleted";
       parts.push(html("div", "", html("s", "", name), " ", html("span", "run-word", cause)));
     } else if (values.length > 0) {
       parts.push(html("div", "", html("span", "run-word", "with the key"), " ", name));

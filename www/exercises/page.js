@@ -61,7 +61,7 @@ export function search(exercise, code, onProgress) {
   let watchdog;
   /** @type {Promise<string | undefined>} */
   const verdict = new Promise((resolve, reject) => {
-    worker.onerror = ({ message }) => reject(message ?? "its script does not load");
+    worker.onerror = ({ message }) => reject(message ?? "its script failed to load");
     worker.onmessage = ({ data }) => {
       if (data.problem) return reject(data.problem);
       if (data.verdict) return resolve(data.verdict);

@@ -126,7 +126,7 @@ fn split(rows: &[Row], row: &Row, exchange: &Exchange, add: &mut impl FnMut(Plac
     let error = exchange.error.as_ref().map(|error| {
         let next = rows.iter().find(|it| it.number > row.number && it.event.time_ms >= error.time);
         let place = Place { row: next.map_or(usize::MAX, |it| it.number), phase: Phase::Error };
-        let text = format!("{client} gets for {}: {}", exchange.request, error.words.text);
+        let text = format!("{client}'s response to {}: {}", exchange.request, error.words.text);
         add(place, event(error.time, Kind::Error, Words::new(&text, &error.words.label)));
         place
     });
@@ -161,7 +161,7 @@ fn split(rows: &[Row], row: &Row, exchange: &Exchange, add: &mut impl FnMut(Plac
         let is_lost = exchange.loss == Some(Loss::Answer);
         let mut words = answer.words.answering(client, &exchange.request);
         if is_lost {
-            words.text += ". The answer is lost";
+            words.text += ". The response is lost";
         }
         let phase = if effect.phase == Phase::Write { Phase::AnswerToWrite } else { Phase::Read };
         let kind = Kind::Answer { from: Lane::Store, is_lost };

@@ -130,7 +130,7 @@ impl Words {
 
     /// The words of an answer, as this client gets it for `request`.
     pub(crate) fn answering(&self, client: Client, request: &str) -> Words {
-        Words::new(&format!("Answer to {client}: {request} → {}", self.text), &self.label)
+        Words::new(&format!("Response to {client}: {request} → {}", self.text), &self.label)
     }
 }
 

@@ -84,7 +84,7 @@ impl Store {
     pub(crate) fn number(&self, key: &str) -> Result<i64, String> {
         let value = self.get(key).ok_or_else(|| format!("{key} was deleted."))?;
         let number = value.parse::<i32>().map(i64::from);
-        number.map_err(|_| format!("{key} is {}, which is no whole number.", quoted(value)))
+        number.map_err(|_| format!("{key} is {}, which is not an integer.", quoted(value)))
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -64,7 +64,7 @@ fn a_watcher_misses_nothing_when_its_node_is_lost() {
         let puts: Vec<_> = lines.iter().filter(|line| line.contains("put")).cloned().collect();
         let expected: Vec<_> = (1..=9).map(|n| format!("{}: put /a {n}", n + 1)).collect();
         assert_eq!(puts, expected, "{fault:?}: {lines:#?}");
-        assert!(lines.iter().any(|line| line.contains("at another node")), "{lines:#?}");
+        assert!(lines.iter().any(|line| line.contains("on another node")), "{lines:#?}");
     }
 }
 
@@ -107,7 +107,7 @@ fn a_fencing_token_prevents_a_late_write() {
     let first = writers.iter().position(|writer| writer == "B").expect("B wrote");
     assert!(!writers[first..].contains(&"A".to_owned()), "{writers:?}");
     let lines = client(&mut lab, 11).lines;
-    assert!(lines.iter().any(|line| line.contains("its token is old")), "{lines:#?}");
+    assert!(lines.iter().any(|line| line.contains("its token is stale")), "{lines:#?}");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_controller_restores_the_desired_state() {
     assert_eq!(pods(&mut lab), 4);
     lab.exec("put /want many", None);
     assert_eq!(pods(&mut lab), 4, "a value without a number changes nothing");
-    assert!(client(&mut lab, 11).lines.last().unwrap().contains("no number of replicas"));
+    assert!(client(&mut lab, 11).lines.last().unwrap().contains("not a replica count"));
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn clients_are_added_and_removed_and_invalid_ones_rejected() {
     }
     let sixth = Action::AddClient(serde_json::from_value(watch).expect("a client"));
     let refused = lab.try_act(sixth).unwrap_err();
-    assert_eq!(refused, "there are 5 clients already, the most that fit");
+    assert_eq!(refused, "the laboratory already has the maximum of 5 clients");
     lab.act(Action::RemoveClient(12));
     let left: Vec<u8> = lab.state().clients.iter().map(|client| client.id).collect();
     assert_eq!(left, [11, 13, 14, 15]);

@@ -120,7 +120,7 @@ fn wrong_command_lines_get_a_sentence() {
     for (line, sentence) in [
         ("logs", "needs a name"),
         ("metrics node7", "there is no node node7"),
-        ("start node1", "runs already"),
+        ("start node1", "already running"),
         ("wipe node1", "stop it first"),
         ("stop node1 --now", "unknown flag --now"),
         ("restart node1 --quota-backend-bytes=much", "needs a positive number"),

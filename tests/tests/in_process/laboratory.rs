@@ -157,7 +157,7 @@ fn lost_disks_stay_lost_when_the_page_is_loaded_again() {
     lab.act(Action::LoseDisk(2));
     let refused = lab.try_act(Action::Restart(1)).unwrap_err();
     assert!(
-        refused.starts_with("node 1 has lost its disk: it starts when a majority"),
+        refused.starts_with("node 1 has lost its disk: it will start once a majority"),
         "{refused}"
     );
     lab.run(5_000);
@@ -726,7 +726,7 @@ fn a_command_gets_its_input_and_an_invalid_line_fails() {
     let senseless = ask(&mut lab, 1_000_002, "put 'a", &[]);
     assert_eq!(
         (senseless.code, senseless.stderr.as_str()),
-        (128, "Error: a ' has no end; close the quote\n")
+        (128, "Error: unmatched '; close the quote\n")
     );
     let time = lab.state().time;
     lab.work();

@@ -205,7 +205,7 @@ fn a_run_can_continue_from_an_earlier_moment() {
     assert_eq!(lab.state(), state);
     assert_eq!(lab.exec("put /a 2", Some(first)).code, 0);
     let later = lab.ask(|id| Request::GoBack { id, until: u64::MAX });
-    assert!(later.unwrap_err().contains("has not come yet"));
+    assert!(later.unwrap_err().contains("still in the future"));
 }
 
 /// A link to the present moment.

@@ -87,7 +87,7 @@ fn keys_are_those_of_a_node_at_a_revision() {
     assert!(compacted.ends_with("required revision has been compacted"), "{compacted}");
     lab.act(Action::Crash(2));
     let down = try_look(&mut lab, "keys", json!({"node": 2})).unwrap_err();
-    assert!(down.contains("node 2 does not run"), "{down}");
+    assert!(down.contains("node 2 is not running"), "{down}");
     assert_eq!(try_look(&mut lab, "keys", json!({"node": 8})).unwrap_err(), "there is no node 8");
 }
 

@@ -38,7 +38,7 @@ class Signal {
   /** @param {number} ms */
   static timeout(ms) {
     const signal = new Signal();
-    setTimeout(Signal.end, ms, signal, named("TimeoutError", "the time is over"));
+    setTimeout(Signal.end, ms, signal, named("TimeoutError", "the operation timed out"));
     return signal;
   }
 

@@ -91,15 +91,15 @@ impl Checker for Caches {
             return Flaw::of(
                 None,
                 &name,
-                format!("The code has deleted {name}, but a cache only reads."),
+                format!("Your code deleted {name}, but a cache must only read."),
             );
         }
         for (client, cache) in &self.caches {
             for (key, entry) in store.entries.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
                 if cache.get(key) != Some(&entry.value) {
                     let sentence = format!(
-                        "A change is missed: {key} is {} since revision {}, but {client}'s cache \
-                         has {}.",
+                        "A change was missed: {key} has been {} since revision {}, but {client}'s \
+                         cache has {}.",
                         quoted(&entry.value),
                         entry.mod_revision,
                         cache.get(key).map_or("no such key".to_owned(), |value| quoted(value))
@@ -113,16 +113,16 @@ impl Checker for Caches {
                     return Flaw::of(
                         Some(*client),
                         key,
-                        format!("A key is too many: {has}, outside of {PREFIX}."),
+                        format!("The cache has an extra key: {has}, outside {PREFIX}."),
                     );
                 }
                 if store.get(key).is_none() {
-                    let sentence = format!("A deletion is missed: {has}, but the store has not.");
+                    let sentence = format!("A deletion was missed: {has}, but the store does not.");
                     return Flaw::of(Some(*client), key, sentence);
                 }
             }
             if !self.watching.contains(client) {
-                let sentence = format!("{client} reads all keys again and again: use a watch.");
+                let sentence = format!("{client} keeps polling all keys: use a watch.");
                 return Err(Flaw { sentence, client: Some(*client), key: None });
             }
         }

@@ -45,7 +45,7 @@ impl Checker for Counter {
         }
         if value > begun {
             let calls = calls_have(begun);
-            return Err(format!("The count is too high: {calls} begun, but {KEY} is {value}."));
+            return Err(format!("The count is too high: {calls} started, but {KEY} is {value}."));
         }
         Ok(())
     }

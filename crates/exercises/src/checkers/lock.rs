@@ -43,7 +43,8 @@ impl Checker for Lock {
         }
         match self.working[..] {
             [other, _, ..] => Err(format!(
-                "Two clients hold the lock: {client} begins to work while {other} still works."
+                "Two clients hold the lock: {client} starts its work while {other} is still \
+                 working."
             )),
             _ => Ok(Ok("done".to_owned())),
         }

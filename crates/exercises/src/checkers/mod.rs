@@ -23,7 +23,7 @@ pub(crate) type ToolResult = Result<String, String>;
 
 /// The client's methods that would solve most exercises by themselves.
 const RECIPES: &[&str] = &["lock", "elect", "transact", "mirror"];
-const NO_SUCH_TOOL: &str = "The code uses a function that this exercise does not give to it.";
+const NO_SUCH_TOOL: &str = "The code uses a function that this exercise does not provide.";
 
 pub(crate) struct Plan {
     /// The name under which the code exports its function.

@@ -92,7 +92,9 @@ impl Checker for Queue {
 
     fn returned(&mut self, Call { client, .. }: Call, _: Option<bool>, store: &Store) -> Check {
         match left_job(store).filter(|_| self.can_crash) {
-            Some(key) => Err(format!("A job is left: {client} returns, but {key} still exists.")),
+            Some(key) => {
+                Err(format!("A job is left over: {client} returns, but {key} still exists."))
+            }
             None => Ok(()),
         }
     }
@@ -121,7 +123,9 @@ impl Checker for Queue {
                 return Err(format!("{key} is {}, which no run returned.", quoted(&entry.value)));
             }
             if entry.lease != 0 {
-                return Err(format!("A result will be lost: {key} ends with its lease."));
+                return Err(format!(
+                    "A result will be lost: {key} is deleted when its lease expires."
+                ));
             }
             let first = *job.stored_at.get_or_insert(entry.mod_revision);
             if first != entry.mod_revision {
@@ -137,7 +141,7 @@ impl Checker for Queue {
     fn finish(&self, store: &Store) -> Result<(), Flaw> {
         if let Some(key) = left_job(store) {
             let sentence =
-                format!("A job is left: all workers have returned, but {key} still exists.");
+                format!("A job is left over: all workers have returned, but {key} still exists.");
             return Flaw::of(None, &key, sentence);
         }
         for name in JOBS {

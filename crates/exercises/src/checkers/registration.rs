@@ -67,7 +67,7 @@ impl Checker for Registry {
             let key = key(client);
             let is_listed = store.get(&key).is_some();
             if let Some(value) = store.get(&key).filter(|value| *value != address(client)) {
-                return Err(format!("{key} is {}, and not the service's address.", quoted(value)));
+                return Err(format!("{key} is {}, not the service's address.", quoted(value)));
             }
             if service.was_listed && !is_listed && !service.is_disturbed && !service.is_starting {
                 let state = match service.has_crashed {
@@ -91,8 +91,8 @@ impl Checker for Registry {
                     format!("A dead service stays listed: {client} has crashed, but {key} remains.")
                 }
                 None if !service.is_dead => format!(
-                    "A living service is not listed: {client} runs and reaches etcd, but {key} is \
-                     missing."
+                    "A live service is not listed: {client} is running and can reach etcd, but \
+                     {key} is missing."
                 ),
                 _ => continue,
             };

@@ -122,7 +122,8 @@ impl Checker for Bank {
         match is_explained {
             true => Ok(()),
             false => Err(format!(
-                "The balances change from {before:?} to {after:?}, which no open transfer orders."
+                "The balances change from {before:?} to {after:?}, which matches no pending \
+                 transfer."
             )),
         }
     }

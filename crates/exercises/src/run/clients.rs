@@ -86,7 +86,7 @@ impl Run {
     pub(super) fn start(&mut self, client: Client) -> Checked {
         self.processes[client.0].is_up = true;
         if self.processes[client.0].has_crashed {
-            self.tell(client, Kind::Recovery, "starts again");
+            self.tell(client, Kind::Recovery, "restarts");
         }
         let start = Input::Start {
             code: self.code.clone(),
@@ -272,10 +272,12 @@ impl Run {
 fn stopped(limit: Limit, line: Option<u32>) -> Failure {
     let reason = match limit {
         // QuickJS knows only the line of the last call before the interruption.
-        Limit::Steps if line.is_some() => "it computes without end, in this line or a later one",
-        Limit::Steps => "it computes without end. Look for a loop that never waits",
+        Limit::Steps if line.is_some() => {
+            "it is stuck in an infinite loop, on this line or a later one"
+        }
+        Limit::Steps => "it is stuck in an infinite loop. Look for a loop that never awaits",
         Limit::Outputs => "it makes too many or too large requests, timers or lines of output",
         Limit::Memory => "it needs too much memory, or nests calls too deeply",
     };
-    Failure { sentence: format!("The code was stopped, because {reason}."), line }
+    Failure { sentence: format!("The code was stopped because {reason}."), line }
 }

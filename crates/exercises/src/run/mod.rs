@@ -139,7 +139,7 @@ impl Run {
         };
         while run.cluster.leader().is_none() {
             if run.now > FIRST_ELECTION_MAX {
-                return Err("the nodes elect no leader");
+                return Err("the nodes did not elect a leader");
             }
             run.let_nodes_answer();
         }
@@ -269,7 +269,7 @@ impl Run {
         let checked =
             match self.store.entries.len() > KEYS_MAX || self.store.bytes() > STORE_BYTES_MAX {
                 true => Err(format!(
-                    "The store may have {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes in an exercise."
+                    "An exercise may store at most {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes."
                 )),
                 false => self.checker.changed(&self.store),
             };

@@ -90,7 +90,7 @@ impl Run {
                 }
             }
             Change::Reconnect(client) => {
-                self.tell(client, Kind::Recovery, "reaches the nodes again");
+                self.tell(client, Kind::Recovery, "reconnects");
                 self.processes[client.0].is_cut = false;
             }
             Change::Settle(client) => self.checker.settled(client),
@@ -103,11 +103,11 @@ impl Run {
                 self.cluster.compact(self.now);
             }
             Change::RestartNode(node) => {
-                self.record(Kind::Note, &format!("Node {node} starts again"));
+                self.record(Kind::Note, &format!("Node {node} restarts"));
                 self.cluster.start(node, self.now);
             }
             Change::ReconnectNode(node) => {
-                self.record(Kind::Note, &format!("Node {node} reaches the other nodes again"));
+                self.record(Kind::Note, &format!("Node {node} reconnects"));
                 self.cluster.isolate(node, false);
             }
         }
@@ -120,7 +120,10 @@ impl Run {
         match (outage, leader) {
             (Outage::LeaderCrash, Some(leader)) => self.crash_node(leader),
             (Outage::LeaderCut, Some(leader)) => {
-                self.record(Kind::Fault, &format!("Leader {leader} is cut from its followers"));
+                self.record(
+                    Kind::Fault,
+                    &format!("Leader {leader} is isolated from its followers"),
+                );
                 self.disturb(None, NODE_OUTAGE);
                 self.cluster.isolate(leader, true);
                 self.after(NODE_OUTAGE, Due::Change(Change::ReconnectNode(leader)));
@@ -149,7 +152,7 @@ impl Run {
             (Outage::ClientCut | Outage::Compaction, _) => {
                 self.processes[client.0].is_cut = true;
                 self.disconnect(client);
-                self.keep_away(client, "cut off", Change::Reconnect(client));
+                self.keep_away(client, "isolated", Change::Reconnect(client));
                 if outage == Outage::Compaction {
                     self.after(COMPACTION_DELAY, Due::Change(Change::Compact));
                 }

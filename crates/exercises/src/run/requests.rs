@@ -61,13 +61,13 @@ impl Connection {
     /// An error is a sentence.
     fn new(client: Client, request: &Request) -> Result<Connection, String> {
         let Request { id, node, ref path, line, is_of_lock, .. } = *request;
-        let refusal = || format!("Exercises have keys, leases and watches, but not {path}.");
+        let refusal = || format!("Exercises support keys, leases and watches, but not {path}.");
         let gateway = coracle_gateway::find(path).filter(|_| NODES.contains(&node));
         let gateway = gateway.ok_or_else(refusal)?;
         let method = METHODS.into_iter().find(|method| method.name() == gateway.name());
         let method = method.ok_or_else(refusal)?;
         let data = gateway.request(request.body.as_bytes());
-        let data = data.map_err(|error| format!("etcd cannot read this request: {error}."))?;
+        let data = data.map_err(|error| format!("etcd cannot parse this request: {error}."))?;
         Ok(Connection {
             client,
             node,
@@ -176,7 +176,7 @@ impl Run {
         self.counts.connections += 1;
         if self.counts.connections > CONNECTIONS_MAX {
             return Err(format!(
-                "The code was stopped after {CONNECTIONS_MAX} requests. Look for an endless loop."
+                "The code was stopped after {CONNECTIONS_MAX} requests. Look for an infinite loop."
             ));
         }
         if connection.method == Method::LeaseGrant {
@@ -243,7 +243,7 @@ impl Run {
 
     pub(super) fn cancel(&mut self, client: Client, id: u32) {
         for call in self.calls_where(|it| it.client == client && it.id == id) {
-            self.journal.fail(self.connections[&call].row, self.now, "no answer");
+            self.journal.fail(self.connections[&call].row, self.now, "no response");
             self.close(call);
         }
     }
@@ -266,7 +266,7 @@ impl Run {
     pub(super) fn break_connection(&mut self, call: u64) {
         let Some(connection) = self.connections.get(&call) else { return };
         let Connection { client, id, row, .. } = *connection;
-        let text = if connection.is_write() { "error: outcome unknown" } else { "no answer" };
+        let text = if connection.is_write() { "error: outcome unknown" } else { "no response" };
         self.close(call);
         self.journal.fail(row, self.now + BREAK_TIME, text);
         self.after(BREAK_TIME, Due::Input(client, Input::Broken { id, is_refused: false }));

@@ -167,7 +167,8 @@ fn node_at(endpoint: &str) -> Result<NodeNumber, RpcError> {
     number.ok_or_else(|| RpcError {
         code: INVALID_ARGUMENT,
         message: format!(
-            "no node at the endpoint {endpoint}: here they are node1:2379 to node{MAX_NODES}:2379"
+            "no node at the endpoint {endpoint}: the endpoints here are node1:2379 to \
+             node{MAX_NODES}:2379"
         ),
     })
 }

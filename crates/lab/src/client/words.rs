@@ -18,7 +18,7 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                     match characters.next() {
                         Some('\'') => break,
                         Some(other) => word.push(other),
-                        None => return Err("a ' has no end; close the quote".to_owned()),
+                        None => return Err("unmatched '; close the quote".to_owned()),
                     }
                 }
             }
@@ -30,16 +30,16 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                         Some('\\') => match characters.next() {
                             Some(escaped @ ('"' | '\\')) => word.push(escaped),
                             Some(other) => word.extend(['\\', other]),
-                            None => return Err("a \" has no end; close the quote".to_owned()),
+                            None => return Err("unmatched \"; close the quote".to_owned()),
                         },
                         Some(other) => word.push(other),
-                        None => return Err("a \" has no end; close the quote".to_owned()),
+                        None => return Err("unmatched \"; close the quote".to_owned()),
                     }
                 }
             }
             '\\' => match characters.next() {
                 Some(next) => word.get_or_insert_default().push(next),
-                None => return Err("a \\ at the end escapes nothing; remove it".to_owned()),
+                None => return Err("a trailing \\ escapes nothing; remove it".to_owned()),
             },
             other => word.get_or_insert_default().push(other),
         }

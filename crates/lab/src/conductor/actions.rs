@@ -44,15 +44,15 @@ impl Conductor {
             Action::Restart(number)
                 if self.nodes.get(number).is_some_and(NodeState::has_process) =>
             {
-                Err(format!("node {number} runs already"))
+                Err(format!("node {number} is already running"))
             }
             Action::Restart(number)
                 if self.nodes.get(number).is_some_and(|node| node.disk_lost)
                     && self.is_changing(*number) =>
             {
                 Err(format!(
-                    "node {number} has lost its disk: it starts when a majority of the nodes has \
-                     accepted it as a new member"
+                    "node {number} has lost its disk: it will start once a majority has accepted \
+                     it as a new member"
                 ))
             }
             Action::Resume(number) if condition(number) != Some(&Condition::Paused) => {
@@ -61,15 +61,15 @@ impl Conductor {
             Action::Pause(number) | Action::Elect(number) | Action::Transfer(number)
                 if condition(number) != Some(&Condition::Up) =>
             {
-                Err(format!("node {number} does not run"))
+                Err(format!("node {number} is not running"))
             }
             Action::Transfer(_) if self.leader().is_none() => {
-                Err("there is no leader that could transfer its leadership".to_owned())
+                Err("there is no leader to transfer leadership from".to_owned())
             }
             Action::AddNode(_) | Action::AddLearner(_) | Action::AddVoter(_)
                 if self.free_number().is_none() =>
             {
-                Err(format!("there are {MAX_NODES} nodes already, the most that fit"))
+                Err(format!("the cluster already has the maximum of {MAX_NODES} nodes"))
             }
             Action::SkewClock(_, rate) if !(0.1..=10.0).contains(rate) => {
                 Err(format!("a clock may run at 0.1 to 10 times the true speed, not {rate}"))
@@ -80,7 +80,7 @@ impl Conductor {
             Action::DropMessage(id) | Action::DelayMessage(id, _)
                 if !self.flights.contains_key(id) =>
             {
-                Err(format!("message {id} is not under way"))
+                Err(format!("message {id} is not in flight"))
             }
             Action::DelayMessage(_, millis) if !(0.0..=600_000.0).contains(millis) => {
                 Err(format!("a delay must be 0 to 600000 milliseconds, not {millis}"))

@@ -111,7 +111,7 @@ impl Clients {
     /// Returns an error if an action on a client is not possible.
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
         if matches!(action, Action::AddClient(_)) && self.free_number().is_none() {
-            return Err(format!("there are {MAX_CLIENTS} clients already, the most that fit"));
+            return Err(format!("the laboratory already has the maximum of {MAX_CLIENTS} clients"));
         }
         if let Action::AddClient(setup) = action {
             return check_setup(setup);
@@ -205,7 +205,7 @@ fn check_setup(setup: &ClientSetup) -> Result<(), String> {
     match () {
         () if key.is_empty() => Err("a key or a name must not be empty".to_owned()),
         () if !(1..=86_400).contains(&ttl) => {
-            Err(format!("a time to live must be 1 to 86400 seconds, not {ttl}"))
+            Err(format!("a TTL must be 1 to 86400 seconds, not {ttl}"))
         }
         () => Ok(()),
     }

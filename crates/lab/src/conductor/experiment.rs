@@ -16,7 +16,7 @@ const VERSION: u32 = 1;
 /// The version of links that contain `packed_disks`. A release that reads only version 1 would
 /// ignore the disks.
 const PACKED_VERSION: u32 = 2;
-const TOO_MUCH_DATA: &str = "this cluster began with more data than fits into a link: save the \
+const TOO_MUCH_DATA: &str = "this cluster started with too much data for a link: save the \
                              experiment as a file instead, or start over with empty disks";
 /// How many digits of the trace's hash a link contains; enough to notice a different course.
 const LINKED_HASH: usize = 16;
@@ -85,7 +85,8 @@ impl Experiment {
             VERSION | PACKED_VERSION => match experiment.impossible_part() {
                 None => Ok(experiment),
                 Some(part) => Err(format!(
-                    "this experiment is damaged: no page saves such {part}; ask for it again"
+                    "this experiment is corrupt: the laboratory never saves such {part}; ask for \
+                     a new copy"
                 )),
             },
             other => Err(format!(
@@ -157,7 +158,7 @@ impl Experiment {
         };
         let disks = self.disks.iter().map(|(node, files)| Ok((*node, decode(files)?)));
         let disks = match &self.packed_disks {
-            Some(text) => packed::unpack(text).ok_or("the disks in this link are damaged")?,
+            Some(text) => packed::unpack(text).ok_or("the disks in this link are corrupt")?,
             None => disks.collect::<Result<_, String>>()?,
         };
         Ok(Boot { settings: self.settings.clone(), memory: self.memory.clone(), disks })

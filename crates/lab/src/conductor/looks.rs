@@ -269,8 +269,9 @@ impl Conductor {
             | Look::KeysDigest => {
                 let node = look.node().unwrap_or_else(|| self.best_informed());
                 let state = self.nodes.get(&node).filter(|state| state.has_process());
-                state
-                    .ok_or_else(|| format!("node {node} does not run: its data is on its disk"))?;
+                state.ok_or_else(|| {
+                    format!("node {node} is not running: its data is on its disk")
+                })?;
                 return Ok(Source::Node(node));
             }
         };

@@ -93,7 +93,7 @@ impl Conductor {
     /// Repeats the present run up to an earlier moment.
     pub(super) fn go_back(&mut self, id: u64, until: Nanos) {
         if until > self.now || self.replay.is_some() {
-            return self.answer(id, Err("this moment has not come yet".to_owned()));
+            return self.answer(id, Err("that moment is still in the future".to_owned()));
         }
         let actions = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
         self.start_over(self.boot.clone(), Speed::Paused);

@@ -2,19 +2,18 @@
 
 use super::COMMANDS_MAX;
 
-pub(super) const PIPE: &str = "this terminal has pipes (|) only into grep, egrep, head, tail, wc, \
-                               cut and awk. If the | is a part of a value, put the value in single \
-                               quotes.";
-pub(super) const OR: &str = "this terminal has no ||. Run the commands one at a time.";
-pub(super) const REDIRECTION: &str = "this terminal has no files to redirect to or from (> and <). \
-                                      Remove the redirection. If the sign is a part of a value, \
-                                      put the value in single quotes.";
-pub(super) const SUBSTITUTION: &str = "a $(…) or `…` has no end, or no command of this terminal. \
-                                       If it is a part of a value, put the value in single \
-                                       quotes.";
-pub(super) const NESTED: &str = "there are too many $(…) inside of each other. Use variables.";
+pub(super) const PIPE: &str = "this terminal supports pipes (|) only into grep, egrep, head, \
+                               tail, wc, cut and awk. If the | is part of a value, put the value \
+                               in single quotes.";
+pub(super) const OR: &str = "this terminal does not support ||. Run the commands one at a time.";
+pub(super) const REDIRECTION: &str = "this terminal has no files to redirect to or from (> and \
+    <). Remove the redirection. If the character is part of a value, put the value in single \
+    quotes.";
+pub(super) const SUBSTITUTION: &str = "a $(…) or `…` is not closed, or contains a command that \
+    this terminal does not have. If it is part of a value, put the value in single quotes.";
+pub(super) const NESTED: &str = "$(…) is nested too deeply. Use variables.";
 pub(super) const OLD_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. \
-                                  Use the commands of version 3, such as put and get.";
+                                  Use the v3 commands, such as put and get.";
 pub(super) const CUT_OFF: &str = "the transaction ends after its comparisons. Paste it together \
                                   with its requests, or type txn alone and then its lines.";
 pub(super) const TOO_LONG: &str = "this text is too long for the terminal. Paste it in parts.";
@@ -25,15 +24,15 @@ pub(super) fn too_many() -> String {
 
 pub(super) fn variable(name: &str) -> String {
     format!(
-        "${name} is not set. Set it with {name}=value. If the $ is a part of a value, put the \
-         value in single quotes."
+        "${name} is not set. Set it with {name}=value. If the $ is part of a value, put the value \
+         in single quotes."
     )
 }
 
 pub(super) fn open_heredoc(end: &str) -> String {
     format!(
-        "the input after << has no last line {end}. Paste all lines together, or type txn without \
-         << and then its lines."
+        "the input after << lacks its closing line {end}. Paste all lines together, or type txn \
+         without << and then its lines."
     )
 }
 
@@ -43,8 +42,8 @@ pub(super) fn program(name: &str) -> String {
         "curl" | "wget" => "Send the same request with put, get, del or txn.",
         "docker" | "kubectl" | "ssh" => "Remove all words before etcdctl.",
         "etcd" | "coracle" => "The cluster is already running, so remove this line.",
-        "for" | "while" => "It has no loops, so write each command in a line of its own.",
-        _ => "Remove this line. The command help lists all commands.",
+        "for" | "while" => "It has no loops, so write each command on its own line.",
+        _ => "Remove this line. Type help to list all commands.",
     };
-    format!("this terminal runs only commands of etcdctl, and \"{name}\" is not one. {instead}")
+    format!("this terminal runs only etcdctl commands, and \"{name}\" is not one. {instead}")
 }

@@ -1,4 +1,4 @@
-// Fails in run 2: A change is missed
+// Fails in run 2: A change was missed
 import { CompactedError } from "coracle";
 
 export async function follow(etcd, cache) {

@@ -1,4 +1,4 @@
-// Fails: A deletion is missed
+// Fails: A deletion was missed
 import { CompactedError } from "coracle";
 
 export async function follow(etcd, cache) {

@@ -1,4 +1,4 @@
-// Fails in run 2: A change is missed
+// Fails in run 2: A change was missed
 export async function follow(etcd, cache) {
   const prefix = "/config/";
   for (;;) {

@@ -1,4 +1,4 @@
-// Fails in run 2: A key is too many
+// Fails in run 2: The cache has an extra key
 import { CompactedError } from "coracle";
 
 export async function follow(etcd, cache) {

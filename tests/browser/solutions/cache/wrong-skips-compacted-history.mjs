@@ -1,4 +1,4 @@
-// Fails: A deletion is missed
+// Fails: A deletion was missed
 export async function follow(etcd, cache) {
   const prefix = "/config/";
   let { entries, revision } = await etcd.list(prefix);

@@ -1,4 +1,4 @@
-// Fails in run 31: is missed
+// Fails in run 31: was missed
 import { CompactedError } from "coracle";
 
 export async function follow(etcd, cache) {

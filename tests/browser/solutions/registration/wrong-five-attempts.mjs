@@ -1,4 +1,4 @@
-// Fails in run 34: A living service is not listed
+// Fails in run 34: A live service is not listed
 const sleep = (ms) => new Promise((go) => setTimeout(go, ms));
 
 export async function register(etcd, key, address) {

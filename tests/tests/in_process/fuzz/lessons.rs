@@ -85,7 +85,7 @@ fn deeply_nested_yaml_is_refused_before_it_is_parsed() {
 fn a_long_name_of_a_node_is_not_copied_for_each_command() {
     alone(|| {
         let language = format!("etcdctl {}", "n".repeat(100_000));
-        assert_refused(&with_block(&language, &"a\n".repeat(50_000)), "is no node");
+        assert_refused(&with_block(&language, &"a\n".repeat(50_000)), "is not a node");
     });
 }
 

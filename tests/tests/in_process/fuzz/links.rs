@@ -160,7 +160,7 @@ fn disks_with_millions_of_empty_files_are_refused() {
         prost::encoding::encode_varint(10_000_000, &mut packed);
         packed.extend([0; 8]);
         prost::encoding::encode_varint(30_000_000, &mut packed);
-        assert!(refusal(json!({ "packed_disks": pack(&packed) })).contains("damaged"));
+        assert!(refusal(json!({ "packed_disks": pack(&packed) })).contains("corrupt"));
     });
 }
 
@@ -195,7 +195,7 @@ fn values_that_no_page_saves_are_refused() {
             action(json!({ "interrupt": { "id": u64::MAX } })),
         ] {
             let refusal = refusal(fields.clone());
-            assert!(refusal.contains("ask for it again"), "{fields}: {refusal}");
+            assert!(refusal.contains("ask for a new copy"), "{fields}: {refusal}");
         }
     });
 }

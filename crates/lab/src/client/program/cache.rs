@@ -93,7 +93,7 @@ impl Cache<'_> {
     }
 
     async fn copy_all(&self) -> Result<(), RpcError> {
-        self.host.say(format!("{} is missing: reads all of {}", self.progress, self.of));
+        self.host.say(format!("{} is missing: listing all of {}", self.progress, self.of));
         let (originals, revision) = self.read(Range::below(self.of)).await?;
         let all = Range::below(self.into).request();
         let all =
@@ -109,11 +109,11 @@ impl Cache<'_> {
         let (host, client) = (self.host, self.host.client());
         let key = [self.into.as_bytes(), &kv.key[self.of.len()..]].concat().into();
         if kind == EventType::Delete {
-            host.say(format!("removes its copy of {}", text(&kv.key)));
+            host.say(format!("removed its copy of {}", text(&kv.key)));
             let request = DeleteRangeRequest { key, ..Default::default() };
             return host.within(client.delete_range(request)).await.map(drop);
         }
-        host.say(format!("copies {}", text(&kv.key)));
+        host.say(format!("copied {}", text(&kv.key)));
         let request = PutRequest { key, value: kv.value.clone(), ..Default::default() };
         host.within(client.put(request)).await.map(drop)
     }
@@ -127,7 +127,7 @@ impl Cache<'_> {
         if content(self.of).await? == content(self.into).await? {
             self.host.succeeds();
         } else {
-            let line = format!("watches, but {} differs from {}", self.into, self.of);
+            let line = format!("watching, but {} differs from {}", self.into, self.of);
             self.host.fails(ClientStatus::Stale, line);
         }
         Ok(())

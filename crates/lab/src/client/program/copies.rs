@@ -29,7 +29,7 @@ async fn control<T>(host: &Host, correct: impl AsyncFn() -> Result<(), RpcError>
     loop {
         if let Err(error) = correct().await {
             host.is(ClientStatus::Connecting);
-            host.say(format!("asks another node: {}", error.message));
+            host.say(format!("retrying on another node: {}", error.message));
             host.turn_away();
             pause().await;
         }
@@ -51,7 +51,7 @@ async fn count(host: &Host, of: &str, into: &str) -> Result<(), RpcError> {
     let next = found.header.map_or(0, |header| header.revision) + 1;
     let value = found.kvs.first().map_or(&b"0"[..], |kv| &kv.value);
     let Some(count) = replicas(value).map(|count| count.min(COPIES_MAX)) else {
-        host.say(format!("changes nothing: \"{}\" has no number of replicas", super::text(value)));
+        host.say(format!("nothing to do: \"{}\" is not a replica count", super::text(value)));
         return changed(host, [wanted, copies], next).await;
     };
     let there = host.within(host.client().range(copies.request())).await?;
@@ -59,7 +59,7 @@ async fn count(host: &Host, of: &str, into: &str) -> Result<(), RpcError> {
     for name in &names {
         if !there.kvs.iter().any(|kv| kv.key == name.as_bytes()) {
             host.within(host.client().put(put(name, &host.name, 0))).await?;
-            host.say(format!("made {name}"));
+            host.say(format!("created {name}"));
         }
     }
     for kv in &there.kvs {

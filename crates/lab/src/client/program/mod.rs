@@ -132,7 +132,7 @@ impl Host {
         let answer = match select(reply, StepRuntime::sleep(PATIENCE)).await {
             Either::Left((answer, _)) => answer,
             Either::Right(_) => {
-                let message = "no answer within 5 s".to_owned();
+                let message = "no response within 5 s".to_owned();
                 Err(RpcError { code: DEADLINE_EXCEEDED, message })
             }
         };

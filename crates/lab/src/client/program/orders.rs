@@ -33,10 +33,10 @@ pub(super) async fn run<T>(host: &Host, prefix: &str, lock: Option<&str>) -> T {
         };
         let lease = session::grant(host, TTL).await;
         let mut gone: session::Gone<'_> = Box::pin(session::keep_alive(host, lease, TTL));
-        host.say(format!("waits for the lock {name}"));
+        host.say(format!("waiting for the lock {name}"));
         if let Some(place) = session::place(host, name, &host.name, lease, &mut gone).await {
             select(Box::pin(sell(host, prefix, Some(place.is_there()))), gone).await;
-            host.fails(ClientStatus::Failing, format!("has lost the lock {name}"));
+            host.fails(ClientStatus::Failing, format!("lost the lock {name}"));
         }
         super::pause().await;
     }

@@ -38,7 +38,7 @@ pub(super) async fn register<T>(host: &Host, key: &str, value: &str, ttl: i64) -
                 host.is(ClientStatus::Registered);
                 host.say(format!("registered {key} with lease {lease:016x}"));
                 keep_alive(host, lease, ttl).await;
-                host.say("its lease is gone, and the key with it");
+                host.say("its lease has expired, and its key is deleted");
             }
             Err(error) => host.say(format!("could not register: {}", error.message)),
         }
@@ -65,7 +65,7 @@ pub(super) async fn lock<T>(
                 Some(key) => work(host, key, fenced.then_some(&place), &mut gone).await,
                 None => gone.await,
             }
-            host.say("the lock is not its own any more: its lease has ended");
+            host.say("the lock is not its own any more: its lease has expired");
         }
         host.is(ClientStatus::Connecting);
         pause().await;
@@ -79,9 +79,9 @@ pub(super) async fn elect<T>(host: &Host, name: &str, value: &str, ttl: i64) -> 
         let mut gone: Gone<'_> = Box::pin(keep_alive(host, lease, ttl));
         if let Some(place) = place(host, name, value, lease, &mut gone).await {
             host.is(ClientStatus::Leading);
-            host.say(format!("leads since revision {}", place.revision));
+            host.say(format!("leader since revision {}", place.revision));
             gone.await;
-            host.say("does not lead any more: its lease has ended");
+            host.say("no longer the leader: its lease has expired");
         }
         host.is(ClientStatus::Connecting);
         pause().await;
@@ -103,7 +103,7 @@ pub(super) async fn place(
     match select(Box::pin(queue_up(host, name, value, lease)), gone).await {
         Either::Left((Ok(place), _)) => return Some(place),
         Either::Left((Err(error), _)) => host.say(error.message),
-        Either::Right(_) => host.say("its lease has ended, and its place in the queue with it"),
+        Either::Right(_) => host.say("its lease has expired, so it lost its place in the queue"),
     }
     None
 }
@@ -113,7 +113,7 @@ pub(super) async fn grant(host: &Host, ttl: i64) -> i64 {
     loop {
         match host.within(host.client().lease_grant(LeaseGrantRequest { ttl, id: 0 })).await {
             Ok(granted) => return granted.id,
-            Err(error) => host.say(format!("gets no lease: {}", error.message)),
+            Err(error) => host.say(format!("could not get a lease: {}", error.message)),
         }
         pause().await;
     }
@@ -172,7 +172,7 @@ async fn queue_up(host: &Host, name: &str, value: &str, lease: i64) -> Result<Pl
     host.within(host.client().txn(request)).await?;
     // An earlier attempt may have created it without a response.
     let own = host.within(host.client().range(get)).await?;
-    let own = own.kvs.first().ok_or_else(|| ended("its place in the queue is gone".to_owned()))?;
+    let own = own.kvs.first().ok_or_else(|| ended("lost its place in the queue".to_owned()))?;
     let place = Place { key, revision: own.create_revision };
     loop {
         let mut before = Range::below(&format!("{name}/")).request();
@@ -186,7 +186,7 @@ async fn queue_up(host: &Host, name: &str, value: &str, lease: i64) -> Result<Pl
         let revision = found.header.map_or(0, |header| header.revision) + 1;
         let key = String::from_utf8_lossy(&predecessor.key).into_owned();
         if let Err(error) = wait_deleted(host, Range::new(Some(key), None), revision).await {
-            host.say(format!("asks another node: {}", error.message));
+            host.say(format!("retrying on another node: {}", error.message));
             host.turn_away();
             pause().await;
         }
@@ -223,7 +223,7 @@ async fn work(host: &Host, key: &str, fence: Option<&Place>, gone: &mut Gone<'_>
         };
         match answer {
             Ok(answer) if answer.succeeded => host.say(format!("wrote {value}")),
-            Ok(_) => host.say(format!("was refused to write {value}: its token is old")),
+            Ok(_) => host.say(format!("write of {value} rejected: its token is stale")),
             Err(error) => host.say(format!("may have written {value}: {}", error.message)),
         }
         let rest = select(Box::pin(StepRuntime::sleep(WORK)), &mut *gone);

@@ -81,7 +81,7 @@ pub(super) async fn run<T>(host: &Host, range: Range, revision: i64) -> T {
     loop {
         let Err(error) = follow(host, &range, &mut next).await;
         host.is(ClientStatus::Connecting);
-        host.say(format!("goes on at another node: {}", error.message));
+        host.say(format!("resuming on another node: {}", error.message));
         host.turn_away();
         pause().await;
     }

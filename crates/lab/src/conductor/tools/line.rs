@@ -13,14 +13,14 @@ TOOLS OF THIS PAGE, for the machines node1 to node9 (`help tools`):
   logs NAME            Prints the log of a node or an application
   metrics NODE [WORD]  Prints a node's metrics, or those with this word
   stop NAME...         Stops nodes or applications
-  start NAME...        Starts them, also a node after `member add`
-  restart NAME...      Stops and starts them; both take these flags:
+  start NAME...        Starts them, including a node after `member add`
+  restart NAME...      Restarts them; start and restart take these flags:
     --force-new-cluster      the node continues as the only member
     --quota-backend-bytes=N  the node's quota
     --endpoints=NODE,...     the nodes that an application uses
   wipe NODE...         Deletes all data of stopped nodes
   firewall NODE        Lists the node's rules; --flush removes them
-  ls                   Lists the files of `snapshot save`
+  ls                   Lists the files saved by `snapshot save`
   etcdutl snapshot restore FILE
                        Writes the data of a new cluster to wiped nodes
     --initial-cluster=NODE,...  its members (default: the first ones)
@@ -88,7 +88,7 @@ impl Line {
                 (Tool::Restore, rest)
             }
             ["etcdutl", ..] => {
-                return Some(Err("here etcdutl has only `snapshot restore FILE`".to_owned()));
+                return Some(Err("etcdutl here supports only `snapshot restore FILE`".to_owned()));
             }
             ["ps", rest @ ..] => (Tool::Ps, rest),
             ["ls", rest @ ..] => (Tool::Ls, rest),

@@ -32,9 +32,9 @@ impl Conductor {
     fn manage_client(&mut self, number: NodeNumber, line: &Line) -> Result<&'static str, String> {
         let endpoints = line.nodes("endpoints")?;
         match line.tool {
-            Tool::Wipe => return Err("an application has no data folder".to_owned()),
+            Tool::Wipe => return Err("an application has no data directory".to_owned()),
             Tool::Start if self.clients.incarnation(number).is_some() => {
-                return Err("it runs already: use `restart`".to_owned());
+                return Err("it is already running: use `restart`".to_owned());
             }
             _ => {}
         }
@@ -57,14 +57,14 @@ impl Conductor {
         let runs = self.nodes.get(&node).is_some_and(NodeState::has_process);
         match line.tool {
             Tool::Stop => self.stop_node(node),
-            Tool::Wipe if runs => return Err(format!("{name} runs: stop it first")),
+            Tool::Wipe if runs => return Err(format!("{name} is running: stop it first")),
             Tool::Wipe => self.wipe(node),
-            Tool::Start if runs => return Err(format!("{name} runs already: use `restart`")),
+            Tool::Start if runs => return Err(format!("{name} is already running: use `restart`")),
             _ => self.start_node(node, line)?,
         }
         Ok(match line.tool {
             Tool::Stop => "stopped",
-            Tool::Wipe => "has no data now",
+            Tool::Wipe => "is wiped",
             _ => "is starting; `ps` and `logs` show the result",
         })
     }
@@ -96,7 +96,9 @@ impl Conductor {
     fn start_node(&mut self, node: NodeNumber, line: &Line) -> Result<(), String> {
         let (name, quota) = (node_name(node), line.number("quota-backend-bytes")?);
         if self.nodes.get(&node).is_some_and(|state| state.disk_lost) || self.is_changing(node) {
-            return Err(format!("the page is changing the membership of {name}: use its buttons"));
+            return Err(format!(
+                "a membership change for {name} is in progress: use the laboratory's buttons"
+            ));
         }
         let others = || self.nodes.values().filter(|other| other.number != node);
         // A first member keeps the flags of a new cluster until it is removed, as on a machine.
@@ -108,15 +110,17 @@ impl Conductor {
             None => !keeps_flags && others().any(|other| !self.is_empty(other.number)),
             Some("existing") => true,
             Some("new") => false,
-            Some(other) => return Err(format!("the state is new or existing, not {other}")),
+            Some(other) => return Err(format!("the state must be new or existing, not {other}")),
         };
         let (is_empty, is_forced) = (self.is_empty(node), line.flag("force-new-cluster").is_some());
         if is_forced && is_empty {
-            return Err(format!("{name} has no data with which a cluster could continue"));
+            return Err(format!("{name} has no data to start a cluster from"));
         }
         if is_forced && let Some(other) = others().find(|other| other.has_process()) {
             let other = node_name(other.number);
-            return Err(format!("{other} runs: stop all other nodes, or there are two clusters"));
+            return Err(format!(
+                "{other} is running: stop all other nodes first, or you will have two clusters"
+            ));
         }
         self.add_machine(node);
         self.stop_node(node);

@@ -23,7 +23,7 @@ impl Conductor {
         let file = file.ok_or_else(|| format!("there is no file {name}: `ls` lists them"))?;
         let bump = line.number("bump-revision")?.map(i64::unsigned_abs);
         if bump.is_some() != line.flag("mark-compacted").is_some() {
-            return Err("--bump-revision and --mark-compacted need each other".to_owned());
+            return Err("--bump-revision and --mark-compacted must be used together".to_owned());
         }
         let members = line.nodes("initial-cluster")?.unwrap_or_else(|| self.initial.clone());
         let restored = line.nodes("name")?.unwrap_or_else(|| members.clone());
