@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::condition::Condition;
 use crate::exercise::Exercise;
 use crate::script::Instruction;
+use crate::sketch::Sketch;
 use crate::symbol::{Focus, Symbol};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,12 @@ pub struct Lesson {
     /// The heading under which the list of lessons shows it. It may be empty.
     #[serde(default)]
     pub part: String,
+    /// The summary at the end of the lesson. It may be empty.
+    #[serde(default)]
+    pub takeaways: Vec<Vec<Text>>,
+    /// The drawings of the takeaways, in the same order. Takeaways without one are numbered.
+    #[serde(default)]
+    pub sketches: Vec<Sketch>,
     /// The text before the first step.
     pub intro: Vec<Text>,
     pub steps: Vec<Step>,
@@ -86,6 +93,20 @@ pub struct Task {
     /// A step with an exercise has no goals, and does not use the page's cluster.
     #[serde(default)]
     pub exercise: Option<Exercise>,
+    /// A discovery step has no `goals`, because its experiment brings its own. It therefore counts
+    /// for neither progress nor homework.
+    #[serde(default)]
+    pub discovery: Option<Discovery>,
+}
+
+/// An experiment in which the learner varies one parameter until a rule emerges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Discovery {
+    /// How much randomness election timeouts need.
+    Timeouts,
+    /// How large two groups of nodes must be to always overlap.
+    Majorities,
 }
 
 impl Task {

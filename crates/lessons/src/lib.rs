@@ -9,10 +9,12 @@
 //! | [`script`] | scripts | |
 //! | [`symbol`] | the parts of the picture that a step draws | |
 //! | [`condition`] | the conditions of goals | |
+//! | [`sketch`] | the drawings beside a lesson's takeaways | |
 //! | [`exercise`] | programming exercises, and their verdicts | |
 //! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
 //! | [`decide`] | the situations of "You are the node" | `play` |
+//! | [`discover`] | the experiments of discovery steps | `play` |
 //! | [`homework`] | links, files and marks of homework | `play` |
 
 #![forbid(unsafe_code)]
@@ -20,6 +22,8 @@
 pub mod condition;
 #[cfg(feature = "play")]
 pub mod decide;
+#[cfg(feature = "play")]
+pub mod discover;
 pub mod exercise;
 #[cfg(feature = "play")]
 pub mod homework;
@@ -29,6 +33,7 @@ pub mod play;
 #[cfg(feature = "read")]
 pub mod read;
 pub mod script;
+pub mod sketch;
 pub mod symbol;
 
 pub use lesson::Lesson;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_lab::protocol::{Action, MILLISECOND, Nanos, Request, Settings};
+use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Request, Settings};
 use serde::{Deserialize, Serialize};
 
 use super::file::Evidence;
@@ -43,14 +43,30 @@ pub enum Finding {
 pub struct Outcome {
     pub finding: Finding,
     /// The student's commands and actions in a run.
-    pub actions: Vec<Action>,
+    pub actions: Vec<Taken>,
+    /// The leader at the end of a run, unless it was already the leader at the start.
+    pub new_leader: Option<NewLeader>,
     /// The run as it was replayed, for a link.
     pub run: Option<String>,
 }
 
+/// An action of the student.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Taken {
+    pub action: Action,
+    /// The leader just before the action.
+    pub leader: Option<NodeNumber>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewLeader {
+    pub node: NodeNumber,
+    pub term: u64,
+}
+
 impl From<Finding> for Outcome {
     fn from(finding: Finding) -> Outcome {
-        Outcome { finding, actions: Vec::new(), run: None }
+        Outcome { finding, actions: Vec::new(), new_leader: None, run: None }
     }
 }
 
@@ -128,11 +144,13 @@ async fn of_run(task: &Task, variant: Option<u64>, run: &str) -> Result<Outcome,
     let mut actions = Vec::new();
     for (time, action) in own {
         replay.pass(saved.until.min(*time)).await?;
+        let leader = play::leader(&replay.local.state().await?);
+        let taken = |action: &Action| Taken { action: action.clone(), leader };
         replay.repeat(action).await?;
         match action {
-            Action::Burst(commands) => actions.extend_from_slice(commands),
+            Action::Burst(commands) => actions.extend(commands.iter().map(taken)),
             Action::Input { .. } | Action::Interrupt { .. } => {}
-            action => actions.push(action.clone()),
+            action => actions.push(taken(action)),
         }
     }
     // The replay can notice each goal a little later than the page did.
@@ -141,7 +159,11 @@ async fn of_run(task: &Task, variant: Option<u64>, run: &str) -> Result<Outcome,
         Finding::Solved if task.challenge.is_some() => Finding::WithoutMoves,
         finding => finding,
     };
-    Ok(Outcome { finding, actions, run: replay.local.link(None).ok() })
+    let lab = replay.local.state().await?;
+    let leader = play::leader(&lab).filter(|leader| Some(*leader) != player.beginning.leader);
+    let new_leader = lab.nodes.iter().find(|node| Some(node.id) == leader);
+    let new_leader = new_leader.map(|node| NewLeader { node: node.id, term: node.term });
+    Ok(Outcome { finding, actions, new_leader, run: replay.local.link(None).ok() })
 }
 
 /// An incident hides the cluster, so the student has only the terminal.
@@ -185,7 +207,7 @@ impl Replay<'_> {
                 self.type_in(action);
             }
             Action::Failed { .. } => {
-                return Err(Finding::Trouble("the student's browser ended a node".to_owned()));
+                return Err(Finding::Trouble("the student's browser terminated a node".to_owned()));
             }
             // An impossible action has no effect, as in the page.
             action => drop(self.local.act(action.clone()).await),

@@ -145,6 +145,11 @@ impl Row {
         Row { name, file: file.name.clone(), remarks: Vec::from_iter(remark), cells }
     }
 
+    /// Homework is graded only against the teacher's link.
+    pub fn is_graded(&self) -> bool {
+        !self.remarks.contains(&Remark::NeedsLink)
+    }
+
     pub fn checked(&self, outcomes: &Outcomes) -> usize {
         self.cells.iter().filter(|cell| cell.mark(outcomes) == Mark::Checked).count()
     }

@@ -95,7 +95,7 @@ pub async fn check(terminal: &impl Terminal, task: &Task, pause_ms: u32) -> Vec<
         Ok(Verdict { violations, .. }) => {
             let is_expected = task.goals.iter().any(|goal| goal.when.violation);
             let unexpected = violations.first().filter(|_| !is_expected);
-            faults.extend(unexpected.map(|it| format!("The solution breaks a promise: {it}.")));
+            faults.extend(unexpected.map(|it| format!("The solution violates a guarantee: {it}.")));
         }
     }
     if task.challenge.as_ref().is_some_and(|it| !it.rule_off.is_empty())
@@ -224,7 +224,7 @@ impl<T: Terminal> Laboratory for Learner<'_, T> {
 
     async fn stop(&self, line: &str) -> Result<(), String> {
         let runs = self.terminal.runs();
-        let run = super::to_stop(&runs, line).ok_or_else(|| format!("no {line} runs"))?;
+        let run = super::to_stop(&runs, line).ok_or_else(|| format!("no {line} is running"))?;
         self.terminal.interrupt(run);
         self.settle().await
     }

@@ -34,7 +34,9 @@ pub(super) fn holds(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Chec
     }
     let revisions: BTreeSet<i64> = up(lab).map(|node| node.revision).collect();
     need(!wanted.agree || revisions.len() == 1, || "Not all nodes have the same data.".into())?;
-    need(!wanted.violation || !lab.violations.is_empty(), || "No promise is broken yet.".into())
+    need(!wanted.violation || !lab.violations.is_empty(), || {
+        "No guarantee has been violated yet.".into()
+    })
 }
 
 /// Checks the parts that name a node.
@@ -52,8 +54,10 @@ fn nodes(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Check {
         others.all(|other| is_cut(lab, node.id, other) && is_cut(lab, other, node.id))
     };
     is(&wanted.down, "to be down", &|node| node.condition != State::Up)?;
-    is(&wanted.stopped, "to stop by itself", &|node| matches!(node.condition, State::Stopped(_)))?;
-    is(&wanted.cut, "to be cut off from all others", &is_alone)?;
+    is(&wanted.stopped, "to shut itself down", &|node| {
+        matches!(node.condition, State::Stopped(_))
+    })?;
+    is(&wanted.cut, "to be isolated", &is_alone)?;
     is(&wanted.uncommitted, "to have an uncommitted entry", &|node| node.last_index > node.commit)?;
     is(&wanted.follows, "to follow the leader", &|node| {
         is_called(node.id, "follower", lab, beginning)
@@ -84,7 +88,7 @@ fn network(wanted: &Condition, lab: &Lab) -> Check {
         let (sizes, mut wanted) = (groups(lab), wanted.groups.clone());
         wanted.sort_unstable();
         need(sizes == wanted, || match &sizes[..] {
-            [_] => "All nodes still reach each other, directly or through another node.".into(),
+            [_] => "All nodes can still reach each other, directly or through another node.".into(),
             sizes => {
                 let sizes: Vec<String> = sizes.iter().map(usize::to_string).collect();
                 format!("The network has groups of {} nodes.", sizes.join(" and "))
@@ -128,12 +132,12 @@ fn leadership(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Check {
         Some(node) if wanted.leader.as_deref() == Some("none") => {
             format!("Node {node} still leads a majority.")
         }
-        Some(node) => format!("Node {node} leads; this goal needs another leader."),
-        None => "No node leads a majority at the moment.".into(),
+        Some(node) => format!("Node {node} is the leader; this goal needs a different one."),
+        None => "There is currently no leader with a majority.".into(),
     })?;
     let candidates = up(lab).filter(|node| node.role == Role::Candidate).count();
     need(candidates >= wanted.candidates.unwrap_or(0).into(), || {
-        format!("The cluster has {} at the moment.", counted(candidates, "candidate"))
+        format!("The cluster currently has {}.", counted(candidates, "candidate"))
     })?;
     let terms = term(lab).saturating_sub(beginning.term);
     need(terms >= wanted.terms.unwrap_or(0).into(), || {

@@ -24,8 +24,8 @@ pub(super) fn of_command(run: &dyn Ran) -> String {
     match (is_queued(run), transcript.watchers.last(), transcript.calls.last()) {
         _ if is_tool(run.line()) && run.code() == Some(0) => format!("You ran {command}."),
         _ if is_tool(run.line()) => "The command failed; the terminal says why.".to_owned(),
-        (true, ..) if run.code().is_none() => format!("{command} runs."),
-        (true, ..) if run.code() == Some(0) => format!("{command} has ended."),
+        (true, ..) if run.code().is_none() => format!("{command} is running."),
+        (true, ..) if run.code() == Some(0) => format!("{command} has finished."),
         (true, ..) => format!("{command} has failed; the terminal says why."),
         (_, Some(watcher), _) if watcher.start > 0 || watcher.is_compacted => of_watcher(watcher),
         (.., Some(call)) => {
@@ -43,10 +43,10 @@ fn of_watcher(watcher: &Watcher) -> String {
     let keys = format!("{}{more}", shown(&watcher.range.key));
     match watcher.is_compacted {
         true => {
-            format!("The watch of {keys} was refused: revision {} is compacted.", watcher.asked)
+            format!("The watch on {keys} was cancelled: revision {} is compacted.", watcher.asked)
         }
         false => format!(
-            "The watch of {keys} from revision {} has told {}.",
+            "The watch on {keys} from revision {} has reported {}.",
             watcher.start,
             counted(watcher.count, "change")
         ),
@@ -56,18 +56,23 @@ fn of_watcher(watcher: &Watcher) -> String {
 fn of_call(call: &Call, command: &str) -> String {
     let node = call.node;
     match &call.error {
-        Some(_) if call.is_refused() => return format!("Node {node} is down, and got no request."),
-        Some(_) if call.is_undecided() => return format!("Node {node} gave no result."),
+        Some(_) if call.is_refused() => {
+            return format!("Node {node} is down, so the request never arrived.");
+        }
+        Some(_) if call.is_undecided() => return format!("Node {node} returned no result."),
         Some((_, error)) => {
             let error = error.trim_start_matches("etcdserver: ");
-            return format!("Node {node} refused it: {}.", shown(error.as_bytes()));
+            return format!("Node {node} rejected it: {}.", shown(error.as_bytes()));
         }
         None => {}
     }
     if call.method == Method::Txn {
         let keys: Vec<String> = call.puts(call.succeeded).map(|put| shown(&put.key)).collect();
         let result = if call.succeeded { "SUCCESS" } else { "FAILURE" };
-        return format!("The transaction got {result}, and wrote {}.", listed(&keys, keys.len()));
+        return format!(
+            "The transaction returned {result} and wrote {}.",
+            listed(&keys, keys.len())
+        );
     }
     match call.operations().next() {
         Some((Operation::RequestPut(put), _)) => {
@@ -80,7 +85,7 @@ fn of_call(call: &Call, command: &str) -> String {
             format!("You deleted {}.", counted(deleted.deleted as usize, "key"))
         }
         _ => match call.method {
-            Method::LeaseGrant => "You got a lease.".to_owned(),
+            Method::LeaseGrant => "You were granted a lease.".to_owned(),
             Method::LeaseKeepAlive => "You renewed a lease.".to_owned(),
             Method::LeaseRevoke => "You revoked a lease.".to_owned(),
             Method::Compact => "You compacted the store.".to_owned(),
@@ -120,9 +125,9 @@ pub(super) fn of_change(before: &Lab, now: &Lab) -> Option<String> {
         };
         let disk = |it: &NodeView| (it.disk_lost, it.disk_full, it.disk_latency_us);
         of_condition(&name, &was.condition, &node.condition).or_else(|| match () {
-            () if disk(was) != disk(node) => Some(format!("{name} has another disk now.")),
+            () if disk(was) != disk(node) => Some(format!("{name}'s disk has changed.")),
             () if was.clock_permille != node.clock_permille => {
-                Some(format!("{name} has another clock now."))
+                Some(format!("{name}'s clock speed has changed."))
             }
             () => None,
         })
@@ -140,10 +145,10 @@ fn of_condition(name: &str, was: &Condition, is: &Condition) -> Option<String> {
     let what = match (was, is) {
         (Condition::Starting, Condition::Up) => return None,
         (was, is) if was == is => return None,
-        (_, Condition::Starting | Condition::Up) => "runs again",
+        (_, Condition::Starting | Condition::Up) => "is running again",
         (_, Condition::Paused) => "is paused",
         (_, Condition::Down) => "has crashed",
-        (_, Condition::Stopped(_)) => "has stopped by itself",
+        (_, Condition::Stopped(_)) => "has shut itself down",
         (_, Condition::Removed) => "was removed",
     };
     Some(format!("{name} {what}."))
@@ -162,13 +167,13 @@ fn of_network(before: &Lab, now: &Lab) -> Option<String> {
     let voters = |lab: &Lab| lab.nodes.iter().map(|node| node.voters.len()).max();
     Some(match leader(now) {
         _ if before.links != now.links => {
-            format!("The network has {} now.", counted(cut(now), "cut link"))
+            format!("The network now has {}.", counted(cut(now), "cut link"))
         }
         _ if before.network != now.network => {
-            format!("Messages take {} ms now.", now.network.delay_us / 1_000)
+            format!("Messages now take {} ms.", now.network.delay_us / 1_000)
         }
         _ if before.nodes.len() != now.nodes.len() || voters(before) != voters(now) => {
-            "The members of the cluster have changed.".to_owned()
+            "The cluster's membership has changed.".to_owned()
         }
         // An election after a fault is its consequence, and no attempt of its own.
         Some(node) if former.is_some_and(|it| it.id != node && is_undisturbed(it)) => {

@@ -131,7 +131,7 @@ impl<'a> Judge<'a> {
                 return Err(Miss::Goal);
             }
             self.is_at(wanted, output::asked(run), &[self.lab])?;
-            need(output::ended_as(wanted, run), || "This goal needs another result.".into())?;
+            need(output::ended_as(wanted, run), || "This goal needs a different result.".into())?;
             return cluster::holds(wanted, self.lab, self.beginning);
         }
         let mut node = None;
@@ -151,7 +151,9 @@ impl<'a> Judge<'a> {
         need(!wanted.ended || run.code().is_some(), || "It has to be stopped.".into())?;
         let [begun, ended] = moments.map(|lab| cluster::holds(wanted, lab, self.beginning));
         begun.or(ended).map_err(|miss| match cluster::holds(wanted, self.lab, self.beginning) {
-            Ok(()) => Miss::Request("The cluster was not yet as the goal needs. Repeat it.".into()),
+            Ok(()) => Miss::Request(
+                "The cluster was not yet in the state that this goal needs. Try again.".into(),
+            ),
             Err(_) => miss,
         })
     }
@@ -166,7 +168,7 @@ impl<'a> Judge<'a> {
                 (_, Some(number)) => format!("node {number}"),
                 (name, None) => format!("the {name}"),
             };
-            format!("This goal needs the request at {wanted}: choose it beside the input.")
+            format!("Send the request to {wanted}: choose it next to the command line.")
         })
     }
 
@@ -205,7 +207,7 @@ fn call(wanted: &Condition, keys: &[String], run: &dyn Ran, call: &Call) -> Chec
 }
 
 fn result(wanted: &Condition, run: &dyn Ran, call: &Call) -> Check {
-    need(!call.is_refused() || wanted.error.is_some(), || "Choose a node that runs.".into())?;
+    need(!call.is_refused() || wanted.error.is_some(), || "Choose a running node.".into())?;
     let has_failed = run.code().is_some_and(|code| code != 0 && code != output::INTERRUPTED);
     let is_right = match (&wanted.error, &call.error) {
         (Some(wanted), Some((_, error))) => error.contains(wanted),
@@ -215,7 +217,7 @@ fn result(wanted: &Condition, run: &dyn Ran, call: &Call) -> Check {
     };
     need(is_right, || match (wanted.fails || wanted.error.is_some(), call.is_ok()) {
         (true, true) => "This goal needs a request that fails.".into(),
-        (true, false) => "This goal is about another error.".into(),
+        (true, false) => "This goal is about a different error.".into(),
         (false, _) => "This goal needs a request that succeeds.".into(),
     })?;
     let took = (call.answered.unwrap_or(call.begun) - call.begun) / MILLISECOND;

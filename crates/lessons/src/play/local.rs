@@ -23,7 +23,7 @@ use crate::script::Command;
 const RUNS_MAX: usize = 100;
 /// Further output of a command is dropped.
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
-const NO_ANSWER: &str = "the laboratory does not answer";
+const NO_ANSWER: &str = "the laboratory is not responding";
 
 /// A command with its output so far.
 #[derive(Clone, Default)]

@@ -87,7 +87,7 @@ pub trait Laboratory {
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String>;
     /// Sends Ctrl-C to the command that [`to_stop`] selects. Only a learner has such commands.
     async fn stop(&self, line: &str) -> Result<(), String> {
-        Err(format!("no {line} runs"))
+        Err(format!("no {line} is running"))
     }
 }
 
@@ -283,6 +283,6 @@ impl Player {
             }
             laboratory.stride(stride_ms).await?;
         }
-        Err(format!("the cluster did not come to what was awaited within {PATIENCE_MS} ms"))
+        Err(format!("the cluster did not reach the expected state within {PATIENCE_MS} ms"))
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn read(wanted: &Read, keys: &[String], call: &Call, shows_fields: bo
         asks(wanted, keys, get)?;
         let Some(found) = found else { return Ok(()) };
         let is_past = get.revision > 0 && get.revision < call.revision;
-        need(wanted.past || !is_past, || "This goal is about the present revision.".into())?;
+        need(wanted.past || !is_past, || "This goal is about the current revision.".into())?;
         finds(wanted, keys, get, found)?;
         need(!wanted.fields || shows_fields, || {
             "This output does not show revisions; -w fields or -w json does.".into()
@@ -45,7 +45,7 @@ fn asks(wanted: &Read, keys: &[String], get: &RangeRequest) -> Check {
             true => range.contains(prefix.as_bytes()) && is_filtered(get),
             false => covers(&range, prefix),
         };
-        need(is_covered, || format!("The request does not cover all keys below {prefix}."))?;
+        need(is_covered, || format!("The request does not cover all keys under {prefix}."))?;
     }
     need(wanted.serializable.is_none_or(|it| it == get.serializable), || match get.serializable {
         true => "This goal needs a plain read, without --consistency=s.".into(),
@@ -61,7 +61,7 @@ fn finds(wanted: &Read, keys: &[String], get: &RangeRequest, found: &RangeRespon
         match kv(key) {
             Some(kv) => has(wanted, get, kv)?,
             None if is_counted && wanted.value.is_empty() && !wanted.fields && !wanted.past => {}
-            None => return Err(Miss::Request(format!("The answer does not contain {key}."))),
+            None => return Err(Miss::Request(format!("The response does not contain {key}."))),
         }
     }
     if wanted.only {
@@ -73,10 +73,10 @@ fn finds(wanted: &Read, keys: &[String], get: &RangeRequest, found: &RangeRespon
     let is_whole = !found.more && !is_filtered(get) && (!get.count_only || found.count == 0);
     if let Some(key) = &wanted.absent {
         need(kv(key).is_none(), || format!("{key} exists."))?;
-        need(is_whole, || format!("This answer does not tell whether {key} exists."))?;
+        need(is_whole, || format!("This response does not show whether {key} exists."))?;
     }
     if let Some(prefix) = wanted.prefix.as_ref().filter(|_| !wanted.filtered) {
-        need(is_whole, || "The answer does not list all the keys.".into())?;
+        need(is_whole, || "The response does not list all the keys.".into())?;
         let count = found.kvs.iter().filter(|kv| kv.key.starts_with(prefix.as_bytes())).count();
         need(wanted.count.is_none_or(|bounds| bounds.contains(count as i64)), || {
             format!(
@@ -90,7 +90,7 @@ fn finds(wanted: &Read, keys: &[String], get: &RangeRequest, found: &RangeRespon
 
 fn has(wanted: &Read, get: &RangeRequest, kv: &KeyValue) -> Check {
     let key = shown(&kv.key);
-    need(wanted.value.is_empty() || !get.keys_only, || "The answer has no values.".into())?;
+    need(wanted.value.is_empty() || !get.keys_only, || "The response has no values.".into())?;
     need(matches_one(&wanted.value, &kv.value), || {
         format!("This is not the value of {key} that the goal is about.")
     })?;
@@ -120,18 +120,18 @@ pub(super) fn watch(wanted: &Watch, watcher: &Watcher, all: &[&Transcript]) -> C
     }
     if let Some(prefix) = &wanted.prefix {
         let is_covered = covers(&watcher.range, prefix);
-        need(is_covered, || format!("The watch does not cover all keys below {prefix}."))?;
+        need(is_covered, || format!("The watch does not cover all keys under {prefix}."))?;
     }
     need(watcher.is_compacted == wanted.compacted, || match wanted.compacted {
-        true => "This goal needs a watch from a revision that is compacted.".into(),
-        false => "A watch must begin at a revision that the store still has.".into(),
+        true => "This goal needs a watch from a compacted revision.".into(),
+        false => "A watch must start at a revision that the store still has.".into(),
     })?;
     need(watcher.start > 0 || watcher.is_compacted, || {
         "No node has accepted the watch yet.".into()
     })?;
     match wanted.from.map(|bounds| bounds.place(watcher.start)) {
-        Some(Ordering::Less) => need(false, || "The watch begins too early.".into())?,
-        Some(Ordering::Greater) => need(false, || "The watch begins too late.".into())?,
+        Some(Ordering::Less) => need(false, || "The watch starts too early.".into())?,
+        Some(Ordering::Greater) => need(false, || "The watch starts too late.".into())?,
         _ => {}
     }
     if wanted.resumes {
@@ -144,7 +144,7 @@ pub(super) fn watch(wanted: &Watch, watcher: &Watcher, all: &[&Transcript]) -> C
             })
         };
         need(all.iter().flat_map(|it| &it.calls).any(lists), || {
-            "With --rev, the watch must begin directly after the revision of your list.".into()
+            "With --rev, the watch must start right after the revision of your list.".into()
         })?;
     }
     told(wanted, watcher)
@@ -160,15 +160,15 @@ fn told(wanted: &Watch, watcher: &Watcher) -> Check {
         need(events.any(fits), || {
             let kind = if pattern.starts_with("del") { "a deletion" } else { "a write" };
             let key = pattern.split(' ').nth(1).unwrap_or_default().replace('*', "…");
-            format!("The goal still waits for {kind} of {key} in the watch's output.")
+            format!("This goal is still waiting for {kind} of {key} in the watch's output.")
         })?;
     }
     need(!wanted.only || watcher.count == wanted.events.len(), || {
-        format!("This goal needs a watch that tells {}.", counted(wanted.events.len(), "change"))
+        format!("This goal needs a watch that reports {}.", counted(wanted.events.len(), "change"))
     })?;
     let is_told =
         |bounds: crate::condition::Bounds| watcher.progress.is_some_and(|at| bounds.contains(at));
     need(wanted.progress.is_none_or(is_told), || {
-        "The watch has not received the progress notice that the goal needs.".into()
+        "The watch has not received the progress notification that the goal needs.".into()
     })
 }

@@ -27,8 +27,9 @@ fn applications(wanted: Applications, lab: &Lab) -> Check {
                 (_, None) => Ok(()),
                 (_, Some(client)) => {
                     let name = shown(client.name.as_bytes());
-                    let verb = if client.condition == State::Up { "work yet" } else { "run" };
-                    Err(Miss::State(format!("The application {name} does not {verb}.")))
+                    let verb =
+                        if client.condition == State::Up { "working yet" } else { "running" };
+                    Err(Miss::State(format!("The application {name} is not {verb}.")))
                 }
             };
         }
@@ -57,14 +58,14 @@ fn health(least: usize, lab: &Lab) -> Result<(), String> {
         !lab.links.iter().any(|it| it.cut && ways.contains(&(Some(it.from), Some(it.to))))
     };
     if !leader.voters.iter().all(|member| works(member) && is_heard(member)) {
-        return Err("Not every member runs and follows the leader.".to_owned());
+        return Err("Not every member is running and following the leader.".to_owned());
     }
     if leader.voters.len() < least {
         let voters = counted(leader.voters.len(), "voter");
         return Err(format!("The cluster has only {voters}."));
     }
     match up(lab).any(|node| leader.voters.contains(&node.member) && node.refusal.is_some()) {
-        true => Err("A member refuses writes.".to_owned()),
+        true => Err("A member is rejecting writes.".to_owned()),
         false => Ok(()),
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn write(wanted: &Write, call: &Call) -> Check {
         need(matches_one(&wanted.value, &put.value) && !is_excluded, || {
             "This is not the value that the goal needs.".into()
         })?;
-        need(!wanted.lease || put.lease != 0, || "The key belongs to no lease.".into())
+        need(!wanted.lease || put.lease != 0, || "The key is not attached to a lease.".into())
     }))
 }
 
@@ -49,7 +49,7 @@ pub(super) fn delete(patterns: &[String], call: &Call) -> Check {
 pub(super) fn txn(wanted: &Txn, call: &Call) -> Check {
     if call.method != Method::Txn {
         let is_write = call.puts(true).next().is_some();
-        need(!is_write, || "This goal needs a transaction, and not a plain put.".into())?;
+        need(!is_write, || "This goal needs a transaction, not a plain put.".into())?;
         return Err(Miss::Goal);
     }
     if let Some(key) = &wanted.compares {
@@ -65,7 +65,7 @@ pub(super) fn txn(wanted: &Txn, call: &Call) -> Check {
 fn branch(wanted: &Txn, call: &Call, success: bool) -> Check {
     for (key, values) in &wanted.writes {
         let put = call.puts(success).find(|put| put.key == key.as_bytes());
-        let put = put.ok_or_else(|| Miss::Request(format!("It has no put of {key}.")))?;
+        let put = put.ok_or_else(|| Miss::Request(format!("It does not put {key}.")))?;
         need(matches_one(values, &put.value), || {
             format!("{} is not the value that {key} needs.", shown(&put.value))
         })?;
@@ -80,7 +80,7 @@ fn branch(wanted: &Txn, call: &Call, success: bool) -> Check {
     let is_taken = call.succeeded == success;
     need(!call.is_ok() || is_taken != wanted.refused, || match is_taken {
         true => "This goal needs a transaction whose condition no longer holds.".into(),
-        false => "Its conditions do not fit what the store has now.".into(),
+        false => "Its conditions do not match the store's current state.".into(),
     })
 }
 

@@ -59,7 +59,7 @@ fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
             let (mark, word) = (format!("${}", words.len()), step_name(value.clone())?);
             if word.len() > WORD_BYTES_MAX {
                 return Err(format!(
-                    "a shorter word in `for`, of at most {WORD_BYTES_MAX} letters"
+                    "a shorter word in `for`, of at most {WORD_BYTES_MAX} characters"
                 ));
             }
             filled = filled.replace(&json(&mark), &json(&value)).replace(&mark, &word);

@@ -25,11 +25,13 @@ fn check(condition: &Condition) -> Result<(), String> {
     let is_about_call = error.is_some() || took_ms.is_some();
     let is_about_command = node.is_some() || condition.fails || condition.runs || condition.ended;
     if is_about_text && condition.exec.is_none() {
-        return Err("`exec` beside stdout, prints and lines".to_owned());
+        return Err("`exec` together with stdout, prints and lines".to_owned());
     }
     let is_selected = condition.has_request() || condition.exec.is_some() && !is_about_call;
     if (is_about_call || is_about_command) && !is_selected {
-        return Err("`read`, `write` or another request beside node, fails, error and runs".into());
+        return Err(
+            "`read`, `write` or another request together with node, fails, error and runs".into()
+        );
     }
     condition.parts().try_for_each(check)
 }
@@ -37,7 +39,7 @@ fn check(condition: &Condition) -> Result<(), String> {
 fn expand(value: Value) -> Result<Value, String> {
     let Value::Mapping(mut parts) = value else { return Err(EXAMPLE.to_owned()) };
     if parts.is_empty() {
-        return Err("a condition beside the words, for example {say: …, leader: new}".to_owned());
+        return Err("a condition as well as `say`, for example {say: …, leader: new}".to_owned());
     }
     for (name, part) in &mut parts {
         let value = std::mem::take(part);

@@ -29,13 +29,14 @@ use self::options::Options;
 pub use self::script::script;
 use self::text::{Block, Place};
 use crate::lesson::{Entry, Lesson, Step, Text};
+use crate::sketch::Sketch;
 
 /// The maximum size of a lesson. Lessons have only a few pages.
 const LESSON_BYTES_MAX: usize = 256 * 1024;
 const MINUTES_MAX: u64 = 240;
 const FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: one \
-                            sentence`, `---`, each on a line of its own";
-const NAME: &str = "this heading gives no name for links: add a block ```coracle with `#| step: …`";
+                            sentence`, `---`, each on its own line";
+const NAME: &str = "this heading gives no name for links: add a ```coracle block with `#| step: …`";
 
 /// A mistake in a lesson, and its line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +64,7 @@ impl Problem {
 /// Returns all mistakes in the order of their lines.
 pub fn read(markdown: &str) -> Result<Lesson, Vec<Problem>> {
     if markdown.len() > LESSON_BYTES_MAX {
-        let text = format!("a lesson may have {LESSON_BYTES_MAX} bytes; make two of it");
+        let text = format!("a lesson may have at most {LESSON_BYTES_MAX} bytes; split it in two");
         return Err(vec![Problem::new(1, text)]);
     }
     let mut reader = Reader::default();
@@ -127,17 +128,22 @@ impl Reader {
         self.lesson.minutes = minutes.unwrap_or_default();
         let part = options.take_if_there("part", options::text, &mut self.problems);
         self.lesson.part = part.unwrap_or_default();
-        options.end("title, minutes, about, part", &mut self.problems);
+        let takeaways = options.take_if_there("takeaways", task::texts, &mut self.problems);
+        self.lesson.takeaways = takeaways.unwrap_or_default();
+        let sketches = options.take_if_there("sketches", sketches, &mut self.problems);
+        self.lesson.sketches = sketches.unwrap_or_default();
+        options.end("title, minutes, about, part, takeaways, sketches", &mut self.problems);
     }
 
     fn task(&mut self, line: usize, code: &str) {
         let (Some(step), Some((_, has_task))) = (self.lesson.steps.last_mut(), &mut self.step)
         else {
-            let text = "a block `coracle` belongs to a step: put a heading `## …` before it";
+            let text = "a `coracle` block belongs to a step: put a heading `## …` before it";
             return self.problems.push(Problem::new(line, text));
         };
         if std::mem::replace(has_task, true) {
-            let text = "a step has one block `coracle`: put a heading `## …` before the next one";
+            let text =
+                "a step has only one `coracle` block: put a heading `## …` before the next one";
             return self.problems.push(Problem::new(line, text));
         }
         if let Some((id, task)) = task::read(line + 1, code, &mut self.problems) {
@@ -166,14 +172,16 @@ impl Reader {
         let problem = match () {
             () if !has_task && step.id.is_empty() => NAME.to_owned(),
             () if !step.id.is_empty() && earlier.iter().any(|other| other.id == step.id) => {
-                format!("there is another step {}: links need a name for each", step.id)
+                format!("there is another step {}: step names must be unique", step.id)
             }
             () if is_read && step.text.is_empty() && step.after.is_empty() => {
                 "write the text of the step below its heading".to_owned()
             }
             () if is_read => return,
             () if step.text.is_empty() => "ask something between the heading and the block".into(),
-            () if step.after.is_empty() => "say behind the block what the learner has seen".into(),
+            () if step.after.is_empty() => {
+                "after the block, explain what the learner has seen".into()
+            }
             () => return,
         };
         self.problems.push(Problem::new(line, problem));
@@ -184,11 +192,17 @@ impl Reader {
         if !self.has_front_matter {
             self.problems.push(Problem::new(1, FRONT_MATTER));
         } else if self.lesson.steps.is_empty() {
-            self.problems.push(Problem::new(1, "a lesson has a step at least: a heading `## …`"));
+            self.problems
+                .push(Problem::new(1, "a lesson needs at least one step: a heading `## …`"));
         }
         self.problems.sort_by_key(|problem| problem.line);
         if self.problems.is_empty() { Ok(self.lesson) } else { Err(self.problems) }
     }
+}
+
+fn sketches(value: Value) -> Result<Vec<Sketch>, String> {
+    options::typed(Value::Sequence(options::list(value)))
+        .map_err(|error| format!("a list such as [timer, majority, terms]; {error}"))
 }
 
 /// The name in links of a step with this heading: `Why etcd?` becomes `why-etcd`.

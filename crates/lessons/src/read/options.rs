@@ -6,8 +6,8 @@ use yaml_serde::{Mapping, Value};
 use super::Problem;
 
 /// The advice after a frequent error of YAML's parser.
-const QUOTES: &str = "put a text between quotes if it has `: ` or ` #` in it, or begins with one \
-                      of `` ` `` `{` `[` `*` `&` `%` `@` `-`";
+const QUOTES: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` `` \
+                      `{` `[` `*` `&` `%` `@` `-`";
 
 /// The options that were not read yet.
 pub(super) struct Options {
@@ -26,7 +26,7 @@ impl Options {
         let parsed: Result<Option<Mapping>, _> = yaml_serde::from_str(yaml);
         let values = parsed.map_err(|error| {
             let line = error.location().map_or(first_line, |it| first_line + it.line() - 1);
-            Problem::new(line, format!("this is no YAML: {error}; {QUOTES}"))
+            Problem::new(line, format!("this is not valid YAML: {error}; {QUOTES}"))
         })?;
         let name = |(number, line): (usize, &str)| {
             let is_option = !line.starts_with([' ', '-', '#']);
@@ -88,7 +88,7 @@ pub(super) fn text(value: Value) -> Result<String, String> {
     match value {
         Value::String(text) if !text.trim().is_empty() => Ok(text),
         Value::Number(number) => Ok(number.to_string()),
-        _ => Err("a text".to_owned()),
+        _ => Err("a string".to_owned()),
     }
 }
 

@@ -65,7 +65,7 @@ pub fn script(value: Value) -> Result<Vec<Instruction>, String> {
         let times = line.as_mapping_mut().and_then(|parts| parts.remove("times"));
         let times = times.map_or(Some(1), |times| times.as_u64()).unwrap_or(0) as usize;
         if !(1..=TIMES_MAX).contains(&times) {
-            return Err(format!("`times: 10`, up to {TIMES_MAX}, beside `exec`"));
+            return Err(format!("`times: 10`, up to {TIMES_MAX}, together with `exec`"));
         }
         script.extend(std::iter::repeat_n(instruction(line)?, times));
     }
@@ -86,7 +86,7 @@ fn instruction(value: Value) -> Result<Instruction, String> {
     }
     let mut parts = parts.into_iter();
     let (Some((name, value)), None) = (parts.next(), parts.next()) else {
-        return Err("one action in each line of a script: [{crash: 1}, {crash: 2}]".to_owned());
+        return Err("one action per line of a script: [{crash: 1}, {crash: 2}]".to_owned());
     };
     match name.as_str().unwrap_or_default() {
         "run" => match value.as_u64() {

@@ -11,19 +11,21 @@ use super::script::script;
 use super::text::inline;
 use super::{Problem, challenge, exercise, json};
 use crate::condition::Condition;
-use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Stop, Task, Text};
+use crate::lesson::{Discovery, Goal, PICTURES_MAX, Picture, Prediction, Stop, Task, Text};
 use crate::script::{Instruction, runs_on};
 use crate::symbol::{Focus, Symbol};
 
 const MARK: &str = "#|";
 const KNOWN: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, \
-                     solution, mistake, play, expect, challenge, exercise, symbols, focus";
+                     solution, mistake, play, expect, challenge, exercise, discover, symbols, \
+                     focus";
 /// The options that only a step with a goal can have.
 const OF_GOALS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
-const ID: &str = "a name for links, of small letters, digits and hyphens, for example stale-read";
+const ID: &str =
+    "a name for links, of lowercase letters, digits and hyphens, for example stale-read";
 const GOAL: &str = "what is to be reached, in words and as a condition, for example \
-                    {say: Another node leads, leader: new}";
+                    {say: Get a new leader elected, leader: new}";
 const PREDICT: &str = "{question: …, choices: [one, two], right: 2}";
 
 /// Parses a block that begins at `line` of the lesson. Returns the step's name and its task.
@@ -34,7 +36,7 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
             Some(option) => yaml.push_str(option.strip_prefix(' ').unwrap_or(option)),
             None if text.trim().is_empty() => {}
             None => {
-                let text = "every line of a block `coracle` begins with `#| `";
+                let text = "every line of a `coracle` block must start with `#| `";
                 problems.push(Problem::new(line + number, text));
             }
         }
@@ -44,9 +46,21 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
     let id = options.take("step", step_name, problems);
     if options.has("exercise") {
         let exercise = options.take("exercise", exercise::read, problems);
-        let hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
+        let hints = options.take_if_there("hint", texts, problems).unwrap_or_default();
         options.end("step, exercise and hint in an exercise", problems);
         return Some((id.unwrap_or_default(), Task { exercise, hints, ..without_options() }));
+    }
+    if options.has("discover") {
+        let task = Task {
+            discovery: options.take("discover", discovery, problems),
+            predict: options.take_if_there("predict", prediction, problems),
+            hints: options.take_if_there("hint", texts, problems).unwrap_or_default(),
+            // The page's own cluster is hidden, so the cheapest one will do.
+            setup: json(&Setup { nodes: Some(1), ..Setup::default() }),
+            ..Task::default()
+        };
+        options.end("step, discover, predict and hint in a discovery step", problems);
+        return Some((id.unwrap_or_default(), task));
     }
     let setup = options.take_if_there("setup", setup, problems);
     let is_first = setup.is_some() || options.has("do");
@@ -66,7 +80,7 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         task.advice = options.take_if_there("advice", goals, problems).unwrap_or_default();
         task.stuck = options.take_if_there("stuck", goals, problems).unwrap_or_default();
         task.wait = options.take_if_there("wait", conditions, problems).unwrap_or_default();
-        task.hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
+        task.hints = options.take_if_there("hint", texts, problems).unwrap_or_default();
         task.challenge = options.take_if_there("challenge", challenge::read, problems);
         let script = |value| match &task.challenge {
             Some(rules) => challenge::names(rules, value),
@@ -75,8 +89,10 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         task.solution = options.take("solution", script, problems).unwrap_or_default();
         task.mistake = options.take("mistake", script, problems).unwrap_or_default();
         if options.take_if_there("play", Ok, problems).is_some() {
-            problems
-                .push(Problem::new(line, "a step with `play` has no goal: make two steps of it"));
+            problems.push(Problem::new(
+                line,
+                "a step with `play` has no goal: split it into two steps",
+            ));
         }
     } else if let Some(script) = options.take_if_there("play", script, problems) {
         let expected = options.take_if_there("expect", condition, problems).unwrap_or_default();
@@ -95,6 +111,10 @@ pub(super) fn step_name(value: Value) -> Result<String, String> {
     let is_of_name =
         |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
     text(value).ok().filter(|name| name.chars().all(is_of_name)).ok_or_else(|| ID.to_owned())
+}
+
+fn discovery(value: Value) -> Result<Discovery, String> {
+    typed(value).map_err(|_| "`timeouts` or `majorities`".to_owned())
 }
 
 fn incident(value: Value) -> Result<BTreeMap<String, Vec<String>>, String> {
@@ -124,7 +144,8 @@ fn symbols(value: Value) -> Result<Vec<Symbol>, String> {
 }
 
 fn focus(value: Value) -> Result<Focus, String> {
-    typed(value).map_err(|error| format!("{{nodes: [1, 2], part: logs}}, or one of both; {error}"))
+    typed(value)
+        .map_err(|error| format!("{{nodes: [1, 2], part: logs}}, or just one of the two; {error}"))
 }
 
 /// Parses a script without commands that run until they are interrupted.
@@ -135,7 +156,7 @@ fn scene(value: Value) -> Result<Vec<Instruction>, String> {
         instruction => matches!(instruction, Instruction::Stop(_)),
     };
     match script.iter().any(is_endless) {
-        true => Err("commands that end by themselves, not `watch` or `lock`".to_owned()),
+        true => Err("commands that exit on their own, not `watch` or `lock`".to_owned()),
         false => Ok(script),
     }
 }
@@ -220,7 +241,7 @@ pub(super) fn formatted(value: Value) -> Result<Vec<Text>, String> {
     inline(&text(value)?)
 }
 
-fn hints(value: Value) -> Result<Vec<Vec<Text>>, String> {
+pub(super) fn texts(value: Value) -> Result<Vec<Vec<Text>>, String> {
     list(value).into_iter().map(formatted).collect()
 }
 
@@ -242,7 +263,7 @@ fn prediction(value: Value) -> Result<Prediction, String> {
     let Value::Mapping(mut parts) = value else { return Err(PREDICT.to_owned()) };
     let mut part = |name| parts.remove(name).ok_or_else(|| PREDICT.to_owned());
     let question = formatted(part("question")?)?;
-    let choices: Vec<Vec<Text>> = hints(part("choices")?)?;
+    let choices: Vec<Vec<Text>> = texts(part("choices")?)?;
     let right = part("right")?.as_u64().unwrap_or(0) as usize;
     if choices.len() < 2 || !(1..=choices.len()).contains(&right) || !parts.is_empty() {
         return Err(format!("{PREDICT}; `right` is the number of a choice, from 1"));

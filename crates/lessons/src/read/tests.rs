@@ -108,8 +108,8 @@ fn every_mistake_has_its_line_and_a_correction() {
     assert!(wrong[0].starts_with("21: `goal` takes"), "{wrong:?}");
 
     let wrong = problems(|it| it.replace("hint: Look", "hint: `get`: look"));
-    assert!(wrong[0].starts_with("23: this is no YAML"), "{wrong:?}");
-    assert!(wrong[0].contains("put a text between quotes"), "{wrong:?}");
+    assert!(wrong[0].starts_with("23: this is not valid YAML"), "{wrong:?}");
+    assert!(wrong[0].contains("quote a string"), "{wrong:?}");
 
     let wrong = problems(|it| it.replace("https://etcd.io", "javascript:alert(1)"));
     assert_eq!(
@@ -127,7 +127,7 @@ fn missing_parts_of_a_lesson_are_reported() {
     let wrong = read("Hello.").unwrap_err();
     assert!(wrong[0].text.starts_with("a lesson begins with `---`"), "{wrong:?}");
     let wrong = problems(|it| it.replace("There are no folders.", ""));
-    assert_eq!(wrong, ["8: say behind the block what the learner has seen"]);
+    assert_eq!(wrong, ["8: after the block, explain what the learner has seen"]);
     let wrong = problems(|it| it.replace("minutes: 5", "minutes: five"));
     assert_eq!(wrong, ["3: `minutes` takes a number from 1 to 240, for example 10"]);
     let wrong = problems(|it| it + "\n## Flat keys\nText.\n## ?\nText.\n## Empty\n");
@@ -178,4 +178,28 @@ fn an_exercise_needs_its_code_and_faults_that_fit_its_checker() {
     assert!(with("checker: lock", "checker: mutex").contains("`registration`"));
     assert!(with("step: lock", "step: lock\n#| setup: {}").contains("no option `setup`"));
     assert!(with("#| exercise", "#| #").contains("needs the option `exercise"));
+}
+
+#[test]
+fn takeaways_and_their_sketches_are_optional() {
+    assert!(read(LESSON).unwrap().takeaways.is_empty());
+    let with = |lines: &str| read(&LESSON.replacen("minutes:", &format!("{lines}\nminutes:"), 1));
+    let lesson = with("takeaways: [Keys are *flat*., Ranges.]\nsketches: [keys]").unwrap();
+    let texts: Vec<_> = lesson.takeaways.iter().map(|it| plain(it)).collect();
+    assert_eq!(texts, ["Keys are flat.", "Ranges."]);
+    assert_eq!(lesson.sketches, [crate::sketch::Sketch::Keys]);
+    assert!(with("sketches: [cat]").unwrap_err()[0].text.contains("`timer`, `majority`"));
+}
+
+#[test]
+fn a_discovery_step_has_no_goals_of_its_own() {
+    let with = |options: &str| {
+        let block = format!("```coracle\n#| step: s\n{options}\n```");
+        read(&format!("---\ntitle: T\nminutes: 1\nabout: A.\n---\n## Q?\nDo.\n{block}\nDone.\n"))
+    };
+    let task = with("#| discover: timeouts").unwrap().steps.remove(0).task;
+    assert_eq!((task.discovery, task.counts()), (Some(crate::lesson::Discovery::Timeouts), false));
+    assert!(with("#| discover: luck").unwrap_err()[0].text.contains("`timeouts` or `majorities`"));
+    let with_goal = with("#| discover: timeouts\n#| goal: {say: A., up: 3}").unwrap_err();
+    assert!(with_goal[0].text.contains("there is no option `goal`"));
 }

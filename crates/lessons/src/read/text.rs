@@ -13,10 +13,10 @@ use crate::script::{Command, Instruction, NODES};
 const DEPTH_MAX: usize = 24;
 const ACTION: &str = "a label and an action, for example `Crash the leader: {crash: leader}`";
 const LINKS: &str = "a link leads to https://…, or within the page: #lesson=NAME&step=NAME";
-const IMAGES: &str = "the address of an image is https://…, a path beside the lesson such as \
+const IMAGES: &str = "the address of an image is https://…, a path relative to the lesson such as \
                       images/log.png, or data:image/png;base64,…";
 const DESCRIPTION: &str =
-    "an image needs a text for readers who cannot see it: ![what it shows](…)";
+    "an image needs alt text for readers who cannot see it: ![what it shows](…)";
 
 /// A part of a lesson at the top level.
 pub(super) enum Block {
@@ -146,7 +146,7 @@ impl Builder<'_> {
             HeadingLevel::H4 => Kind::Element("h5"),
             _ => {
                 let text = "headings are `## …` for a step, `### …` and `#### …` in its text; the \
-                            lesson's own title stands in the front matter";
+                            lesson's own title goes in the front matter";
                 self.problem(line, text);
                 Kind::Element("h5")
             }
@@ -250,7 +250,7 @@ impl Builder<'_> {
     /// Parses a block of command lines, one per line. The lines after `txn` are its input.
     fn commands(&mut self, code: &str, node: Option<&str>, line: usize) {
         if let Some(name) = node.filter(|name| !is_node(name)) {
-            return self.problem(line, &format!("{name} is no node; nodes are {}", nodes()));
+            return self.problem(line, &format!("{name} is not a node; nodes are {}", nodes()));
         }
         let mut commands: Vec<Command> = Vec::new();
         for text in code.lines() {

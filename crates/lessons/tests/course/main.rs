@@ -8,6 +8,7 @@
 mod answers;
 mod bench;
 mod decide;
+mod discover;
 mod homework;
 mod incidents;
 mod recordings;

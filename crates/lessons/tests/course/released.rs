@@ -184,6 +184,10 @@ fn played(task: &Task) -> Task {
     let mut task = Task { hints: Vec::new(), predict: None, ..task.clone() };
     let sentences = task.goals.iter_mut().chain(&mut task.advice).chain(&mut task.stuck);
     sentences.for_each(|goal| goal.say.clear());
+    if let Some(challenge) = &mut task.challenge {
+        challenge.rule_on.clear();
+        challenge.moves.iter_mut().for_each(|it| it.say.clear());
+    }
     task
 }
 
@@ -201,8 +205,11 @@ fn lesson_files_are_read_and_solved_without_edits() {
             let today = today.map_or(&[][..], |(_, lesson)| &lesson.steps);
             let mut has_story_changed = false;
             for (index, step) in lesson.steps.iter().enumerate() {
-                let has_changed =
-                    today.get(index).is_none_or(|it| played(&it.task) != played(&step.task));
+                // A story's stops build on each other, so they must also keep their places.
+                let same = today.iter().enumerate().find(|(place, it)| {
+                    it.id == step.id && (step.task.stop.is_none() || *place == index)
+                });
+                let has_changed = same.is_none_or(|(_, it)| played(&it.task) != played(&step.task));
                 has_story_changed |= has_changed;
                 let bench = Bench::new();
                 let mut found = Vec::new();
