@@ -183,6 +183,12 @@ const start = async () => {
   });
   const [script, module] = await Promise.all([prepared, program("coracle.wasm")]);
   if (window.engine.worker) startConductor(window.engine.worker, script, module);
+  // Starts another worker with this program (web/src/dom/jobs.rs).
+  window.startWorker = (name) => {
+    const worker = new Worker(script, { type: "module", name });
+    worker.postMessage({ module });
+    return worker;
+  };
   const { default: init } = await glue;
   await parsed;
   await init({ module_or_path: module });

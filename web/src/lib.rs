@@ -37,3 +37,5 @@ mod shapes;
 pub mod state;
 mod tags;
 pub mod words;
+
+pub use classroom::discover::work;

@@ -7,6 +7,7 @@
 //! | [`connection`] | the connection to one of them |
 //! | [`storage`] | where the disks are stored, and which tab may use them |
 //! | [`node`] | a node's worker, which runs [`coracle_lab::node::NodeProcess`] |
+//! | [`jobs`] | a worker that computes for the page |
 //! | [`opfs`] | a disk in the browser's file system |
 //! | [`wire`] | the messages between the conductor's worker and a node's |
 //! | [`scope`] | JavaScript's functions for all workers |
@@ -19,6 +20,7 @@
 
 mod conductor;
 mod connection;
+mod jobs;
 mod node;
 mod opfs;
 mod processes;
@@ -33,13 +35,16 @@ pub const CONDUCTOR: &str = "conductor";
 pub const CONDUCTOR_IN_MEMORY: &str = "conductor-in-memory";
 /// The same for a page that opens with a lesson, which starts a cluster of its own.
 pub const CONDUCTOR_FOR_LESSON: &str = "conductor-for-lesson";
+/// The name of a worker that runs the page's jobs.
+pub const JOBS: &str = "jobs";
 
-/// The start of every worker.
-pub fn main() {
+/// The start of every worker. `work` runs one of the page's jobs.
+pub fn main(work: fn(&str) -> String) {
     match scope::worker().name().as_str() {
         CONDUCTOR => conductor::main(StorageKind::Browser, false),
         CONDUCTOR_IN_MEMORY => conductor::main(StorageKind::Memory, false),
         CONDUCTOR_FOR_LESSON => conductor::main(StorageKind::Memory, true),
+        JOBS => jobs::main(work),
         _ => node::main(),
     }
 }

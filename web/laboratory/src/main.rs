@@ -5,7 +5,7 @@
 fn main() {
     #[cfg(any(target_arch = "wasm32", clippy))]
     if web_sys::window().is_none() {
-        return coracle_worker::main();
+        return coracle_worker::main(coracle_web::work);
     }
     coracle_web::app::start();
 }

@@ -170,9 +170,9 @@ struct ExecResult {
 }
 
 async fn exec(engine: Engine, line: JsValue, options: JsValue) -> Reply {
-    let line = line.as_string().ok_or(
-        "exec takes a command line of etcdctl's, for example exec(\"put a 1\", {node: 1})",
-    )?;
+    let line = line
+        .as_string()
+        .ok_or("exec takes an etcdctl command line, for example exec(\"put a 1\", {node: 1})")?;
     let options: ExecOptions = self::options(options).map_err(|error| {
         format!("exec's options are {{node: 1 to 9, input: \"standard input\", lines: 3}}: {error}")
     })?;
@@ -198,7 +198,7 @@ async fn text(engine: Engine, make: impl FnOnce(u64) -> Request) -> Reply {
 }
 
 async fn load(engine: Engine, experiment: JsValue) -> Reply {
-    let experiment = experiment.as_string().ok_or("load takes the text that save gave")?;
+    let experiment = experiment.as_string().ok_or("load takes the string that save returned")?;
     match engine.ask(|id| Request::Load { id, experiment }).await? {
         Answer::OtherCourse(course) => Ok(course.to_string().into()),
         _ => Ok(JsValue::UNDEFINED),

@@ -14,7 +14,7 @@ pub(super) fn to_js(value: &impl Serialize) -> Result<JsValue, String> {
 /// Converts a JavaScript value without functions. `undefined` becomes `null`.
 pub(super) fn read(value: JsValue) -> Result<Value, String> {
     let value = serde_wasm_bindgen::from_value(value);
-    value.map_err(|error| format!("this is no plain data: {error}"))
+    value.map_err(|error| format!("this is not plain data: {error}"))
 }
 
 /// Converts an object of options. Missing and `undefined` options get their defaults.
@@ -26,7 +26,7 @@ pub(super) fn options<T: Default + for<'de> Deserialize<'de>>(value: JsValue) ->
             // serde-wasm-bindgen ignores unknown properties of a struct; serde_json reports them.
             serde_json::from_value(Value::Object(given)).map_err(|error| error.to_string())
         }
-        other => Err(format!("{other} is no object")),
+        other => Err(format!("{other} is not an object")),
     }
 }
 

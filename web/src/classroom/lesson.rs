@@ -1,23 +1,24 @@
 //! An open lesson: the question of a step, the prediction, the goals, the hints, and the
 //! explanation.
 
-use coracle_lessons::lesson::{Prediction, Text};
+use coracle_lessons::lesson::Text;
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::buttons::{Buttons, Props as ButtonsProps};
 use super::check::CHECK;
 use super::director::Phase;
+use super::ending::END;
 use super::goals::goals;
 use super::incident::Variant;
 use super::load::{is_foreign, link};
-use super::moves;
 use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
 use super::reading::use_note_of_end;
 use super::state::{Cluster, Open};
 use super::terms::Terms;
 use super::text::{explained, texts};
 use super::verbs::{COMPARED, HEADING, PANE};
+use super::{moves, prediction};
 use crate::components::clients::Clients;
 use crate::components::icon::{Icon, icon};
 use crate::components::stage::SymbolKey;
@@ -76,9 +77,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 <p class="lesson-links">{ check_link(open) }<Variant /></p>
                 { intro }
                 <div class="lesson-text">{ question_text }</div>
-                if let Some(question) = &open.task().predict {
-                    { prediction(&visitor, open, question) }
-                }
+                if !is_done { { prediction::question(&visitor, open) } }
                 <div class="lesson-text">{ experiment_text }</div>
                 if is_shown { { moves::buttons(&visitor, open) } }
                 // Lessons that choose no pictures may refer to this list.
@@ -123,14 +122,11 @@ fn after(visitor: &Visitor, open: &Open, terms: &Terms) -> Html {
     if !open.has_goals() {
         return html! { <div class="lesson-text">{ text }</div> };
     }
-    let predicted = open.task().predict.as_ref().zip(open.choice);
     html! {
         <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
             <h3>{ words::SEEN }</h3>
+            { prediction::outcome(open) }
             { no_credit(visitor, open) }
-            if let Some((question, choice)) = predicted {
-                <p class="verdict-of">{ words::predicted(choice == question.right) }</p>
-            }
             { text }
         </div>
     }
@@ -153,7 +149,7 @@ fn no_credit(visitor: &Visitor, open: &Open) -> Html {
     }
 }
 
-fn state(open: &Open) -> &'static str {
+pub(super) fn state(open: &Open) -> &'static str {
     match open.cluster {
         Cluster::Ready if open.direction.phase == Phase::Moving => "moving",
         Cluster::Preparing => "preparing",
@@ -174,38 +170,6 @@ pub(super) fn cluster(visitor: &Visitor, open: &Open) -> Html {
     let onclick = Callback::from(move |_| visitor.begin_step(step, None));
     html! {
         <p role="alert">{ text }{ " " }<button {onclick}>{ words::AGAIN }</button></p>
-    }
-}
-
-/// The question before the experiment; its answer is shown when the goals are reached.
-fn prediction(visitor: &Visitor, open: &Open, question: &Prediction) -> Html {
-    let is_over = open.is_done();
-    let choice = |(number, text): (usize, &Vec<_>)| {
-        let visitor = visitor.clone();
-        let onchange = Callback::from(move |_| visitor.predict(number));
-        let is_right = is_over && number == question.right;
-        let is_wrong = is_over && !is_right && open.choice == Some(number);
-        let mut class = classes!("choice");
-        class.extend(is_right.then_some("is-right"));
-        class.extend(is_wrong.then_some("is-wrong"));
-        html! {
-            <label {class}>
-                <input type="radio" name="prediction" checked={open.choice == Some(number)}
-                    disabled={is_over} {onchange} data-testid="choice" />
-                <span>
-                    { texts(text, open) }
-                    if is_right { <b>{ words::RIGHT }</b> }
-                </span>
-            </label>
-        }
-    };
-    html! {
-        <fieldset class="prediction">
-            <legend>
-                <span class="label">{ words::PREDICT }</span>{ texts(&question.question, open) }
-            </legend>
-            { for question.choices.iter().enumerate().map(choice) }
-        </fieldset>
     }
 }
 
@@ -258,21 +222,22 @@ pub(super) struct EndProps {
 }
 
 /// The buttons below a step: the step before, the same one again, a hint, and the next step or the
-/// list of lessons.
+/// lesson's ending.
 #[component]
 pub(super) fn End(props: &EndProps) -> Html {
     let visitor = use_visitor();
     let EndProps { ref open, is_done, ref children } = *props;
     let has_acted = use_slice((), |state, ()| state.actions > 0);
     let go = |step: usize| {
-        let address = open.lesson.steps.get(step).map(|step| link(&open.name, &step.id));
-        Callback::from(move |_| dom::address::go(address.as_deref().unwrap_or("course")))
+        let address = link(&open.name, open.lesson.steps.get(step).map_or(END, |step| &step.id));
+        Callback::from(move |_| dom::address::go(&address))
     };
     let again = {
         let (visitor, step) = (visitor.clone(), open.step);
         Callback::from(move |_| visitor.begin_step(step, None))
     };
-    let is_over = is_done || !open.task().counts();
+    let is_over = is_done || !open.task().counts() && open.task().discovery.is_none();
+    let has_cluster = open.task().exercise.is_none() && open.task().discovery.is_none();
     let hint = Callback::from(move |_| visitor.hint());
     let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
@@ -290,7 +255,7 @@ pub(super) fn End(props: &EndProps) -> Html {
                     <span>{ if open.hints < hints { words::HINT } else { words::SOLUTION } }</span>
                 </button>
             }
-            if (open.step > 0 || has_acted) && open.task().exercise.is_none() {
+            if (open.step > 0 || has_acted) && has_cluster {
                 <button class="quiet again" onclick={again} data-testid="again"
                     title={words::AGAIN}>
                     { icon(Icon::Again) }<span>{ words::RESET }</span>
@@ -302,8 +267,7 @@ pub(super) fn End(props: &EndProps) -> Html {
                     onclick={move |_| dom::address::open(&address)} data-testid="to-homework">
                     { crate::words::homework::BACK }
                 </button>
-            // A lesson in a frame belongs to a course with its own list of lessons.
-            } else if !(is_last && dom::is_embedded()) {
+            } else {
                 <button class={classes!("next", is_over.then_some("primary"))}
                     onclick={go(open.step + 1)} data-testid="next">
                     <span>{ if is_last { words::FINISH } else { words::NEXT } }</span>

@@ -16,6 +16,9 @@
 //! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
 //! | [`incident`] | steps whose cause is hidden |
 //! | [`exercise`] | steps in which the learner writes code |
+//! | [`discover`] | steps in which the learner varies a parameter |
+//! | [`prediction`], [`predictions`] | a step's prediction and its outcome; the stored choices |
+//! | [`ending`], [`sketches`] | the end of a lesson, and the drawings of its takeaways |
 //! | [`tour`] | the tour on the front page |
 //! | [`course`] | the list of lessons, and the view for teachers |
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
@@ -29,9 +32,11 @@ mod bench;
 mod buttons;
 mod check;
 mod comparison;
-mod course;
+pub(crate) mod course;
 pub(crate) mod crumbs;
 pub(crate) mod director;
+pub(crate) mod discover;
+mod ending;
 mod exercise;
 pub(crate) mod goals;
 pub(crate) mod homework;
@@ -41,10 +46,13 @@ mod lesson;
 pub(crate) mod load;
 pub(crate) mod moves;
 mod pane;
+mod prediction;
+mod predictions;
 mod reading;
 pub(crate) mod record;
 mod report;
 mod server;
+mod sketches;
 pub(crate) mod state;
 pub(crate) mod stops;
 mod story;
@@ -90,6 +98,10 @@ pub(crate) fn Classroom() -> Html {
         View::Lesson(open) if open.task().exercise.is_some() => {
             html! { <exercise::ExerciseStep key={attempt} open={(**open).clone()} /> }
         }
+        View::Lesson(open) if open.task().discovery.is_some() => {
+            html! { <discover::DiscoveryStep key={attempt} open={(**open).clone()} /> }
+        }
+        View::Ending(open) => html! { <ending::Ending open={(**open).clone()} /> },
         View::Lesson(open) => {
             // Undoing a move is a new attempt, in which its button keeps the focus.
             let key =

@@ -37,6 +37,8 @@ pub(crate) enum View {
     /// A lesson is being loaded.
     Loading,
     Lesson(Box<Open>),
+    /// The summary after the last step of a lesson.
+    Ending(Box<Open>),
     /// The results of "Check this lesson".
     Check(Box<Check>),
     /// A lesson cannot be shown. Contains the reasons.
@@ -207,10 +209,13 @@ impl Classroom {
 
     /// The classes that make room for it in the page's layout.
     pub(crate) fn layout(&self) -> &'static [&'static str] {
+        const WIDE_STEP: &[&str] = &["has-classroom", "has-lesson", "has-wide-step"];
         match self.view {
             _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
             _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
             View::Closed => &[],
+            View::Ending(_) => WIDE_STEP,
+            _ if self.is_discovery() => WIDE_STEP,
             View::Tour => &["has-classroom", "has-tour"],
             View::Course | View::Teach => &["has-classroom", "has-course"],
             View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
@@ -259,7 +264,7 @@ impl Classroom {
 
     /// Whether the view fills the window, and the cluster runs unseen.
     pub(crate) fn hides_cluster(&self) -> bool {
-        matches!(self.view, View::Course | View::Teach)
+        matches!(self.view, View::Course | View::Teach | View::Ending(_)) || self.is_discovery()
     }
 
     pub(crate) fn is_story(&self) -> bool {
@@ -268,6 +273,10 @@ impl Classroom {
 
     pub(crate) fn is_exercise(&self) -> bool {
         self.lesson().is_some_and(|open| open.task().exercise.is_some())
+    }
+
+    pub(crate) fn is_discovery(&self) -> bool {
+        self.lesson().is_some_and(|open| open.task().discovery.is_some())
     }
 
     /// Whether a story or a challenge is open.
@@ -291,6 +300,14 @@ impl Classroom {
 
     pub(crate) fn is_preparing(&self) -> bool {
         self.lesson().is_some_and(|open| open.cluster == Cluster::Preparing)
+    }
+
+    /// The lesson whose step or ending is shown.
+    pub(crate) fn lesson_or_ending(&self) -> Option<&Open> {
+        match &self.view {
+            View::Lesson(open) | View::Ending(open) => Some(open),
+            _ => None,
+        }
     }
 
     pub(crate) fn lesson(&self) -> Option<&Open> {
@@ -341,7 +358,22 @@ impl Open {
     /// The name of the step in the list of finished steps. For a lesson of another site, it
     /// contains the address.
     pub(crate) fn place(&self) -> String {
-        format!("{}/{}", self.name, self.step().id)
+        self.place_of(self.step())
+    }
+
+    pub(crate) fn place_of(&self, step: &Step) -> String {
+        format!("{}/{}", self.name, step.id)
+    }
+
+    /// For each step that counts, whether it is among the `done` ones.
+    pub(crate) fn solved(&self, done: &[Solved]) -> Vec<bool> {
+        let counted = self.lesson.steps.iter().filter(|step| step.task.counts());
+        counted.map(|step| self.has_solved(step, done)).collect()
+    }
+
+    pub(crate) fn has_solved(&self, step: &Step, done: &[Solved]) -> bool {
+        let place = self.place_of(step);
+        done.iter().any(|solved| solved.place == place)
     }
 
     /// Whether the goals are reached. A step without goals is never done.

@@ -3,8 +3,9 @@
 use yew::prelude::*;
 
 use super::director::Phase;
+use super::ending::END;
 use super::lesson::{Props, check_link, cluster};
-use super::load::is_foreign;
+use super::load::{is_foreign, link};
 use super::reading::use_note_of_end;
 use super::state::{Cluster, Open};
 use super::stops::go_to;
@@ -76,14 +77,25 @@ pub(super) fn Story(props: &Props) -> Html {
                 <button data-testid="back" disabled={number == 1} onclick={turn(false)}>
                     { icon(Icon::Back) }{ classroom::BACK }
                 </button>
-                <button class="primary" data-testid="next" disabled={number == count}
-                    onclick={turn(true)}>{ classroom::NEXT }{ icon(Icon::Forward) }</button>
+                { next(open, turn(true)) }
             </nav>
             <div class="story-stops">
                 { progress::bar(open.step, count) }{ list_of_stops(open) }
             </div>
         </article>
     }
+}
+
+/// The button that leads to the next stop, or from the last one to the lesson's ending.
+fn next(open: &Open, turn: Callback<MouseEvent>) -> Html {
+    let ending = link(&open.name, END);
+    let (label, sign, onclick) = match open.step + 1 == open.lesson.steps.len() {
+        true => {
+            (classroom::FINISH, Icon::Check, Callback::from(move |_| dom::address::go(&ending)))
+        }
+        false => (classroom::NEXT, Icon::Forward, turn),
+    };
+    html! { <button class="primary" data-testid="next" {onclick}>{ label }{ icon(sign) }</button> }
 }
 
 fn list_of_stops(open: &Open) -> Html {

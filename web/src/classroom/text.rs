@@ -8,6 +8,7 @@ use super::buttons::Buttons;
 use super::load;
 use super::state::Open;
 use super::terms::Terms;
+use crate::components::node::term_class;
 use crate::words::teachers as words;
 
 /// Converts formatted text. Names of nodes in braces are replaced by their numbers.
@@ -31,6 +32,12 @@ fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
             (text, None) => text.into(),
         },
         Text::Element(name, children) => {
+            if let ("strong", [Text::Plain(words)]) = (name.as_str(), children.as_slice())
+                && let Some(Ok(term)) = words.strip_prefix("Term ").map(str::parse)
+            {
+                let class = classes!("term-name", term_class(term, true));
+                return html! { <strong {class}>{ words }</strong> };
+            }
             let known = ELEMENTS.iter().find(|known| *known == name).copied().unwrap_or("span");
             let is_empty = children.is_empty();
             let terms = terms.filter(|_| !matches!(known, "code" | "pre"));

@@ -10,12 +10,13 @@ use coracle_lessons::script::Instruction;
 use yew::platform::spawn_local;
 
 use super::check::CHECK;
+use super::ending::END;
 use super::laboratory::StepCluster;
 use super::load::{self, Place};
 use super::record::{self, Solved};
 use super::state::{Change, Open, View};
 use super::typed::typed;
-use super::{homework, incident};
+use super::{homework, incident, predictions};
 use crate::dom;
 use crate::hooks::Visitor;
 use crate::state::held::Hold;
@@ -93,7 +94,7 @@ impl Visitor {
                 }
             }
             Place::Lesson { name, step } => {
-                let open = self.store.read().classroom.lesson().cloned();
+                let open = self.store.read().classroom.lesson_or_ending().cloned();
                 match open.filter(|open| open.name == name) {
                     Some(open) => self.show(open.name, open.lesson, &step),
                     None => self.fetch_lesson(name, Some(step)),
@@ -104,15 +105,19 @@ impl Visitor {
 
     /// Replaces the cluster of a lesson, which may be broken on purpose, with a new one.
     pub(super) fn leave_lesson(&self) {
-        if !matches!(self.store.read().classroom.view, View::Lesson(_) | View::Check(_)) {
-            return;
+        let view = self.store.read().classroom.view.clone();
+        if matches!(view, View::Lesson(_) | View::Ending(_) | View::Check(_)) {
+            self.replace_cluster(Speed::Rate(1.0));
         }
+    }
+
+    fn replace_cluster(&self, speed: Speed) {
         self.change(Change::Left);
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::ClearRuns);
         let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
         self.engine().send(Request::Start { settings });
-        self.speed(Speed::Rate(1.0));
+        self.speed(speed);
     }
 
     /// Returns to the visitor's own cluster, which the lesson has not changed.
@@ -187,6 +192,9 @@ impl Visitor {
         if step == CHECK {
             return self.check_lesson(name, lesson);
         }
+        if step == END {
+            return self.end_lesson(name, lesson);
+        }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
         if self.open().is_none_or(|open| open.name != name) {
             // A recorded stop starts no cluster, which would end a scenario of the laboratory.
@@ -214,6 +222,18 @@ impl Visitor {
                 true,
             );
         }
+    }
+
+    fn end_lesson(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
+        self.change(Change::Borrowed);
+        self.replace_cluster(Speed::Paused);
+        self.engine().end_replay();
+        if !dom::is_embedded() {
+            self.fetch_course();
+        }
+        let last = lesson.steps.len() - 1;
+        self.change(Change::View(View::Ending(Open::new(name, lesson, last).into())));
+        dom::after_rendering(|| dom::focus(HEADING));
     }
 
     /// Begins a step with a new cluster. With the `run` of a link, continues from its end.
@@ -266,8 +286,8 @@ impl Visitor {
                 let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
                 visitor.dispatch(Msg::ForgetRuns(prepared.count()));
             }
-            // An exercise does not show this cluster, and its search needs the processor.
-            let is_paused = is_linked || task.exercise.is_some();
+            // Exercises and discovery steps hide this cluster, and need the CPU for their own.
+            let is_paused = is_linked || task.exercise.is_some() || task.discovery.is_some();
             visitor.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
             visitor.dispatch(Msg::Found(found));
             visitor.change(Change::Prepared { attempt, result });
@@ -307,6 +327,7 @@ impl Visitor {
         let open = self.store.read().classroom.lesson().cloned();
         if let Some(open) = open.filter(Open::is_done) {
             self.note_homework(&open, None);
+            predictions::note(&open);
             if open.earns_credit() {
                 self.credit(&open);
             }
@@ -318,6 +339,7 @@ impl Visitor {
     pub(super) fn credit(&self, open: &Open) {
         let (visitor, place) = (self.clone(), open.place());
         self.keep(vec![Solved::new(&place, "")]);
+        predictions::note(open);
         dom::tell_frame(&open.name, &open.step().id);
         let open = open.clone();
         spawn_local(async move {

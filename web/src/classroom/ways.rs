@@ -8,7 +8,7 @@ use crate::words::classroom as words;
 
 /// What a visitor can do here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub enum Way {
     Learn,
     Experiment,
     Teach,
@@ -18,7 +18,13 @@ pub(crate) enum Way {
 #[component]
 pub(crate) fn Ways() -> Html {
     let current = use_slice((), |state, ()| state.classroom.way());
-    let way = |way: Way, href: &'static str, (name, hint): (&'static str, &'static str)| {
+    ways("", current)
+}
+
+/// `site` is the address of the front page, or empty on that page itself.
+pub fn ways(site: &str, current: Option<Way>) -> Html {
+    let way = |way: Way, fragment: &str, (name, hint): (&'static str, &'static str)| {
+        let href = format!("{site}{fragment}");
         let is_current = (Some(way) == current).then_some("page");
         html! { <a {href} title={hint} aria-current={is_current}>{ name }</a> }
     };

@@ -20,8 +20,9 @@ pub(crate) fn Header() -> Html {
     let visitor = use_visitor();
     let (is_laboratory, is_compact) =
         use_slice((), |state, ()| (state.is_laboratory(), state.is_compact()));
-    let is_lesson =
-        use_slice((), |state, ()| matches!(state.classroom.view, View::Lesson(_) | View::Loading));
+    let is_lesson = use_slice((), |state, ()| {
+        matches!(state.classroom.view, View::Lesson(_) | View::Ending(_) | View::Loading)
+    });
     let can_switch = use_slice((), |state, ()| state.offers_laboratory());
     let unsaved = use_slice((), |state, ()| unsaved(state));
     let theme = use_slice((), |state, ()| state.theme);

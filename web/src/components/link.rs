@@ -64,7 +64,8 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         });
     let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
     let quality = quality.filter(|_| condition == "whole");
-    let label = panels::link_label(a, b, there, back, quality.as_deref());
+    let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let label = panels::link_label(&ends, there, back, quality.as_deref());
     html! {
         <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}
             data-testid={format!("link-{a}-{b}")} data-condition={condition} {onkeydown}>

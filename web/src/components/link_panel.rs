@@ -18,6 +18,7 @@ pub fn LinkPanel(props: &Props) -> Html {
     let visitor = use_visitor();
     let Props { a, b } = *props;
     let (there, back) = use_slice((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
+    let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
     let is_live = use_slice((), |state, ()| state.live.is_some());
     let button = |id: &'static str, label: String, name: String, action: Action| {
         html! {
@@ -45,7 +46,7 @@ pub fn LinkPanel(props: &Props) -> Html {
     let is_changed = there.cut || back.cut || there.own.is_some() || back.own.is_some();
     html! {
         <div class="options" data-testid="link-panel">
-            <h2 class="options-heading">{ panels::link(a, b) }</h2>
+            <h2 class="options-heading">{ panels::link(&ends) }</h2>
             if is_live {
                 <p class="options-note">{ live::about_relay(there) }</p>
             } else if is_changed {

@@ -188,8 +188,8 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let is_leader = role == Role::Leader;
     let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_leader;
     let value = face.value();
-    let mut spoken = texts.spoken(node, value.as_deref(), face.geometry.labels);
-    spoken.extend(face.live.iter().map(|label| format!(", {}", label.name)));
+    let name = face.live.as_ref().map(|label| label.name.as_str());
+    let spoken = texts.spoken(node, name, value.as_deref(), face.geometry.labels);
     let badge = match &face.live {
         Some(label) if label.is_unknown => sign(QUESTION, radius),
         Some(label) if label.has_warning && view.condition == Condition::Up => sign(ALERT, radius),

@@ -32,7 +32,13 @@ pub(super) struct Texts {
 impl Texts {
     /// The node's name for screen readers. It has the order of the picture, so that people can
     /// select the node by voice.
-    pub(super) fn spoken(&self, node: NodeNumber, value: Option<&str>, labels: Labels) -> String {
+    pub(super) fn spoken(
+        &self,
+        node: NodeNumber,
+        member: Option<&str>,
+        value: Option<&str>,
+        labels: Labels,
+    ) -> String {
         let name = self.name.as_ref();
         let term = self.term.as_ref();
         let note = self.note.as_ref().map(|note| &note.text);
@@ -42,7 +48,8 @@ impl Texts {
             Labels::Full | Labels::None => [name, term, note],
         };
         let parts = value.into_iter().chain(parts.into_iter().flatten().map(String::as_str));
-        parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
+        let first = member.map_or_else(|| words::node_first(node), |it| format!("{it}, {node}"));
+        parts.fold(first, |label, part| format!("{label} {part}"))
     }
 
     /// Whether a brief label has the note in place of the term.

@@ -35,8 +35,12 @@ impl Progress {
 
 /// A bar with one part for each step. A text beside it must say the same.
 pub(crate) fn bar(current: usize, steps: usize) -> Html {
-    let part = |step| html! { <span class={Progress::of(step, current).class()} /> };
-    html! { <span class="progress-bar" aria-hidden="true">{ for (0..steps).map(part) }</span> }
+    bar_of((0..steps).map(|step| Progress::of(step, current)))
+}
+
+pub(crate) fn bar_of(steps: impl Iterator<Item = Progress>) -> Html {
+    let part = |step: Progress| html! { <span class={step.class()} /> };
+    html! { <span class="progress-bar" aria-hidden="true">{ for steps.map(part) }</span> }
 }
 
 pub(crate) fn mark(progress: Progress) -> Html {

@@ -6,6 +6,7 @@
 //! | [`bubble`] | the selected marked element |
 //! | [`canvas`] | drawing shapes |
 //! | [`drawing`] | waiting until a change is drawn |
+//! | [`jobs`] | computing in a worker |
 //! | [`layout`] | measuring elements |
 //! | [`site`] | files, what the browser remembers, the page around this one |
 //! | this file | time, sizes, focus, storage, files, listeners |
@@ -14,6 +15,7 @@ pub mod address;
 pub(crate) mod bubble;
 pub(crate) mod canvas;
 mod drawing;
+pub(crate) mod jobs;
 pub mod layout;
 mod site;
 

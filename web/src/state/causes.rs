@@ -152,8 +152,8 @@ mod tests {
             (2, role(Role::Leader, 3, Some(0xb2))),
         ];
         let expected = [
-            "Node 2 asks the others for their votes in term 3, because you told it to.",
-            "Node 2 is elected leader of term 3 with the votes of nodes 2 and 3.",
+            "Node 2 campaigns in term 3 at your request.",
+            "Node 2 is elected leader of term 3 by nodes 2 and 3.",
         ];
         assert_eq!(told(&records), expected);
     }
@@ -166,10 +166,8 @@ mod tests {
             (3, role(Role::Follower, 2, Some(0xa1))),
             (3, role(Role::Follower, 3, None)),
         ];
-        let expected = [
-            "Node 1 no longer leads: it has heard that term 3 has begun.",
-            "Node 3 has heard that term 3 has begun, and does not know its leader yet.",
-        ];
+        let expected =
+            ["Node 1 steps down: it has seen term 3.", "Node 3 enters term 3, with no leader yet."];
         assert_eq!(told(&records), expected);
     }
 

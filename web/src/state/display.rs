@@ -90,7 +90,8 @@ impl State {
 
     /// Whether a lesson is open whose cluster the learner may see.
     pub(crate) fn offers_laboratory(&self) -> bool {
-        self.classroom.lesson().is_some() && !self.is_concealed() && !self.classroom.is_exercise()
+        let is_unused = self.classroom.is_exercise() || self.classroom.is_discovery();
+        self.classroom.lesson().is_some() && !self.is_concealed() && !is_unused
     }
 
     pub(super) fn show_in_laboratory(&mut self, is_wanted: bool) {

@@ -305,7 +305,7 @@ mod tests {
         let all = Filter { topics: Topic::ALL.to_vec(), node: None };
         let lines = feed.lines(&all);
         assert_eq!(lines.len(), 1);
-        assert_eq!(lines[0].text, "5 heartbeats and answers.");
+        assert_eq!(lines[0].text, "5 heartbeats and replies.");
     }
 
     #[test]
@@ -346,10 +346,7 @@ mod tests {
         feed.absorb(&Frame { lab, records, ..Frame::default() });
         let told: Vec<_> =
             feed.lines(&Filter::default()).iter().map(|line| line.text.clone()).collect();
-        let story = [
-            "Node 1 asks the others for their votes in term 2.",
-            "Node 1 is elected leader of term 2.",
-        ];
+        let story = ["Node 1 campaigns in term 2.", "Node 1 is elected leader of term 2."];
         assert_eq!(told, story);
     }
 
@@ -369,9 +366,8 @@ mod tests {
         assert_eq!(
             texts,
             [
-                "Node 1 asks the others for their votes in term 2.",
-                "Node 1 has heard from no leader for 700 ms, so it asks the others for their votes \
-                 in term 2."
+                "Node 1 campaigns in term 2.",
+                "Node 1 times out after 700 ms and campaigns in term 2."
             ]
         );
     }

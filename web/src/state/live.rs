@@ -4,6 +4,7 @@ use coracle_api::console::Fault;
 use coracle_lab::protocol::{Action, NodeNumber};
 
 use super::State;
+use crate::words;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
@@ -18,7 +19,6 @@ pub struct Live {
 /// The texts at the node of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Label {
-    /// For screen readers. The picture has only the number.
     pub name: String,
     /// Its role, or what is wrong with it.
     pub status: String,
@@ -53,6 +53,14 @@ impl State {
 
     pub(crate) fn label(&self, node: NodeNumber) -> Option<&Label> {
         self.live.as_ref()?.labels.get(usize::from(node).checked_sub(1)?)
+    }
+
+    /// The two ends of a link, by their names in a real cluster and otherwise by their numbers.
+    pub(crate) fn link_ends(&self, a: NodeNumber, b: NodeNumber) -> String {
+        match self.label(a).zip(self.label(b)) {
+            Some((one, other)) => words::panels::both(&one.name, &other.name),
+            None => words::nodes(&[a, b]),
+        }
     }
 
     pub(crate) fn round_trip(&self, link: (NodeNumber, NodeNumber)) -> Option<(String, bool)> {

@@ -38,8 +38,8 @@ pub(crate) struct Row {
     pub(crate) node: NodeNumber,
     pub(crate) role: Role,
     pub(crate) condition: Condition,
-    /// The word for its role or its condition.
-    pub(crate) status: &'static str,
+    /// The word for its role or its condition, or the name of a real member.
+    pub(crate) status: String,
     /// One for each of the sheet's indexes.
     pub(crate) slots: Vec<Slot>,
     /// A snapshot replaces the entries before this index.
@@ -123,11 +123,10 @@ impl State {
             node: node.id,
             role: crate::components::node::drawn_role(node, self.shows(Symbol::Roles)),
             condition: node.condition.clone(),
-            status: match node.condition {
-                // The console draws a member that does not report like one that starts.
-                Condition::Starting if is_live => words::logs::UNKNOWN,
-                Condition::Up if !self.shows(Symbol::Roles) => "",
-                _ => words::role_or_condition(node),
+            status: match (self.label(node.id), &node.condition) {
+                (Some(label), _) => label.name.clone(),
+                (None, Condition::Up) if !self.shows(Symbol::Roles) => String::new(),
+                (None, _) => words::role_or_condition(node).to_owned(),
             },
             slots: logs::slots(&self.lab, node, indexes),
             // A real member reports only the end of its log.

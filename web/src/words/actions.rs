@@ -25,7 +25,7 @@ fn to_cluster(action: &Action) -> String {
     match action {
         Action::Crash(n) if *n >= FIRST_CLIENT => format!("You crash {}.", node(*n)),
         Action::Crash(n) => {
-            format!("You crash node {n}. Its disk keeps the data; what was only in memory is lost.")
+            format!("You crash node {n}. It keeps its disk and loses its memory.")
         }
         Action::Restart(n) => format!("You restart {}.", node(*n)),
         Action::Pause(n) => format!("You pause {}.", node(*n)),
@@ -34,7 +34,7 @@ fn to_cluster(action: &Action) -> String {
         Action::LoseDisk(n) => format!("You wipe node {n}'s disk."),
         Action::TearLog(n) => format!("You crash node {n} and tear the last record of its log."),
         Action::DamageDisk(n) => {
-            format!("You flip a bit in the log of node {n}, and restart it with self-healing.")
+            format!("You flip a bit in node {n}'s log and restart it with self-healing.")
         }
         Action::CorruptLog(n) => format!("You crash node {n} and flip a bit in its log."),
         Action::FillDisk(n, true) => {
@@ -42,10 +42,10 @@ fn to_cluster(action: &Action) -> String {
         }
         Action::FillDisk(n, false) => format!("You free node {n}'s disk: its writes work again."),
         Action::SlowDisk(n, ms) => {
-            format!("Node {n}'s disk now takes {ms} ms to save a write.")
+            format!("Node {n}'s disk now takes {ms} ms per fsync.")
         }
         Action::SkewClock(n, rate) => {
-            format!("Node {n}'s clock now runs at {rate} times the true speed.")
+            format!("Node {n}'s clock now runs at {rate} times normal speed.")
         }
         Action::Elect(n) => format!("You make node {n} campaign."),
         Action::Transfer(n) => format!("You transfer leadership to node {n}."),
@@ -65,10 +65,10 @@ fn to_cluster(action: &Action) -> String {
         Action::Heal(_) => "You repair everything.".into(),
         Action::HealNetwork(_) => "You heal the network.".into(),
         Action::AddNode(_) => {
-            "You add a node: it catches up as a learner, and is then promoted.".into()
+            "You add a node: it catches up as a learner and is then promoted.".into()
         }
         Action::AddLearner(_) => {
-            "You add a learner: a node that copies the data and has no vote.".into()
+            "You add a learner: it replicates the log but does not vote.".into()
         }
         Action::Promote(n) => format!("You promote node {n} to a voter."),
         Action::RemoveNode(n) => format!("You remove node {n} from the cluster."),
@@ -77,7 +77,7 @@ fn to_cluster(action: &Action) -> String {
         Action::DropMessage(_) => "You drop a message.".into(),
         Action::DelayMessage(_, ms) => format!("You delay a message by {ms} ms."),
         Action::Failed { node, reason } => {
-            format!("Your browser ended the process of node {node}: {reason}")
+            format!("Your browser terminated node {node}: {reason}")
         }
         other => of_simulator(other),
     }
@@ -89,9 +89,11 @@ fn of_simulator(action: &Action) -> String {
         Action::Fault(n, _) => format!("Node {n}'s disk fails."),
         Action::HangDisk(n, hung) if hung.log || hung.state => format!("Node {n}'s disk hangs."),
         Action::HangDisk(n, _) => format!("Node {n}'s disk works again."),
-        Action::BlockCalls(a, b) => format!("Node {a} can answer node {b}, but no longer call it."),
+        Action::BlockCalls(a, b) => {
+            format!("Node {a} can respond to node {b}, but cannot call it.")
+        }
         Action::Bandwidth(a, b, bytes) => {
-            format!("The link between {} now carries {bytes} bytes a second.", ends(*a, *b))
+            format!("The link between {} now carries {bytes} bytes per second.", ends(*a, *b))
         }
         Action::Disconnect(a, b) => format!("Node {a}'s connections to node {b} close."),
         Action::ElectionTimeout(n, millis) => {
@@ -102,15 +104,15 @@ fn of_simulator(action: &Action) -> String {
         }
         Action::RuleOff(Rule::Sync) => "The disks no longer sync.".into(),
         Action::SelfHealing(is_on) => format!("Nodes will start with --self-healing={is_on}."),
-        Action::AddVoter(_) => "You add a node that has a vote at once.".into(),
-        Action::CancelChanges(Some(_)) => "Requests to add or remove nodes now end early.".into(),
-        Action::CancelChanges(None) => "Requests to add or remove nodes wait again.".into(),
+        Action::AddVoter(_) => "You add a node that votes from the start.".into(),
+        Action::CancelChanges(Some(_)) => "Membership changes are now cancelled early.".into(),
+        Action::CancelChanges(None) => "Membership changes are no longer cancelled.".into(),
         of_commands => command(of_commands),
     }
 }
 
 /// Both ends of a link.
-fn ends(one: NodeNumber, other: NodeNumber) -> String {
+pub(super) fn ends(one: NodeNumber, other: NodeNumber) -> String {
     match one.max(other) >= FIRST_CLIENT {
         true => format!("{} and {}", node(one), node(other)),
         false => nodes(&[one, other]),
@@ -134,19 +136,19 @@ fn command(action: &Action) -> String {
     }
 }
 
-fn network(change: &NetworkChange) -> String {
+pub(super) fn network(change: &NetworkChange) -> String {
     let percent = |chance: f64| format!("{} %", (chance * 1000.0).round() / 10.0);
     let parts = [
         change.delay_ms.map(|ms| format!("a delay of {ms} ms")),
         change.jitter_ms.map(|ms| format!("a jitter of {ms} ms")),
-        change.loss.map(|chance| format!("{} lost messages", percent(chance))),
+        change.loss.map(|chance| format!("{} message loss", percent(chance))),
         change.duplicate.map(|chance| format!("{} duplicated messages", percent(chance))),
     ];
     let parts: Vec<_> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "its usual behaviour".into() } else { list(&parts) }
 }
 
-fn groups(groups: &[Vec<NodeNumber>]) -> String {
+pub(super) fn groups(groups: &[Vec<NodeNumber>]) -> String {
     let group = |group: &Vec<NodeNumber>| {
         let names: Vec<_> = group.iter().map(ToString::to_string).collect();
         list(&names)
@@ -160,9 +162,9 @@ fn client(does: &Program) -> String {
         Program::Watch { .. } => "a client that watches keys".into(),
         Program::Register { key, .. } => format!("a client that registers {key}"),
         Program::Lock { name, .. } => format!("a client that wants the lock {name}"),
-        Program::Elect { name, .. } => format!("a client that wants to lead {name}"),
+        Program::Elect { name, .. } => format!("a client that campaigns in the election {name}"),
         Program::Copies { of, .. } => format!("a client that creates as many keys as {of} says"),
-        Program::Mirrors { of, into } => format!("a client that keeps {into} equal to {of}"),
+        Program::Mirrors { of, into } => format!("a client that keeps {into} in sync with {of}"),
         Program::WatchOnly { .. } => "a client that watches keys with a filter".into(),
         Program::Orders { prefix, .. } => format!("a client that writes orders to {prefix}"),
         Program::Cache { of, into, .. } => format!("a client that copies {of} to {into}"),

@@ -5,39 +5,41 @@ use coracle_lessons::script::Instruction;
 use serde_json::{Map, Value};
 
 pub(crate) const TITLE: &str = "Lessons";
-pub(crate) const VIOLATIONS: &str = "A promise was broken:";
-pub(crate) const LOADING: &str = "The lesson is loading …";
+pub(crate) const VIOLATIONS: &str = "A guarantee was violated:";
+pub(crate) const LOADING: &str = "Loading the lesson…";
 pub(crate) const TROUBLE: &str = "This lesson cannot be shown";
 pub(crate) const COURSE: &str = "Course";
 pub(crate) const ALL_LESSONS: &str = "All lessons";
 pub(crate) const OTHER_BUILD: &str =
-    "The lesson belongs to another version of this page. Reload the page.";
+    "This lesson belongs to another version of the site. Reload the page.";
 
 pub(crate) const WAYS: &str = "What to do here";
 /// The choices: their names and descriptions.
-pub const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
+pub const LEARN: (&str, &str) = ("Learn", "Hands-on lessons on a real cluster");
 pub const EXPERIMENT: (&str, &str) = ("Experiment", "The laboratory: a cluster of your own");
 pub(crate) const TEACH: (&str, &str) = ("Teach", "A lecture, homework and grading");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
-pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members that the demo has started");
-pub(crate) const TABLE: &str = "The table of all differences";
+pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members started by the demo");
+pub(crate) const TABLE: &str = "See the full comparison";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
 pub(crate) const UNREADABLE: &str = "The file could not be read.";
 
 pub(crate) const STEPS: &str = "Steps";
 pub(crate) const NOT_READY: &str = "The cluster is not ready yet. Press Enter again in a moment.";
-pub(crate) const PREPARING: &str = "The cluster is being prepared …";
+pub(crate) const PREPARING: &str = "Preparing the cluster…";
 pub(crate) const PREDICT: &str = "Predict first ";
-pub(crate) const RIGHT: &str = " ✓ Right";
-pub(crate) const PROGRAMS: &str = "Clients of the cluster";
+pub(crate) const RIGHT: &str = "right";
+pub(crate) const WRONG: &str = "wrong";
+pub(crate) const HAPPENED: &str = "What happened:";
+pub(crate) const PROGRAMS: &str = "The cluster's clients";
 pub(crate) const REACHED: &str = "reached";
 pub(crate) const NOT_REACHED: &str = "not reached yet";
-pub(crate) const STILL_OPEN: &str = "This goal is still open: ";
+pub(crate) const STILL_OPEN: &str = "Still to do: ";
 pub(crate) const STUCK: &str = "This step can no longer be solved. ";
-pub(crate) const DISKS_LOST: &str = "A majority of the nodes has lost its disks.";
-pub(crate) const GO_BACK: &str = "Go back to its start";
-pub(crate) const TIME_WAITS: &str = "Time waits for your next move.";
+pub(crate) const DISKS_LOST: &str = "A majority of the nodes have lost their disks.";
+pub(crate) const GO_BACK: &str = "Restart the step";
+pub(crate) const TIME_WAITS: &str = "Time is paused until your next move.";
 pub(crate) const LET_TIME_RUN: &str = "Let it run";
 pub(crate) const SEEN: &str = "What you saw";
 pub(crate) const HINT: &str = "Hint";
@@ -48,16 +50,16 @@ pub(crate) const BACK: &str = "Back";
 pub(crate) const FINISH: &str = "Finish";
 pub(crate) const INTRO: &str = "About this lesson";
 pub(crate) const RESET: &str = "Reset";
-pub(crate) const AGAIN: &str = "Begin this step again";
+pub(crate) const AGAIN: &str = "Restart this step";
 
-pub(crate) const NO_READER: &str = "The program that reads lessons does not start.";
+pub(crate) const NO_READER: &str = "The lesson parser could not be loaded.";
 
 pub(crate) fn unreachable(address: &str) -> String {
-    format!("{address} cannot be read. There is no connection, or its site does not allow it.")
+    format!("{address} could not be loaded. You may be offline, or its site may not allow it.")
 }
 
 pub(crate) fn missing(address: &str) -> String {
-    format!("There is no {address}.")
+    format!("{address} was not found.")
 }
 
 pub(crate) fn not_prepared(reason: &str) -> String {
@@ -67,23 +69,22 @@ pub(crate) fn not_prepared(reason: &str) -> String {
 /// How to run the native server.
 pub(crate) mod server {
     pub(crate) const TITLE: &str = "Run it as a server";
-    pub(crate) const ABOUT: &str = "The nodes in this page run the code of a native server, which \
-                                    takes the place of etcd: etcd's clients, flags and commands \
-                                    work with it. It needs Linux.";
+    pub(crate) const ABOUT: &str = "The nodes on this site run the same code as Coracle's native \
+                                    server, a drop-in replacement for etcd: it works with etcd's \
+                                    clients, flags and commands. It requires Linux.";
     /// The commands with their descriptions, for the folder of the source code.
     pub(crate) const STEPS: [(&str, &str); 4] = [
         ("Build it, with Rust and a C compiler:", "cargo build --release --bin coracle"),
         (
-            "Try three real members, until Ctrl-C. A release's binary also serves this page and a \
-             console, in which a click kills a process:",
+            "Run a three-member demo until you press Ctrl-C. A released binary also serves this \
+             site and a console, where you can kill a member with a click:",
             "target/release/coracle demo",
         ),
-        ("Start a server with one member:", "target/release/coracle serve --data-dir=data"),
-        ("Write a key, in another terminal:", "target/release/coracle ctl put greeting hello"),
+        ("Start a single-member server:", "target/release/coracle serve --data-dir=data"),
+        ("In another terminal, write a key:", "target/release/coracle ctl put greeting hello"),
     ];
-    pub(crate) const DOCUMENTATION: &str = "docs/operations.md beside the source code describes \
-                                            clusters, backups and upgrades, and how to move the \
-                                            data of an etcd cluster.";
+    pub(crate) const DOCUMENTATION: &str = "For clusters, backups, upgrades and migrating from \
+        etcd, see docs/operations.md in the source code.";
 }
 
 pub(crate) fn step(number: usize, count: usize) -> String {
@@ -104,7 +105,7 @@ pub(crate) fn goal(number: usize, count: usize) -> String {
 }
 
 pub(crate) fn predicted(is_right: bool) -> &'static str {
-    if is_right { "Your prediction was right." } else { "It went otherwise than you predicted." }
+    if is_right { "You predicted correctly:" } else { "You predicted:" }
 }
 
 /// The node of a command.
@@ -146,10 +147,10 @@ fn act(action: &str) -> String {
         "elect" => format!("Make {node} campaign"),
         "transfer" => format!("Make {node} the leader"),
         "promote" => format!("Promote {node}"),
-        "damage_disk" => format!("Corrupt the log of {node}, with self-healing"),
+        "damage_disk" => format!("Corrupt the log of {node} and let it self-heal"),
         "corrupt_log" => format!("Corrupt the log of {node}"),
         "fault" if value[1] == "put_back" => format!("Give {node} its old disk"),
-        "skew_clock" => format!("Let the clock of {node} run at {} times its speed", value[1]),
+        "skew_clock" => format!("Run the clock of {node} at {}× speed", value[1]),
         "partition" => "Partition the network".into(),
         "network" if value["delay_ms"].is_number() => {
             format!("Set the latency of all links to {} ms", value["delay_ms"])
@@ -178,17 +179,17 @@ pub(crate) fn doing(client: &ClientView) -> &'static str {
     match (&client.condition, client.status) {
         (Condition::Paused, _) => "paused",
         (Condition::Down, _) => "crashed",
-        (_, ClientStatus::Connecting) => "asks the cluster",
-        (_, ClientStatus::Watching) => "watches",
+        (_, ClientStatus::Connecting) => "connecting",
+        (_, ClientStatus::Watching) => "watching",
         (_, ClientStatus::Registered) => "registered",
-        (_, ClientStatus::Waiting) => "waits for its turn",
+        (_, ClientStatus::Waiting) => "waiting its turn",
         (_, ClientStatus::Holding) => "holds the lock",
         (_, ClientStatus::Leading) => "leads",
-        (_, ClientStatus::Copying) => "compares and corrects",
-        (_, ClientStatus::Served) => "works",
-        (_, ClientStatus::Failing) => "gets errors",
-        (_, ClientStatus::Slow) => "is too slow",
+        (_, ClientStatus::Copying) => "reconciling",
+        (_, ClientStatus::Served) => "working",
+        (_, ClientStatus::Failing) => "getting errors",
+        (_, ClientStatus::Slow) => "too slow",
         (_, ClientStatus::Lost) => "has lost orders",
-        (_, ClientStatus::Stale) => "has old data",
+        (_, ClientStatus::Stale) => "has stale data",
     }
 }

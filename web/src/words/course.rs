@@ -5,11 +5,11 @@ use crate::components::icon::Icon;
 
 pub(crate) const TITLE: &str = "Learn Raft and etcd on a real cluster.";
 pub(crate) const ABOUT: &str =
-    "Each step asks a question, and you find the answer on the cluster. You need no account.";
+    "Each step asks a question, and you find the answer on the cluster. No account needed.";
 pub(crate) const START: &str = "Start here";
 pub(crate) const PLAY: &str = "Play the story";
 pub(crate) const DONE: &str = "Done";
-pub(crate) const OTHERS: &str = "Other lessons";
+pub const OTHERS: &str = "Other lessons";
 pub(crate) const FILES: &str = "Your files";
 pub(crate) const ABOUT_FILES: &str = "Your progress stays in this browser.";
 
@@ -37,7 +37,7 @@ impl Track {
 
     pub(crate) fn about(self) -> &'static str {
         match self {
-            Track::Raft => "Elections, logs and commits, up to the hard cases of the paper.",
+            Track::Raft => "Elections, logs and commits, including the paper's hardest cases.",
             Track::Use => "Keys, leases, watches and locks, with the real commands.",
             Track::Run => "Size a cluster, and repair one that has failed.",
             Track::Further => "Test yourself, write code, and compare.",
@@ -67,12 +67,12 @@ pub(crate) const PRACTICE: [Link; 2] = [
         icon: None,
         title: "The laboratory",
         address: "#laboratory",
-        about: "A cluster of your own, with all faults, a terminal and a space-time diagram.",
+        about: "A cluster of your own, with fault injection, a terminal and a space-time diagram.",
         note: "Free play",
     },
 ];
 
-pub(crate) fn minutes(minutes: u32) -> String {
+pub fn minutes(minutes: u32) -> String {
     format!("{minutes} min")
 }
 

@@ -6,10 +6,10 @@ use coracle_lessons::decide::{Case, Decision, Entry, Message, NODES, Question, R
 use super::node;
 
 pub const TITLE: &str = "You are the node";
-pub const ABOUT: &str = "Decide as a Raft node would. The real node then answers.";
+pub const ABOUT: &str = "Decide as a Raft node would, then see what the real node did.";
 pub const QUESTIONS: &str = "Questions";
-pub const SEARCHING: &str = "Five real nodes run under faults, until a message arrives for you …";
-pub const STOPPED: &str = "A real cluster is stopped just as this message reaches you.";
+pub const SEARCHING: &str = "Running five real nodes with faults until a message arrives for you…";
+pub const STOPPED: &str = "A real cluster has been paused just as this message reaches you.";
 pub const INDEX: &str = "Index";
 pub const OWN_LOG: &str = "Your log";
 pub const LOG_AFTER: &str = "Your log afterwards";
@@ -18,8 +18,8 @@ pub const SENT: &str = "In the message";
 pub const NEXT: &str = "Another situation";
 pub const WATCH: &str = "Open this moment in the laboratory";
 pub const PAPER: &str = "The Raft paper";
-pub const DIFFERS: &str = "Figure 2 gives another answer here: the node has applied one of \
-                           Coracle's further rules. This situation does not count.";
+pub const DIFFERS: &str = "Figure 2 gives a different answer here: the node applied one of \
+                           Coracle's additional rules. This situation does not count.";
 
 /// A variable of the node, or a field of the message.
 pub struct Field {
@@ -43,7 +43,7 @@ pub fn question(question: Question) -> &'static str {
     match question {
         Question::Vote => "Do you grant this vote?",
         Question::Append => "Do you accept this AppendEntries?",
-        Question::Commit => "Up to which index is your log committed now?",
+        Question::Commit => "How far is your log committed now?",
     }
 }
 
@@ -51,7 +51,7 @@ pub fn choice(question: Question, decision: Decision) -> String {
     match decision {
         Decision::Yes if question == Question::Vote => "Grant".into(),
         Decision::Yes => "Accept".into(),
-        Decision::No => "Refuse".into(),
+        Decision::No => "Reject".into(),
         Decision::Commit(index) => format!("Up to {index}"),
     }
 }
@@ -61,7 +61,7 @@ pub fn score(right: usize, answered: usize) -> String {
 }
 
 pub fn not_found(reason: &str) -> String {
-    format!("The cluster has given no situation: {reason}.")
+    format!("The cluster did not produce a situation: {reason}.")
 }
 
 pub fn you(situation: &Situation) -> String {
@@ -84,7 +84,7 @@ pub fn message(situation: &Situation) -> String {
     let name = match situation.message {
         Message::RequestVote { .. } => "RequestVote",
         Message::AppendEntries { .. } => "AppendEntries",
-        Message::Stored { .. } => "Answer to AppendEntries",
+        Message::Stored { .. } => "AppendEntries reply",
     };
     format!("{name} from node {}", situation.from)
 }
@@ -111,13 +111,13 @@ pub fn follower(follower: &FollowerView) -> String {
 
 pub fn caption(message: &Message) -> &'static str {
     match message {
-        Message::RequestVote { .. } => "Each box is an entry, and shows its term.",
+        Message::RequestVote { .. } => "Each box is an entry, labelled with its term.",
         Message::AppendEntries { .. } => {
-            "Each box is an entry, and shows its term. The dashed one is prevLogIndex."
+            "Each box is an entry, labelled with its term. The dashed one is prevLogIndex."
         }
         Message::Stored { .. } => {
-            "Each box is an entry, and shows its term. ● is a copy that you knew of before this \
-             message."
+            "Each box is an entry, labelled with its term. ● is a replica that you knew about \
+             before this message."
         }
     }
 }
@@ -127,7 +127,7 @@ pub fn verdict(question: Question, case: &Case, chosen: Decision) -> String {
     let did = match case.decision {
         Decision::Yes if question == Question::Vote => "granted its vote".into(),
         Decision::Yes => "accepted the message".into(),
-        Decision::No => "refused".into(),
+        Decision::No => "rejected it".into(),
         Decision::Commit(index) if index == case.situation.node.commit => {
             format!("left commitIndex at {index}")
         }
@@ -181,21 +181,21 @@ fn vote_reason(situation: &Situation, theirs: Entry) -> String {
             own.term, theirs.index, own.index
         ),
         false => format!(
-            "The candidate's log ends in term {}, and yours in term {}. The later term counts, \
-             whatever the lengths.",
+            "The candidate's log ends in term {}, and yours in term {}. The later term wins, \
+             regardless of length.",
             theirs.term, own.term
         ),
     };
     match situation.rule() {
-        Rule::HasVoted => format!("You have one vote in term {term}, and have given it already."),
+        Rule::HasVoted => format!("You have already cast your one vote in term {term}."),
         Rule::OlderLastTerm | Rule::ShorterLog => format!("{logs} Yours is more up to date."),
         _ if term > situation.node.term => format!(
-            "The higher term {term} makes you a follower with a new vote (rules for all servers). \
-             {logs} So its log is at least as up to date as yours."
+            "The higher term {term} makes you a follower who can vote again (rules for all \
+             servers). {logs} So its log is at least as up to date as yours."
         ),
         _ => format!(
-            "You have voted for no other node in term {term}. {logs} So its log is at least as up \
-             to date as yours."
+            "You have not voted for another node in term {term}. {logs} So its log is at least as \
+             up to date as yours."
         ),
     }
 }
@@ -208,32 +208,33 @@ fn append_reason(situation: &Situation, Entry { index, term }: Entry) -> String 
         }
         Rule::OtherPrevious => format!(
             "Your entry {index} has term {}, and the leader's has term {term}. The leader has to \
-             try an earlier index. Coracle deletes its log from that entry on at once; the \
-             paper's node does so when the leader's entries arrive.",
+             try an earlier index. Coracle truncates its log at that entry immediately; in the \
+             paper, a node does so when the leader's entries arrive.",
             situation.node.log.term(index).unwrap_or(0)
         ),
         Rule::Replaces => format!(
-            "{matches} A later one has another term than the leader's, so you delete your log from \
-             there on, and store the leader's entries."
+            "{matches} A later one conflicts with the leader's, so you truncate your log there \
+             and append the leader's entries."
         ),
-        Rule::Appends => format!("{matches} You add the entries that you lack."),
-        _ => format!("{matches} The message has no new entry, so you add and delete nothing."),
+        Rule::Appends => format!("{matches} You append the entries that you are missing."),
+        _ => format!("{matches} The message has no new entries, so your log stays the same."),
     }
 }
 
 fn commit_reason(situation: &Situation) -> String {
     let index = situation.on_majority().max(situation.node.commit + 1);
     let count = situation.copies(index);
-    let copies = format!("You now know of entry {index} on {count} of {NODES} nodes, with yours.");
+    let copies =
+        format!("You now know that entry {index} is on {count} of {NODES} nodes, including you.");
     let term = situation.node.term;
     match situation.rule() {
         Rule::Majority => format!(
-            "{copies} It is the last one on a majority, and has your term {term}. That commits it \
-             and all before it."
+            "{copies} It is the last entry on a majority, and it is from your term, {term}. That \
+             commits it and all earlier entries."
         ),
         Rule::EarlierTerm => format!(
-            "{copies} But it is not of your term {term}. A leader commits older entries only \
-             together with one of its own term; Figure 8 shows why."
+            "{copies} But it is not from your term, {term}. A leader commits older entries only \
+             along with one from its own term; Figure 8 shows why."
         ),
         _ => format!("{copies} A majority is {}.", NODES / 2 + 1),
     }

@@ -8,26 +8,24 @@ pub(crate) const STOPPED: &str = "the engine has stopped";
 pub(crate) fn storage(reason: &StorageReason) -> String {
     match reason {
         StorageReason::Lost => {
-            "The browser has removed or damaged the saved disks, so this is a new cluster with its \
-             disks in memory."
+            "The saved disks are missing or corrupt, so this is a new cluster with its disks in \
+             memory."
                 .into()
         }
         StorageReason::Browser | StorageReason::Empty => {
-            "The nodes' disks are files of this browser. They are still there when you reload the \
-             page."
-                .into()
+            "The nodes' disks are stored in this browser and survive a reload.".into()
         }
         StorageReason::Asked => {
-            "The nodes' disks are in memory. Their data is gone when you close the page.".into()
+            "The nodes' disks are in memory. Their data is lost when you close the page.".into()
         }
         StorageReason::OtherTab => {
-            "Another tab uses the data that is saved in this browser. This tab has a cluster of \
-             its own in memory, which is gone when you close the tab."
+            "Another tab is using the data saved in this browser. This tab has its own cluster in \
+             memory, which is lost when you close it."
                 .into()
         }
         StorageReason::Refused(reason) => format!(
             "This browser does not let the page save files ({reason}), so the nodes' disks are in \
-             memory and end with this page. Everything else works."
+             memory and are lost when you close it. Everything else works."
         ),
     }
 }
@@ -35,8 +33,9 @@ pub(crate) fn storage(reason: &StorageReason) -> String {
 pub(crate) fn ending(end: &End) -> String {
     match end {
         End::NotStarted(reason) => format!(
-            "The cluster does not start ({reason}). It needs WebAssembly and Web Workers of type \
-             module, which browsers have since 2023. The server and its documentation work without."
+            "The cluster could not start ({reason}). It needs WebAssembly and module Web Workers, \
+             which browsers have supported since 2023. The server and its documentation do not \
+             need them."
         ),
         End::OtherBuild(reason) => {
             format!("This page was updated while it was open ({reason}): reload it.")
@@ -44,11 +43,12 @@ pub(crate) fn ending(end: &End) -> String {
         End::Broken(reason) => {
             format!("The cluster stopped because of a bug in this page ({reason}): reload it.")
         }
-        End::DisksTaken => "Another tab now uses the data that is saved in this browser, so the \
-                            cluster in this tab was stopped. Reload this page to use the data here."
+        End::DisksTaken => "Another tab is now using the data saved in this browser, so the \
+                            cluster in this tab was stopped. Reload this page to use the data \
+                            here."
             .into(),
     }
 }
 
 pub(crate) const DISKS_GONE: &str =
-    "The browser has removed the saved disks of your last visit, so this is a new cluster.";
+    "The browser has removed the disks saved on your last visit, so this is a new cluster.";

@@ -10,37 +10,38 @@ pub(crate) const SHORTCUT: &str = "In the editor: Ctrl+Enter, or ⌘+Enter";
 pub(crate) const STOP: &str = "Stop";
 pub(crate) const TESTING: &str = "Passed runs";
 pub(crate) const RESET: &str = "Reset";
-pub(crate) const RESET_ABOUT: &str = "Restores the starting code. The editor can undo this.";
+pub(crate) const RESET_ABOUT: &str = "Restores the starter code. You can undo this in the editor.";
 pub(crate) const EDITED: &str = "You have changed the code since this test.";
-pub(crate) const NOT_STORED: &str =
-    "Your code is not saved: it is too long, or the browser refuses it. Copy it before you leave.";
+pub(crate) const NOT_STORED: &str = "Your code is not saved: it is too long, or the browser \
+     blocks storage. Copy it before you leave.";
 pub(crate) const REQUEST: &str = "request";
-pub(crate) const ANSWER: &str = "answer";
+pub(crate) const ANSWER: &str = "response";
 pub(crate) const CALL: &str = "one call";
 pub(crate) const EARLIER: &str = "Earlier event";
 pub(crate) const LATER: &str = "Later";
 pub(crate) const NOT_CHECKED: &str =
-    "This check runs no code. Open the exercise, and test its starting code and your solution.";
-pub(crate) const NOT_LOADED: &str = "The editor and the checker cannot be loaded. They need the \
-    network once, and the demo builds them last. Reload the page to try again.";
+    "This check does not run code. Open the exercise, and test its starter code and your solution.";
+pub(crate) const NOT_LOADED: &str = "The editor and the checker could not be loaded. They need a \
+                                     network connection the first time, and the demo builds them \
+                                     last. Reload the page to try again.";
 pub(crate) const SILENT: &str =
-    "The code was stopped, because one run took too long. Look for work that never ends.";
+    "The code was stopped because one run took too long. Look for an infinite loop.";
 
 pub(crate) fn broken(reason: Option<String>) -> String {
-    format!("The checker does not run: {}. Reload the page.", reason.unwrap_or_default())
+    format!("The checker could not run: {}. Reload the page.", reason.unwrap_or_default())
 }
 
 /// What a test will do.
 pub(crate) fn plan(faults: &[Fault]) -> String {
     let name = |fault: &Fault| match fault {
-        Fault::LostAnswers => "writes without an answer",
-        Fault::ClientCrashes => "crashes of clients",
-        Fault::Pauses => "pauses of clients",
+        Fault::LostAnswers => "lost responses to writes",
+        Fault::ClientCrashes => "client crashes",
+        Fault::Pauses => "client pauses",
         Fault::Partitions => "partitions",
-        Fault::NodeCrashes => "crashes of the leader",
-        Fault::Compactions => "compactions while a client is cut off",
+        Fault::NodeCrashes => "leader crashes",
+        Fault::Compactions => "compactions while a client is isolated",
         Fault::Conflicts => "ten conflicts in a row",
-        Fault::Restarts => "restarts within a lease",
+        Fault::Restarts => "restarts before a lease expires",
     };
     let faults = match faults {
         [] => "none".to_owned(),
@@ -64,8 +65,8 @@ pub(crate) fn shown_run(verdict: &Verdict) -> String {
 pub(crate) fn verdict(verdict: &Verdict) -> String {
     match &verdict.failure {
         None => format!(
-            "Your code has passed all {} runs: this is no proof, because other orders of events \
-             and other faults are possible.",
+            "Your code has passed all {} runs. That is not a proof: other interleavings and other \
+             faults are possible.",
             verdict.runs
         ),
         // A picture shows the line.

@@ -4,53 +4,52 @@
 const WORDS: &[(&[&str], &str)] = &[
     (
         &["term", "terms"],
-        "A term is the time of one leader at most: each election begins a new term, with the next \
-         number.",
+        "A term is a numbered period with at most one leader. Each election starts a new term.",
     ),
     (
         &["leader", "leads", "leadership"],
-        "The leader is the one node that takes writes and sends them to all others.",
+        "The leader is the one node that takes writes and replicates them to the others.",
     ),
     (
         &["follower", "followers"],
-        "A follower copies the leader's log, and passes writes on to the leader.",
+        "A follower replicates the leader's log and forwards writes to the leader.",
     ),
     (
         &["candidate", "candidates"],
-        "A candidate is a node that asks the others for their votes, to become the leader.",
+        "A candidate is a node that is asking the others to elect it leader.",
     ),
     (
         &["learner", "learners"],
-        "A learner copies all data and has no vote: new nodes begin like this.",
+        "A learner replicates the log but does not vote. New nodes start as learners.",
     ),
     (
         &["majority", "quorum"],
-        "More than half of the nodes that vote (a quorum). Two different majorities always share a \
-         node, so they cannot decide different things.",
+        "A majority, or quorum, is more than half of the voting nodes. Any two majorities \
+         overlap, so they cannot make conflicting decisions.",
     ),
     (
         &["voters", "voter", "voting nodes"],
-        "The nodes that elect leaders, and of which more than half must have a change before it \
-         counts.",
+        "Voters are the nodes that elect the leader. A majority of them must store an entry \
+         before it is committed.",
     ),
     (
         &["votes", "vote", "voted for", "votes from"],
-        "Each node has one vote in each term. A candidate with the votes of a majority becomes the \
+        "Each node has one vote per term. A candidate with votes from a majority becomes the \
          leader.",
     ),
     (
         &["election", "elections"],
-        "When nodes hear from no leader for a while, one of them asks for votes to become the next \
-         leader.",
+        "When a follower stops hearing from the leader, it starts an election: it asks the others \
+         to vote for it.",
     ),
     (
         &["committed", "commit", "commits"],
-        "Committed: the entry is final. A leader commits an entry of its own term when a majority \
-         has it on disk, and with it all earlier entries.",
+        "A committed entry is final. A leader commits an entry from its own term once a majority \
+         has it on disk, which also commits all earlier entries.",
     ),
     (
         &["applied", "applies"],
-        "Applied: the node has carried out the log entry, so its keys contain the change.",
+        "An entry is applied when the node has executed it, so that its keys reflect the change.",
     ),
     (
         &["last entry", "log entries", "log entry", "entries", "entry"],
@@ -58,61 +57,71 @@ const WORDS: &[(&[&str], &str)] = &[
     ),
     (
         &["log", "logs"],
-        "The log is the list of all changes in their order. Each node keeps a copy on its disk.",
+        "The log is the ordered list of all changes. Each node keeps a copy on its disk.",
     ),
     (
         &["revision", "revisions"],
-        "The revision counts the changes of keys since the beginning: each write makes the next \
-         one.",
+        "The revision is a counter for the whole store. Each write that changes keys increments \
+         it.",
     ),
-    (&["version"], "The version of a key says how often it was written since it was created."),
+    (
+        &["version"],
+        "A key's version counts how many times it has been written since it was created.",
+    ),
     (
         &["snapshot", "snapshots"],
         "A snapshot is a copy of all data at one moment. It replaces the log entries before it.",
     ),
     (
         &["leases", "lease"],
-        "A lease is a time limit for keys: when no client renews it in time, its keys are deleted.",
+        "A lease gives keys a time limit. Unless a client renews it with keep-alives, it expires \
+         and its keys are deleted.",
     ),
     (
         &["watches", "watch", "watcher", "watchers"],
-        "A watch tells a client about each change of the keys that it names.",
+        "A watch notifies a client of every change to a key or a range of keys.",
     ),
     (
         &["heartbeats", "heartbeat"],
-        "With heartbeats the leader tells the others, several times a second, that it is there.",
+        "A heartbeat is a message that the leader sends several times a second to show that it is \
+         alive.",
     ),
     (
         &["pre-vote"],
-        "Before an election, a node asks whether it could win, to leave a working leader alone.",
+        "Before an election, a node asks whether it could win, so that it does not disrupt a \
+         healthy leader.",
     ),
     (
         &["member ID", "member", "members"],
-        "A member is a node that belongs to the cluster. Its ID stays the same as long as it does.",
+        "A member is a node that belongs to the cluster. It keeps its ID for as long as it \
+         remains a member.",
     ),
     (
         &["cluster"],
-        "A cluster is a group of nodes with the same data, so that it survives when some fail.",
+        "A cluster is a group of nodes that hold the same data, so that the data survives if some \
+         of them fail.",
     ),
     (
         &["linearizable"],
-        "A linearizable read always gives the latest value: the node first asks the leader.",
+        "A linearizable read always returns the latest value, because the node checks with the \
+         leader first.",
     ),
-    (&["serializable"], "A serializable read gives what this one node has, which can be old."),
+    (&["serializable"], "A serializable read returns one node's local copy, which may be stale."),
     (
         &["compacted", "compaction", "compact", "compacts"],
-        "Compacted: old values from before a revision are deleted, to save space.",
+        "Compaction discards the history before a given revision, to save space.",
     ),
     (
         &["random seed"],
-        "The seed decides all that is left to chance here. The same seed and the same clicks give \
-         the same run.",
+        "The seed determines every random choice in the laboratory. The same seed and the same \
+         clicks give the same run.",
     ),
+    (&["jitter"], "Jitter is a random extra delay for each message, up to the given amount."),
     (
-        &["jitter"],
-        "Jitter: each message takes a little longer than the delay, by a random time up to this.",
+        &["Raft"],
+        "Raft is the consensus algorithm that the nodes use to elect a leader and agree \
+                 on one log.",
     ),
-    (&["Raft"], "Raft is the algorithm with which the nodes elect a leader and agree on one log."),
     (
         &["node", "nodes"],
         "A node is one running etcd server, with its own disk and its own copy of the data.",
@@ -122,14 +131,11 @@ const WORDS: &[(&[&str], &str)] = &[
         "A transaction compares keys, and then runs one of two lists of requests. No other write \
          can come between these steps.",
     ),
-    (
-        &["prefix", "prefixes"],
-        "A prefix is the beginning of a key. It selects all keys that begin with it.",
-    ),
+    (&["prefix", "prefixes"], "A prefix selects all keys that start with it."),
     (
         &["fencing token", "fencing tokens"],
-        "A fencing token is a number that grows with each new holder of a lock. A resource that \
-         checks it can refuse a former holder.",
+        "A fencing token is a number that increases with each new lock holder. A resource that \
+         checks it can reject a former holder.",
     ),
     (
         &["lock", "locks"],
@@ -138,7 +144,7 @@ const WORDS: &[(&[&str], &str)] = &[
     ),
     (
         &["quota"],
-        "The quota is the size limit of a node's database. Above it, etcd refuses new data.",
+        "The quota is the size limit of a node's database. Above it, etcd rejects new data.",
     ),
     (
         &["alarm", "alarms"],
@@ -147,24 +153,25 @@ const WORDS: &[(&[&str], &str)] = &[
     ),
     (
         &["defragment", "defragments", "defragmented", "defragmenting", "defragmentation"],
-        "To defragment is to rewrite a node's database file without the space that compaction has \
-         freed, so that the file shrinks.",
+        "Defragmentation rewrites a node's database file to release the space freed by compaction.",
     ),
     (
         &["sync", "syncs", "synced", "fsync"],
-        "To sync is to wait until the disk has really stored the data, so that it survives a \
-         power cut.",
+        "A sync (fsync) waits until data is really on disk, so that it survives a power failure.",
     ),
     (
         &["controller", "controllers"],
-        "A controller is a program of Kubernetes that watches what is wanted, and changes what \
-         exists until both agree.",
+        "A Kubernetes controller watches the desired state and changes the actual state until the \
+         two match.",
     ),
     (&["pod", "pods"], "A pod is one running copy of an application in Kubernetes."),
-    (&["ReplicaSet", "ReplicaSets"], "A ReplicaSet tells Kubernetes how many equal pods must run."),
+    (
+        &["ReplicaSet", "ReplicaSets"],
+        "A ReplicaSet tells Kubernetes how many identical pods to run.",
+    ),
     (
         &["deployment", "deployments"],
-        "A deployment tells Kubernetes which version of an application must run, and in how many \
+        "A deployment tells Kubernetes which version of an application to run, and in how many \
          pods.",
     ),
     (&["API server"], "The API server is the only part of Kubernetes that reads and writes etcd."),
@@ -175,22 +182,22 @@ const WORDS: &[(&[&str], &str)] = &[
     ),
     (
         &["partition", "partitions"],
-        "In a partition, the network is split: some nodes run but cannot reach the others.",
+        "In a network partition, some nodes are running but cannot reach the others.",
     ),
     (
         &["election timeout"],
         "The election timeout is how long a follower waits without hearing from a leader before \
-         it tries to become the leader.",
+         it starts an election.",
     ),
-    (&["stale"], "Stale data was right earlier, but has been changed since."),
+    (&["stale"], "Stale data was once correct, but has since been overwritten."),
     (
         &["checksum", "checksums"],
-        "A checksum is a number computed from data and stored with it. It shows whether the data \
-         was damaged.",
+        "A checksum is a number computed from data and stored with it. It reveals whether the \
+         data is corrupt.",
     ),
     (
         &["progress notice", "progress notices", "progress notification"],
-        "A progress notice tells a watcher that it has received all events up to a revision.",
+        "A progress notification tells a watcher that it has received all events up to a revision.",
     ),
 ];
 

@@ -1,62 +1,67 @@
 //! The texts of the table of a class, in the page and in its CSV file.
 
-use coracle_lab::protocol::Action;
 use coracle_lessons::homework::file::{BadArchive, BadFile, Evidence, Skip};
 use coracle_lessons::homework::replay::Finding;
 use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Remark, Row, Table};
 use coracle_lessons::lesson::plain;
 
-use super::plural;
+use super::{plural, submission};
 
 pub const GRADE: &str = "Grade";
-pub const LINK: &str = "The link that you gave to the class";
+pub const LINK: &str = "The link you gave your class";
 pub const USE_LINK: &str = "Use this link";
-pub const LINK_ABOUT: &str = "The tasks and variants come from your link, and never from a \
-                              student's file. Files of “Export progress” need no link.";
-pub const DROP: &str = "Drop the students' files onto this page, or the ZIP that Moodle or \
-                        Canvas exports. They stay on your computer.";
-pub const CHOOSE: &str = "Choose files";
+pub const LINK_ABOUT: &str = "The tasks and variants come from your link, never from a student's \
+                              file. Files saved with “Export progress” need no link.";
+pub const DROP: &str = "Drop the students' files here, or a ZIP exported from Moodle or Canvas. \
+                        They stay on your computer.";
+pub const RESULTS: &str = "Results";
+pub const CHOOSE: &str = "Add files";
 pub const CANCEL: &str = "Cancel";
 pub const CONTINUE: &str = "Continue the replays";
 pub const RUN_CODE: &str = "Run the students' code";
-pub const CODE_ABOUT: &str = "Code runs only after this click, in an interpreter that can use \
-                              neither the network nor this page's storage.";
-pub const CSV: &str = "Save as CSV";
+pub const CODE_ABOUT: &str = "Code runs only after this click, in an interpreter with no access \
+                              to the network or this site's storage.";
+pub const CSV: &str = "Export CSV";
 pub const CLEAR: &str = "Remove all files";
-pub const TABLE: &str = "The results. Choose a cell to see its answer.";
-pub const NAME: &str = "Name";
-pub const CHECKED: &str = "Checked";
+pub const TABLE: &str = "Click an answer for its details and its replay.";
+pub const NAME: &str = "Student";
+pub const NEEDS_LINK: &str = "Homework files are not graded until you enter the homework's link.";
+pub const OTHER_LINK: &str =
+    "Some files were made with another link. Is this the one you gave out?";
 pub const ANSWER: &str = "The answer";
 pub const WATCH: &str = "Watch it in a new tab";
 pub const MARKS: &str = "What the marks mean";
 pub const MEANINGS: [&str; 4] = [
-    "checked: this page has replayed the answer on your set-up, and it solves the task.",
-    "failed: this page has replayed it, and it does not solve the task.",
-    "claimed: only the file says that the task is solved.",
-    "not checkable: this page cannot decide. Ask the student to solve the task again on this site.",
+    "checked: the answer was replayed on your set-up and solves the task.",
+    "failed: the answer was replayed and does not solve the task.",
+    "claimed: the file says that the task is solved, but this has not been verified.",
+    "not checkable: the answer cannot be judged here. Ask the student to solve the task again on \
+     this site.",
 ];
 pub const LIMITS: &str = "What this cannot prevent";
 pub const NOT_PREVENTED: [&str; 4] = [
     "A checked answer can come from a friend, an AI model, “Show me how” or the project's source.",
     "A student can edit the name and the predictions, and can turn “failed” into “claimed” or \
      “not checkable”. Give credit only for “checked”.",
-    "Only incidents have variants. Equal code is not found after a variable was renamed, and \
-     short solutions can be equal by chance.",
-    "Code is tried in a fixed list of runs, and can be wrong in others.",
+    "Only incidents have variants. Renaming a variable hides copied code, and short solutions can \
+     be identical by chance.",
+    "Code is tested on a fixed set of runs and may still fail on others.",
 ];
 
 pub fn too_many(limit: usize) -> String {
-    format!("A table has at most {limit} files. The further ones were left out.")
+    format!("The table holds at most {limit} files. The rest were skipped.")
 }
 
 pub fn refused(name: &str, archive: BadArchive) -> String {
     let reason = match archive {
-        BadArchive::Damaged => return format!("{name} is damaged, or no ZIP. Download it again."),
+        BadArchive::Damaged => {
+            return format!("{name} is corrupt or is not a ZIP. Download it again.");
+        }
         BadArchive::TooLarge => "is too large",
         BadArchive::TooManyFiles => "has too many files",
-        BadArchive::UnpacksTooLarge => "is too large when it is unpacked",
+        BadArchive::UnpacksTooLarge => "is too large when unpacked",
     };
-    format!("{name} was refused, because it {reason}. Add only the homework files from it.")
+    format!("{name} was rejected because it {reason}. Add only the homework files from it.")
 }
 
 pub fn skipped(count: usize) -> String {
@@ -65,21 +70,32 @@ pub fn skipped(count: usize) -> String {
 
 pub fn skip(reason: Skip) -> &'static str {
     match reason {
-        Skip::NoHomework => "no homework file",
+        Skip::NoHomework => "not a homework file",
         Skip::Nested => "a ZIP inside the ZIP; unpack the outer one, and add this one",
-        Skip::Locked => "encrypted, or packed by an unknown method; unpack it, and add it",
+        Skip::Locked => "encrypted, or compressed with an unknown method; unpack it first",
     }
 }
 
-pub fn status(files: usize, open: usize, is_running: bool) -> String {
-    let files = plural(files as u64, "file");
+/// `open` is the number of answers that are not checked yet.
+pub fn status(table: &Table, open: usize, is_running: bool) -> String {
+    let files = plural(table.rows.len() as u64, "file");
     let answers = plural(open as u64, "answer");
+    let ungraded = table.rows.iter().filter(|row| !row.is_graded()).count();
     match () {
-        () if is_running => format!("{files}. Checking, {answers} left …"),
+        () if table.rows.is_empty() => "No files yet. Nothing is uploaded.".to_owned(),
+        () if is_running => format!("{files}. Checking, {answers} left…"),
+        () if ungraded > 0 => format!("{files}. {ungraded} not graded without the link."),
         () if open > 0 => format!("{files}. {answers} not checked yet."),
-        () => format!("{files}. The table is complete."),
+        () => format!("{files}. The table is complete. Nothing is uploaded."),
     }
 }
+
+pub fn solved(solved: usize, all: usize) -> String {
+    format!("{solved} of {all} solved")
+}
+
+pub const LEGEND: [Mark; 5] =
+    [Mark::Checked, Mark::Failed, Mark::Claimed, Mark::NotCheckable, Mark::NotDone];
 
 pub fn mark(mark: Mark) -> &'static str {
     match mark {
@@ -93,9 +109,9 @@ pub fn mark(mark: Mark) -> &'static str {
 
 pub fn unreadable(file: BadFile) -> &'static str {
     match file {
-        BadFile::Other => "This is no homework file.",
-        BadFile::Damaged => "The file is damaged.",
-        BadFile::Newer => "A newer version of this page has saved the file.",
+        BadFile::Other => "This is not a homework file.",
+        BadFile::Damaged => "The file is corrupt.",
+        BadFile::Newer => "The file was saved by a newer version of the site.",
         BadFile::TooLarge => "The file is too large.",
     }
 }
@@ -104,7 +120,7 @@ pub fn remarks(row: &Row) -> String {
     let remark = |remark: &Remark| match remark {
         Remark::Unreadable(file) => unreadable(*file),
         Remark::Progress => "A progress file, without a name.",
-        Remark::NeedsLink => "Enter your link above to check this file.",
+        Remark::NeedsLink => "Not graded: the homework's link is missing.",
         Remark::OtherHomework => "Made with another link.",
         Remark::SameName => "Another file has the same name.",
     };
@@ -115,15 +131,18 @@ pub fn remarks(row: &Row) -> String {
 pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
     let Some(outcome) = cell.outcome(outcomes) else {
         return match () {
-            () if cell.is_unknown => "This page cannot read the file, or does not have the task.",
+            () if cell.is_unknown => "The file is unreadable, or this site does not have the task.",
             () if cell.check.is_some() => "The answer has not been checked yet.",
-            () if cell.work.solved => "The file says that it is solved, and has nothing to replay.",
-            () => "The file has no solution.",
+            () if cell.work.solved => "Marked as solved, but the file has no run to replay.",
+            () => "No solution was handed in.",
         }
         .to_owned();
     };
     let release = match cell.is_other_release {
-        true => " It was not made with this version of the site, and may have been right there.",
+        true => {
+            " It was not made with this version of the site, and may have been correct on \
+                 that one."
+        }
         false => "",
     };
     match &outcome.finding {
@@ -135,11 +154,33 @@ pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
         Finding::Missed(goal) => format!("The replay does not reach the goal “{goal}”{release}"),
         Finding::WrongCode(sentence) => format!("The code fails. {sentence}{release}"),
         Finding::OtherTask => {
-            format!("The answer has the set-up or the moves of another task or variant.{release}")
+            format!("The answer uses the set-up or the moves of another task or variant.{release}")
         }
-        Finding::Damaged => "The saved run is damaged.".into(),
-        Finding::TooLong => "The run has more than an hour, or more than 2,000 actions.".into(),
+        Finding::Damaged => "The saved run is corrupt.".into(),
+        Finding::TooLong => "The run is longer than an hour or has more than 2,000 actions.".into(),
         Finding::Trouble(reason) => format!("The check could not be completed: {reason}"),
+    }
+}
+
+/// What the student did, and the first goal that this missed.
+pub fn account(cell: &Cell, column: &Column, outcomes: &Outcomes) -> String {
+    let outcome = cell.outcome(outcomes);
+    let did = match (&cell.work.answer, outcome) {
+        (Some(Evidence::Moves(moves)), _) => submission::of_moves(moves, column.task.as_ref()),
+        (Some(Evidence::Run(_)), Some(outcome)) if outcome.run.is_some() => {
+            submission::of_run(outcome)
+        }
+        _ if cell.mark(outcomes) == Mark::NotDone && cell.check.is_none() => {
+            return "Not attempted.".to_owned();
+        }
+        _ => return reason(cell, outcomes),
+    };
+    match outcome.map(|outcome| &outcome.finding) {
+        Some(Finding::Solved) => did,
+        Some(Finding::Missed(goal)) if !cell.is_other_release => {
+            format!("{did} Missed the goal “{goal}”")
+        }
+        _ => format!("{did} {}", reason(cell, outcomes)),
     }
 }
 
@@ -147,14 +188,14 @@ fn prediction(cell: &Cell) -> Option<&'static str> {
     cell.is_prediction_right.map(|is_right| if is_right { "right" } else { "wrong" })
 }
 
-/// The line below a mark.
+/// The facts below an [`account`].
 pub fn summary(cell: &Cell, outcomes: &Outcomes) -> String {
-    let is_open = cell.check.is_some() && cell.outcome(outcomes).is_none();
+    // The account names each of a few actions.
+    let is_scored = matches!(cell.work.answer, Some(Evidence::Moves(_)));
     let parts = [
-        is_open.then(|| "not run yet".to_owned()),
-        cell.moves(outcomes).map(|count| plural(count as u64, "move")),
+        cell.moves(outcomes).filter(|_| is_scored).map(|count| plural(count as u64, "move")),
         prediction(cell).map(|result| format!("predicted {result}")),
-        cell.code_group.map(|group| format!("equal code (group {group})")),
+        cell.code_group.map(|group| format!("same code (group {group})")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -167,21 +208,19 @@ pub fn predicted(cell: &Cell, column: &Column) -> Option<String> {
 }
 
 pub fn equal_code(names: &[&str]) -> String {
-    format!("Equal code, apart from spacing and comments: {}.", names.join(", "))
+    format!("Identical code, apart from spacing and comments: {}.", names.join(", "))
 }
 
 /// The code, or a line for each move or command.
-pub fn answer(cell: &Cell, outcomes: &Outcomes) -> Option<String> {
-    let line = |action: &Action| match action {
-        Action::Exec { line, node: Some(node), .. } => format!("{line} (at node {node})\n"),
-        Action::Exec { line, .. } => format!("{line}\n"),
-        action => serde_json::to_string(action).unwrap_or_default() + "\n",
+pub fn answer(cell: &Cell, column: &Column, outcomes: &Outcomes) -> Option<String> {
+    let lines: Vec<String> = match cell.work.answer.as_ref()? {
+        Evidence::Code(code) => vec![code.clone()],
+        Evidence::Moves(moves) => {
+            moves.iter().map(|name| submission::label(name, column.task.as_ref())).collect()
+        }
+        Evidence::Run(_) => cell.outcome(outcomes)?.actions.iter().map(submission::line).collect(),
     };
-    let text = match cell.work.answer.as_ref()? {
-        Evidence::Code(code) => code.clone(),
-        Evidence::Moves(moves) => moves.join("\n"),
-        Evidence::Run(_) => cell.outcome(outcomes)?.actions.iter().map(line).collect(),
-    };
+    let text = lines.join("\n");
     Some(text).filter(|text| !text.is_empty())
 }
 
@@ -203,7 +242,7 @@ pub fn spreadsheet(table: &Table, outcomes: &Outcomes) -> Vec<Vec<String>> {
         ]
     };
     let row = |row: &Row| {
-        let checked = row.checked(outcomes).to_string();
+        let checked = number(row.is_graded().then(|| row.checked(outcomes)));
         let first = [row.name.clone(), row.file.clone(), remarks(row), checked];
         first.into_iter().chain(row.cells.iter().flat_map(cell)).collect()
     };

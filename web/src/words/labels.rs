@@ -3,7 +3,7 @@
 
 /// A choice of a node, where it does not matter which one.
 pub(crate) const ANY_NODE: &str = "Any node";
-pub(crate) const WHICH_NODE: &str = "Which node gets the command";
+pub(crate) const WHICH_NODE: &str = "The node that receives the command";
 pub(crate) const CLOSE: &str = "Close";
 
 pub(crate) mod header {
@@ -29,7 +29,7 @@ pub(crate) mod header {
 
 pub(crate) mod banners {
     pub(crate) const VIOLATIONS: &str =
-        "A promise of Raft or etcd was broken. This is a bug in Coracle:";
+        "A guarantee of Raft or etcd was violated. This is a bug in Coracle:";
     pub(crate) const PLEASE_REPORT: &str = "Please save the experiment and send it to us.";
     pub(crate) const STOPPED: &str = "You can still read this page. Reload it to start again.";
     pub(crate) const TAKE_OVER: &str = "Use the saved data here";
@@ -72,14 +72,14 @@ pub(crate) mod experiment {
     pub(crate) const SAVE: &str = "Save to a file";
     pub(crate) const LOAD: &str = "Open a file";
     pub(crate) const UNREADABLE: &str = "The file could not be read.";
-    pub(crate) const NO_DOWNLOAD: &str = "The browser does not let this page save a file.";
+    pub(crate) const NO_DOWNLOAD: &str = "Your browser blocked the download.";
 }
 
 pub(crate) mod consent {
     pub(crate) const TITLE: &str = "Delete the data?";
-    pub(crate) const WHY: &str = "A new experiment begins with empty disks: \
-         everything that the cluster has stored is deleted. Save the experiment first if you want \
-         to come back to it.";
+    pub(crate) const WHY: &str = "A new experiment starts with empty disks, so everything in the \
+                                  cluster is deleted. Save this experiment first if you want to \
+                                  come back to it.";
     pub(crate) const YES: &str = "Delete it and continue";
 }
 
@@ -107,25 +107,25 @@ pub(crate) mod legend {
     pub(crate) const SENTENCES: [&str; 5] = [
         "The leader is filled, a candidate has a heavy outline, and a learner a dotted one. Each \
          node shows the last write that it has applied.",
-        "The arc around a node is its election timer: it grows while the node hears from no \
-         leader. “t3” is term 3.",
+        "The arc around a node is its election timer: it fills up while the leader is silent. \
+         “t3” is term 3.",
         "A leader counts the voters that have acknowledged its oldest pending entry. The line in \
          the logs marks the highest commit index. An entry stays dashed until its own node knows \
          that it is committed.",
         "A grey dot is a heartbeat. Other messages have a label if there is room. A red cross is a \
          lost message.",
-        "At normal speed, messages are too fast to see. They are drawn for a little longer than \
-         they travel, and only some heartbeats are drawn.",
+        "At normal speed, messages are too fast to see. They stay on screen a little longer than \
+         they really take, and only some heartbeats are drawn.",
     ];
 }
 
 pub(crate) mod node {
     pub(crate) const CRASH: (&str, &str) =
         ("Crash", "Stops the machine at once; the others notice only its silence (c)");
-    pub(crate) const RESTART: (&str, &str) = ("Restart", "With the data on its disk (c)");
+    pub(crate) const RESTART: (&str, &str) = ("Restart", "Restarts from the data on its disk (c)");
     pub(crate) const PAUSE: (&str, &str) =
-        ("Pause", "Freezes the process, as a long garbage collection does (p)");
-    pub(crate) const RESUME: (&str, &str) = ("Resume", "From where it was paused (p)");
+        ("Pause", "Freezes the process, like a long garbage collection pause (p)");
+    pub(crate) const RESUME: (&str, &str) = ("Resume", "Continues where it was paused (p)");
     pub(crate) const ISOLATE: (&str, &str) = ("Isolate", "Cuts all its links (i)");
     pub(crate) const RECONNECT: (&str, &str) = ("Reconnect", "Repairs all its links");
     pub(crate) const ELECT: (&str, &str) =
@@ -139,8 +139,10 @@ pub(crate) mod node {
     pub(crate) const MORE: &str = "More";
     pub(crate) const LOSE_DISK: (&str, &str) =
         ("Wipe", "Deletes all its data; it rejoins as a new member (d)");
-    pub(crate) const TEAR_LOG: (&str, &str) =
-        ("Torn write", "The last record of the log is written only in part, as in a power loss");
+    pub(crate) const TEAR_LOG: (&str, &str) = (
+        "Torn write",
+        "The last record of the log is only partly written, as after a power failure",
+    );
     pub(crate) const CORRUPT_LOG: (&str, &str) =
         ("Corrupt", "Flips a bit in the middle of the log");
     pub(crate) const DAMAGE_DISK: (&str, &str) =
@@ -198,13 +200,13 @@ pub(crate) mod message {
 pub mod faults {
     pub const HEAL: &str = "Repair everything";
     pub(crate) const HEAL_HINT: &str =
-        "Reconnects all links, starts all nodes, repairs disks and clocks (h)";
+        "Reconnects all links, restarts crashed nodes, and repairs disks and clocks (h)";
     pub(crate) const HEAL_NETWORK: &str = "Heal";
     pub(crate) const HEAL_NETWORK_HINT: &str = "Repairs all links. Crashed nodes stay down.";
     pub(crate) const PARTITION: &str = "Partition";
     pub(crate) const LEADER_APART: &str = "Leader in the minority";
     pub(crate) const FOLLOWERS_APART: &str = "Leader in the majority";
-    pub(crate) const CHOOSE_GROUP: &str = "Choose the nodes of one side";
+    pub(crate) const CHOOSE_GROUP: &str = "Choose the nodes on one side";
     pub(crate) const SEPARATE: &str = "Apply";
     pub(crate) const DRAW: &str = "You can also draw a line across the ring.";
     pub(crate) const DRAW_ACROSS: &str =
@@ -234,7 +236,7 @@ pub(crate) mod scenarios {
     pub(crate) const FLAPPING: (&str, &str) =
         ("Unstable leader", "Isolates the current leader and reconnects it, four times.");
     pub(crate) const ROLLING: (&str, &str) =
-        ("Rolling restart", "Restarts all nodes one after the other, as an upgrade does.");
+        ("Rolling restart", "Restarts the nodes one at a time, as in an upgrade.");
 }
 
 pub(crate) mod client {
@@ -303,18 +305,18 @@ pub(crate) mod terminal {
     pub(crate) const OUTPUT: &str = "Commands and their output appear here.";
     pub(crate) const LARGE: &str = "Large terminal";
     pub(crate) const SHOW_ALL: &str = "Show all of it";
-    pub(crate) const ABANDONED: &str = "A new experiment was started, which ended this command.\n";
-    pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not a command of etcdctl.";
-    pub(crate) const STRAY_WRITE: &str = "the transaction above has ended with an error, so this \
-                                          write would run without its conditions. Type txn to \
-                                          begin again, or repeat the line to run it alone";
-    pub(crate) const INNER_FAILED: &str = "the command in $(…) has failed, so this one is not run.";
+    pub(crate) const ABANDONED: &str =
+        "This command was cancelled because a new experiment started.\n";
+    pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not an etcdctl command.";
+    pub(crate) const STRAY_WRITE: &str = "the transaction above failed, so this write would run \
+        without its conditions. Type txn to start over, or repeat the line to run it alone";
+    pub(crate) const INNER_FAILED: &str = "the command in $(…) failed, so this one was not run.";
     pub(crate) const TOO_LONG: &str =
         "this text is too long for a pipe or a variable. Select less, for example with --limit.";
     pub(crate) const QUEUE_FULL: &str =
         "Error: too many commands are waiting. Paste these again later, or press Ctrl-C.";
     pub(crate) const NOT_CONTINUED: &str =
-        "The command before && has failed, so the remaining commands were not run.";
+        "The command before && failed, so the remaining commands were not run.";
 
     pub(crate) const WAITS_FOR_VALUE: &str = "This put is waiting for its value on standard \
         input: type the value, then press Enter and Ctrl-D.";
@@ -335,8 +337,8 @@ pub(crate) mod terminal {
 
     pub(crate) fn waiting(count: usize) -> String {
         match count {
-            1 => "1 more command waits. Ctrl-C cancels it.".into(),
-            _ => format!("{count} more commands wait. Ctrl-C cancels them."),
+            1 => "1 more command is queued. Ctrl-C cancels it.".into(),
+            _ => format!("{count} more commands are queued. Ctrl-C cancels them."),
         }
     }
 }
@@ -346,7 +348,7 @@ pub(crate) mod feed {
     pub(crate) const NEWEST: &str = "Newest ↑";
     pub(crate) const FILTER: &str = "Filter";
     pub(crate) const EMPTY: &str = "No events yet.";
-    pub(crate) const WHICH_NODE: &str = "Events of which node";
+    pub(crate) const WHICH_NODE: &str = "Filter events by node";
     pub(crate) const ALL_NODES: &str = "All nodes";
     pub(crate) const ELECTIONS: &str = "Elections";
     pub(crate) const FAULTS: &str = "Faults";
@@ -361,8 +363,8 @@ pub(crate) mod keys {
     pub(crate) const TITLE: &str = "Legend, glossary and shortcuts";
     pub(crate) const SHORTCUTS: &str = "Keyboard shortcuts";
     pub(crate) const WORDS: &str = "Glossary";
-    pub(crate) const POINTER: &str = "The keys for a node work after you have selected it with \
-         the keyboard. Otherwise, letters start a command in the terminal.";
+    pub(crate) const POINTER: &str = "A node's shortcuts work once you have selected it with the \
+        keyboard. Otherwise, letters start a command in the terminal.";
     pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
     pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 
@@ -372,11 +374,11 @@ pub(crate) mod keys {
         (".", "next event"),
         (",", "next message"),
         ("[", "previous event"),
-        ("s", "copy a link to the moment that is shown"),
+        ("s", "copy a link to this moment"),
         ("+  −", "faster, slower"),
         ("1 … 9", "select a node"),
         ("m", "select the next message in flight"),
-        ("Enter", "open the actions of what is selected; Tab goes to their buttons"),
+        ("Enter", "open the selection's menu; Tab moves through it"),
         ("c", "crash or restart the node"),
         ("p", "pause or resume the node"),
         ("i", "isolate the node"),
@@ -393,6 +395,6 @@ pub(crate) mod keys {
         ("w", "open the form for a put"),
         ("x", "projector mode"),
         ("?", "show this list"),
-        ("Esc", "close, or select nothing"),
+        ("Esc", "close, or clear the selection"),
     ];
 }

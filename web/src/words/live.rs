@@ -5,8 +5,8 @@ use coracle_lab::protocol::LinkView;
 /// What the demo does to the messages of a link.
 pub(crate) fn about_relay(way: LinkView) -> String {
     match way.own {
-        _ if way.cut => "No message gets through.".into(),
+        _ if way.cut => "No messages get through.".into(),
         Some(own) => format!("Each message is delayed by {} ms.", own.delay_us / 1_000),
-        None => "Messages pass without a delay.".into(),
+        None => "Messages pass without delay.".into(),
     }
 }

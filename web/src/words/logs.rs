@@ -12,15 +12,14 @@ pub(crate) const NOT_COMMITTED: &str = "pending";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const EMPTY_ENTRY: &str = "no-op";
 pub(crate) const ABOUT_EMPTY_ENTRY: &str =
-    "A new leader first adds a no-op entry. It changes no key.";
+    "A new leader first appends a no-op entry. It changes no keys.";
 pub(crate) const EMPTY_LOG: &str = "empty log";
 pub(crate) const LOST: &str = "can no longer be committed";
-/// The role and the log of a real member that does not answer.
-pub(crate) const UNKNOWN: &str = "unknown";
+/// The log of a real member that does not respond.
 pub(crate) const NO_REPORT: &str = "no report";
 
 pub(crate) const ABOUT_SET_UP: &str =
-    "These entries bootstrapped the cluster: they list its members, and change no key.";
+    "These entries bootstrapped the cluster: they list its members and change no keys.";
 
 /// The indexes of the set-up, which ends before `end`.
 pub(crate) fn range(end: u64) -> String {
@@ -61,8 +60,8 @@ pub(crate) fn about_entry(at: NodeNumber, entry: &Entry, command: &str) -> Strin
              lost."
         ),
         Fate::Overwritten => format!(
-            "It was never committed, and the cluster has committed another entry instead. \
-             The leader overwrites it when it reaches {}.",
+            "It was never committed, and the cluster has committed another entry instead. The \
+             leader will overwrite it once it can reach {}.",
             node(at)
         ),
     };
@@ -72,8 +71,8 @@ pub(crate) fn about_entry(at: NodeNumber, entry: &Entry, command: &str) -> Strin
 /// Describes the snapshot that replaces the entries before `first`.
 pub(crate) fn about_snapshot(at: NodeNumber, first: u64) -> String {
     format!(
-        "{} no longer has the entries before {first}. It keeps a snapshot instead: the data that \
-         they resulted in.",
+        "{} no longer has the entries before {first}. It keeps a snapshot of the resulting state \
+         instead.",
         node_first(at)
     )
 }

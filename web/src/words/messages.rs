@@ -46,24 +46,26 @@ pub(crate) fn reason(exchange: &Exchange, names: &Names) -> Option<String> {
     let (index, of) = log_id(asked.field("previous entry").unwrap_or_default());
     Some(match answer.field("granted").or(answer.field("result"))? {
         "true" if asked.kind == MessageKind::PreVote => format!(
-            "{who} would vote: it hears no leader, and its own log is not newer than the \
-             candidate's."
+            "{who} would vote: it has not heard from a leader, and the candidate's log is at \
+             least as up to date as its own."
         ),
         "true" => format!(
-            "{who} says yes: it has voted for no other node in term {term}, and its own log is not \
-             newer than the candidate's."
+            "{who} says yes: it has not voted for another node in term {term}, and the \
+             candidate's log is at least as up to date as its own."
         ),
-        "success" if index == "none" => format!("{who} says yes: it knows no term after {term}."),
+        "success" if index == "none" => {
+            format!("{who} says yes: it has seen no term after {term}.")
+        }
         "success" => format!(
-            "{who} says yes: it knows no term after {term}, and its log has entry {index} of term \
-             {of}."
+            "{who} says yes: it has seen no term after {term}, and its log has entry {index} from \
+             term {of}."
         ),
         "conflict" => format!(
-            "{who} says no: its log has no entry {index} of term {of}. The leader tries an earlier \
-             one."
+            "{who} says no: its log has no entry {index} from term {of}. The leader tries an \
+             earlier one."
         ),
         "higher_vote" => format!(
-            "{who} says no: it is in term {}, in which the sender does not lead.",
+            "{who} says no: it is in term {}, and the sender is not that term's leader.",
             answer.field("term")?
         ),
         _ => return None,

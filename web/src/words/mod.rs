@@ -10,6 +10,8 @@
 //! | [`course`], [`teach`] | the course; the view for teachers |
 //! | [`teachers`] | credit, files of progress, the check of a lesson |
 //! | [`homework`], [`grading`] | setting and doing homework; the table of a class |
+//! | [`submission`] | what a student did, in a sentence |
+//! | [`discover`], [`ending`] | discovery steps; the end of a lesson |
 //! | [`decide`] | "You are the node" |
 //! | [`glossary`] | the words with explanations |
 //! | [`logs`] | the table of logs |
@@ -34,9 +36,11 @@
 
 pub(crate) mod actions;
 pub mod classroom;
-pub(crate) mod course;
+pub mod course;
 pub mod decide;
 pub(crate) mod directed;
+pub(crate) mod discover;
+pub(crate) mod ending;
 pub(crate) mod engine;
 pub(crate) mod exercise;
 pub(crate) mod glossary;
@@ -56,6 +60,7 @@ pub(crate) mod scenarios;
 pub mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
+mod submission;
 pub(crate) mod symbols;
 pub(crate) mod teach;
 pub(crate) mod teachers;
@@ -143,6 +148,14 @@ pub(crate) fn nodes(numbers: &[NodeNumber]) -> String {
     format!("{} {}", if numbers.len() == 1 { "node" } else { "nodes" }, list(&names))
 }
 
+/// The text with a capital letter at the beginning.
+fn capital(mut text: String) -> String {
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
 pub fn role(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",
@@ -166,7 +179,7 @@ fn condition(condition: &Condition) -> &'static str {
 /// The current role or condition of a node, in one word.
 pub(crate) fn role_or_condition(view: &NodeView) -> &'static str {
     match &view.condition {
-        _ if view.is_joining => "waits to join",
+        _ if view.is_joining => "waiting to join",
         Condition::Up => role(view.role),
         other => condition(other),
     }
@@ -207,28 +220,31 @@ pub fn and_more(count: usize) -> String {
 pub(crate) fn kind(kind: MessageKind) -> (&'static str, &'static str) {
     match kind {
         MessageKind::Heartbeat => {
-            ("Heartbeat", "An AppendEntries without entries: the leader is alive.")
+            ("Heartbeat", "An empty AppendEntries, which says that the leader is alive.")
         }
-        MessageKind::Append => ("AppendEntries", "The leader sends new entries of its log."),
+        MessageKind::Append => ("AppendEntries", "The leader sends new log entries."),
         MessageKind::PreVote => (
             "PreVote",
-            "A node asks whether it would get a vote, before it starts an election. With term 0, a \
-             restarted node only asks where the other log ends.",
+            "Before it starts an election, a node asks whether it would get the vote. With term \
+             0, a restarted node only asks where the other log ends.",
         ),
         MessageKind::Vote => ("RequestVote", "A candidate asks for a vote in a new term."),
         MessageKind::Snapshot => {
             ("InstallSnapshot", "A copy of all data, for a node that is too far behind.")
         }
-        MessageKind::TransferLeader => ("Handover", "The leader asks another node to take over."),
+        MessageKind::TransferLeader => (
+            "TimeoutNow",
+            "The leader transfers leadership: it asks another node to campaign at once.",
+        ),
         MessageKind::Propose => {
-            ("Forwarded write", "A follower passes a client's write on to the leader.")
+            ("Forwarded write", "A follower forwards a client's write to the leader.")
         }
         MessageKind::ReadIndex => (
             "Read index",
-            "A follower asks the leader how up to date it must be before it answers a read.",
+            "A follower asks the leader how up to date it must be before it serves a read.",
         ),
-        MessageKind::Other => ("Other", "Everything else that nodes say to each other."),
-        MessageKind::Client => ("Client", "A client's request, or the answer to it."),
+        MessageKind::Other => ("Other", "Any other message between nodes."),
+        MessageKind::Client => ("Client", "A client's request, or the response to it."),
     }
 }
 

@@ -11,17 +11,17 @@ pub(super) fn sentence(who: &str, note: &Note, names: &Names) -> String {
             let candidate = names.member(*candidate);
             let refuses = match pre_vote {
                 true => format!("{who} would not vote for {candidate} in term {term}"),
-                false => format!("{who} does not vote for {candidate} in term {term}"),
+                false => format!("{who} denies {candidate} its vote in term {term}"),
             };
             format!("{refuses}: {}.", refusal(why, &candidate, names))
         }
         Note::LeasesPassedOn { leases } => format!(
-            "{who} now measures the time of {}. It does not know when they were last renewed, so \
-             each of them gets its full time again.",
+            "{who} takes over {}. It does not know when they were last renewed, so it resets \
+             their TTLs.",
             plural(leases.len() as u64, "lease")
         ),
         Note::SelfHealing { text } => format!("{who} {text}."),
-        Note::AskedToLead => format!("{who} is asked by the leader to take over."),
+        Note::AskedToLead => format!("{who} is told to take over as leader."),
         // These notes are used only for the logs and the steps of requests.
         Note::LogOpened { .. }
         | Note::Logged { .. }
@@ -35,30 +35,26 @@ pub(super) fn sentence(who: &str, note: &Note, names: &Names) -> String {
 
 fn refusal(why: &VoteRefusal, candidate: &str, names: &Names) -> String {
     match why {
-        VoteRefusal::OlderLog { theirs, ours } if theirs.0 == ours.0 => format!(
-            "the log of {candidate} ends at entry {}, its own at entry {}, and a leader must have \
-             all committed entries",
-            theirs.1, ours.1
-        ),
-        VoteRefusal::OlderLog { theirs, ours } => format!(
-            "the last entry of {candidate} is from term {}, its own from term {}, and a leader \
-             must have all committed entries",
-            theirs.0, ours.0
-        ),
+        VoteRefusal::OlderLog { theirs, ours } if theirs.0 == ours.0 => {
+            format!("{candidate}'s log ends at index {}, its own at {}", theirs.1, ours.1)
+        }
+        VoteRefusal::OlderLog { theirs, ours } => {
+            format!("{candidate}'s log ends in term {}, its own in term {}", theirs.0, ours.0)
+        }
         VoteRefusal::HasVoted { candidate: other } => {
-            format!("it has voted for {}, and has one vote in each term", names.member(*other))
+            format!("it has already voted for {}", names.member(*other))
         }
         VoteRefusal::OlderTerm { term } => format!("it is already in term {term}"),
         VoteRefusal::HearsLeader { leader } => {
             format!("it has just heard from the leader, {}", names.member(*leader))
         }
         VoteRefusal::KeepsPromise => {
-            "it has just started, and may have promised a leader not to elect another one".into()
+            "it has just started, and a leader's lease may still rely on it".into()
         }
         VoteRefusal::MayLackEntries => {
             "it may have lost entries, and another node may have them".into()
         }
-        VoteRefusal::StandsItself => "it asks for votes itself".into(),
+        VoteRefusal::StandsItself => "it is campaigning itself".into(),
     }
 }
 
@@ -75,13 +71,11 @@ mod tests {
         };
         assert_eq!(
             refused(VoteRefusal::OlderLog { theirs: (2, 5), ours: (2, 7) }),
-            "Node 3 does not vote for node 1 in term 3: the log of node 1 ends at entry 5, its own \
-             at entry 7, and a leader must have all committed entries."
+            "Node 3 denies node 1 its vote in term 3: node 1's log ends at index 5, its own at 7."
         );
         assert_eq!(
             refused(VoteRefusal::HasVoted { candidate: 8 }),
-            "Node 3 does not vote for node 1 in term 3: it has voted for node 2, and has one vote \
-             in each term."
+            "Node 3 denies node 1 its vote in term 3: it has already voted for node 2."
         );
     }
 }

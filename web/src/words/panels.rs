@@ -21,15 +21,15 @@ pub(crate) fn about_node(view: &NodeView) -> String {
         _ if view.is_joining => super::raft::joining(view.id),
         Condition::Starting => "It is starting.".into(),
         Condition::Paused => {
-            "It is frozen. When it resumes, it does not know that time has passed.".into()
+            "It is frozen. When it resumes, it will not know that time has passed.".into()
         }
         Condition::Down if view.disk_lost => {
-            "Its disk is gone, with all its data. It comes back as a new member as soon as a \
-             majority of the others can agree to that."
+            "Its disk is gone, with all its data. It will rejoin as a new member once a majority \
+             can accept it."
                 .into()
         }
         Condition::Down => {
-            "It has crashed. Its disk keeps the data; what was only in memory is lost.".into()
+            "It has crashed. Its disk is intact, but everything in memory is lost.".into()
         }
         Condition::Stopped(reason) => format!("It has stopped: {reason}"),
         Condition::Removed => "It was removed from the cluster.".into(),
@@ -64,10 +64,12 @@ pub(crate) fn troubles(view: &NodeView) -> String {
 
 fn about_role(role: Role) -> &'static str {
     match role {
-        Role::Leader => "It takes all writes and sends them to the others.",
-        Role::Candidate => "It asks the others for their votes.",
-        Role::Follower => "It copies the leader's log, as long as it hears from the leader.",
-        Role::Learner => "It copies the leader's log and has no vote.",
+        Role::Leader => "It takes all writes and replicates them to the others.",
+        Role::Candidate => "It is asking the others for their votes.",
+        Role::Follower => {
+            "It replicates the leader's log, and campaigns if the leader goes silent."
+        }
+        Role::Learner => "It replicates the leader's log but does not vote.",
     }
 }
 
@@ -94,21 +96,25 @@ fn about_way(way: LinkView) -> String {
     }
 }
 
-pub fn link(a: NodeNumber, b: NodeNumber) -> String {
-    format!("Between nodes {a} and {b}")
+/// Takes the names of both ends, such as `nodes 1 and 2`.
+pub fn link(ends: &str) -> String {
+    format!("Between {ends}")
+}
+
+pub fn both(one: &str, other: &str) -> String {
+    format!("{one} and {other}")
 }
 
 /// The label of a link for screen readers.
 pub(crate) fn link_label(
-    a: NodeNumber,
-    b: NodeNumber,
+    ends: &str,
     there: LinkView,
     back: LinkView,
     quality: Option<&str>,
 ) -> String {
     // The label must contain the text that the picture shows on the link.
     let shown = quality.or((there.cut != back.cut).then_some(super::raft::ONE_WAY));
-    format!("Link between nodes {a} and {b}, {}", shown.unwrap_or(link_condition(there, back)))
+    format!("Link between {ends}, {}", shown.unwrap_or(link_condition(there, back)))
 }
 
 pub(crate) fn way(from: NodeNumber, to: NodeNumber) -> String {

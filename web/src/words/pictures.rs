@@ -7,7 +7,7 @@ use super::plural;
 
 pub(crate) const DELETED: &str = "deleted";
 pub(crate) const NOT_WRITTEN: &str = "not written yet";
-pub(crate) const ENDED: &str = "has ended";
+pub(crate) const ENDED: &str = "has exited";
 pub(crate) const FORMER_CLIENT: &str = "an earlier command";
 /// The maximum number of characters of a key or a value.
 const SHORT: usize = 44;
@@ -56,8 +56,8 @@ pub(crate) fn more_keys(count: u64) -> String {
 
 pub(crate) fn outdated(is_past: bool) -> &'static str {
     match is_past {
-        true => "This moment is older than the revisions that the pictures keep.",
-        false => "No node with the latest data runs. This is the last known state.",
+        true => "This moment is older than the history kept for this view.",
+        false => "No node with the latest data is running. This is the last known state.",
     }
 }
 
@@ -68,8 +68,8 @@ pub(crate) mod keys {
 
     use super::{plural, short};
 
-    pub(crate) const NONE: &str = "Keys appear here, in their order.";
-    pub(crate) const NOTHING_HERE: &str = "no key is here";
+    pub(crate) const NONE: &str = "Keys appear here, in sorted order.";
+    pub(crate) const NOTHING_HERE: &str = "no keys here";
 
     /// `covered` is unknown if the picture has only a section of the store.
     pub(crate) fn caption(call: Option<&Call>, covered: Option<usize>, store: &History) -> String {
@@ -82,10 +82,10 @@ pub(crate) mod keys {
             };
         };
         let label = &call.label;
-        let older = |at| format!("{label} has read revision {at}. These are the present keys.");
+        let older = |at| format!("{label} read revision {at}. These are the current keys.");
         match (&call.reply, covered) {
-            (None, _) => format!("{label} waits for its answer."),
-            (Some(reply), _) if reply.is_error => format!("{label} has failed: {}.", reply.label),
+            (None, _) => format!("{label} is waiting for a response."),
+            (Some(reply), _) if reply.is_error => format!("{label} failed: {}.", reply.label),
             (Some(_), _) if call.revision > 0 => older(call.revision),
             (Some(reply), _) if call.method == Method::Range && reply.revision < store.revision => {
                 older(reply.revision)
@@ -108,7 +108,7 @@ pub(crate) mod keys {
         match range.end.as_slice() {
             [] => (format!("only “{key}”"), None),
             [0] => (from, Some("to the last key".into())),
-            end => (from, Some(format!("up to “{}”, without it", short(end)))),
+            end => (from, Some(format!("up to “{}”, exclusive", short(end)))),
         }
     }
 }
@@ -127,12 +127,12 @@ pub(crate) mod revisions {
     pub(crate) fn caption(store: &History, read: Option<(i64, Option<&str>)>) -> String {
         let more = match read {
             Some((at, Some(_))) if at < store.compact_revision => {
-                format!(" Revision {at} is compacted, and cannot be read.")
+                format!(" Revision {at} has been compacted and cannot be read.")
             }
-            Some((at, Some(_))) => format!(" The read at revision {at} has failed."),
+            Some((at, Some(_))) => format!(" The read at revision {at} failed."),
             Some((at, None)) if at < store.revision => format!(" The read saw revision {at}."),
             _ if store.compact_revision > 1 => {
-                format!(" Its past before {} is compacted.", store.compact_revision)
+                format!(" History before {} is compacted.", store.compact_revision)
             }
             _ => String::new(),
         };
@@ -148,7 +148,7 @@ pub(crate) mod revisions {
     }
 
     pub(crate) fn refused_watch(revision: i64) -> String {
-        format!("watch from {revision} refused")
+        format!("watch from {revision} cancelled")
     }
 
     /// The fields of a key at the newest revision.
@@ -183,8 +183,8 @@ pub(crate) mod leases {
 
     use super::plural;
 
-    pub(crate) const NONE: &str = "There is no lease. A lease counts down, and ends its keys.";
-    pub(crate) const HAS_ENDED: &str = "The lease has ended, and its keys are deleted.";
+    pub(crate) const NONE: &str = "No leases yet. When a lease expires, its keys are deleted.";
+    pub(crate) const HAS_ENDED: &str = "The lease is gone, and its keys are deleted.";
     pub(crate) const LEASE: &str = "Lease";
     pub(crate) const NOT_GRANTED: &str = "not granted yet";
     pub(crate) const NO_CLIENT: &str = "no client";
@@ -192,16 +192,19 @@ pub(crate) mod leases {
     pub(crate) const HOLDS: &str = "holds";
 
     pub(crate) fn several(count: usize) -> String {
-        format!("There are {count} leases. Each deletes its keys when it ends.")
+        format!("There are {count} leases. When one expires, its keys are deleted.")
     }
 
     pub(crate) fn live(lease: &Lease, is_renewed: bool) -> String {
         let keys = plural(lease.keys.len() as u64, "key");
         match (is_renewed, lease.left_ms) {
-            (_, None) => format!("The lease holds {keys}. Only a leader counts its time."),
-            (true, _) => format!("The lease is renewed, and keeps {keys} alive."),
+            (_, None) => format!("The lease holds {keys}. Only a leader tracks its TTL."),
+            (true, _) => format!("The lease is being renewed, which keeps {keys} alive."),
             (false, Some(left)) => {
-                format!("The lease is not renewed. It ends in {} s, with {keys}.", seconds(left))
+                format!(
+                    "Nothing renews the lease. It expires in {} s, deleting {keys}.",
+                    seconds(left)
+                )
             }
         }
     }
@@ -224,7 +227,7 @@ pub(crate) mod leases {
     }
 
     pub(crate) fn renewals(count: u64, is_renewed: bool) -> String {
-        if is_renewed { format!("renews ({count}×)") } else { "no renewal".to_owned() }
+        if is_renewed { format!("renewed {count}×") } else { "no renewal".to_owned() }
     }
 }
 
@@ -236,14 +239,14 @@ pub(crate) mod watchers {
 
     pub(crate) const WATCHER: &str = "Watcher";
     pub(crate) const EVENTS_HERE: &str = "Its events appear here.";
-    pub(crate) const WAITS: &str = "waits for a change";
+    pub(crate) const WAITS: &str = "waiting for a change";
 
     pub(crate) fn caption(watchers: &[&Watcher]) -> String {
-        let Some(last) = watchers.last() else { return "No client watches yet.".to_owned() };
+        let Some(last) = watchers.last() else { return "No client is watching yet.".to_owned() };
         let name = if watchers.len() > 1 { "The newest watcher" } else { "The watcher" };
         match last.compacted {
             0 => format!("{name} has received {}.", plural(last.count, "event")),
-            _ => format!("{name} was refused."),
+            _ => format!("{name} was cancelled."),
         }
     }
 
@@ -283,7 +286,7 @@ pub(crate) mod transaction {
     pub(crate) const NONE: &str = "No transaction has run yet.";
     pub(crate) const NOT_RUN: &str = "This transaction has not run yet.";
     pub(crate) const IF: &str = "If";
-    pub(crate) const NO_COMPARISON: &str = "no comparison, so always";
+    pub(crate) const NO_COMPARISON: &str = "no comparison: always true";
     pub(crate) const NOTHING: &str = "nothing";
     pub(crate) const TRUE: &str = "✓ true";
     pub(crate) const FALSE: &str = "✗ false";
@@ -292,8 +295,8 @@ pub(crate) mod transaction {
         match succeeded {
             Some(true) => "SUCCESS: all comparisons held.",
             Some(false) => "FAILURE: a comparison did not hold.",
-            None if is_error => "The transaction has ended with an error.",
-            None => "The transaction waits for its answer.",
+            None if is_error => "The transaction returned an error.",
+            None => "The transaction is waiting for a response.",
         }
     }
 
@@ -346,12 +349,13 @@ pub(crate) mod queue {
 
     use super::short;
 
-    pub(crate) const NONE: &str = "The queue is empty. Its first key holds the lock, or leads.";
-    pub(crate) const PLACES: [&str; 3] = ["First: has its turn", "Second: waits", "Third: waits"];
+    pub(crate) const NONE: &str =
+        "The queue is empty. The first key in it holds the lock or wins the election.";
+    pub(crate) const PLACES: [&str; 3] = ["First: its turn", "Second: waiting", "Third: waiting"];
     pub(crate) const NO_TOKEN: &str = "free";
     pub(crate) const GONE: &str = "has left the queue";
     pub(crate) const OUTSIDE: &str = "Not in the queue";
-    pub(crate) const MISTAKEN: &str = "still believes that it is first";
+    pub(crate) const MISTAKEN: &str = "still believes it is first";
 
     pub(crate) fn caption(name: &[u8], places: &[&Key]) -> String {
         let Some(head) = places.first() else { return NONE.to_owned() };
@@ -362,13 +366,13 @@ pub(crate) mod queue {
         };
         match places.len() - 1 {
             0 => head,
-            1 => format!("{head} One more waits."),
-            more => format!("{head} {more} more wait."),
+            1 => format!("{head} One more is waiting."),
+            more => format!("{head} {more} more are waiting."),
         }
     }
 
     pub(crate) fn title(name: &[u8]) -> String {
-        format!("Keys below {}/, by create revision", short(name))
+        format!("Keys under {}/, by create revision", short(name))
     }
 
     /// `before` is the token of the place ahead. The keys of an election have values.
@@ -389,9 +393,9 @@ pub(crate) mod queue {
 pub(crate) mod kubernetes {
     use super::{plural, short};
 
-    pub(crate) const NONE: &str = "There are no keys /registry/KIND/NAMESPACE/NAME.";
-    pub(crate) const WANTED: &str = "wanted";
-    pub(crate) const EXISTING: &str = "existing pods";
+    pub(crate) const NONE: &str = "There are no keys of the form /registry/KIND/NAMESPACE/NAME.";
+    pub(crate) const WANTED: &str = "desired";
+    pub(crate) const EXISTING: &str = "actual pods";
     pub(crate) const NO_DEPLOYMENT: &str = "no deployment";
     pub(crate) const NO_CONTROLLER: &str = "no controller";
     pub(crate) const NO_PODS: &str = "no pods";
@@ -402,10 +406,10 @@ pub(crate) mod kubernetes {
         let (namespace, has) = (short(namespace.as_bytes()), plural(pods as u64, "pod"));
         match wanted {
             Some(wanted) if wanted == pods => {
-                format!("Namespace {namespace} has the {has} that it wants.")
+                format!("Namespace {namespace} has its desired {has}.")
             }
-            Some(wanted) => format!("Namespace {namespace} has {has}, but wants {wanted}."),
-            None => format!("etcd holds a deployment of {namespace} without a number of replicas."),
+            Some(wanted) => format!("Namespace {namespace} has {has}, but should have {wanted}."),
+            None => format!("etcd holds a deployment in {namespace} with no replica count."),
         }
     }
 
@@ -419,15 +423,15 @@ pub(crate) mod kubernetes {
     }
 
     pub(crate) fn wants(count: Option<usize>) -> String {
-        count.map_or_else(|| "not valid".to_owned(), |count| plural(count as u64, "pod"))
+        count.map_or_else(|| "invalid".to_owned(), |count| plural(count as u64, "pod"))
     }
 }
 
 pub(crate) mod storage {
     pub(crate) const DATABASE: &str = "Database and quota";
-    pub(crate) const ALARM: &str = "Alarm NOSPACE: writes are refused";
+    pub(crate) const ALARM: &str = "NOSPACE alarm: writes are rejected";
     pub(crate) const SNAPSHOT: &str = "Snapshot";
-    pub(crate) const SAVED: &str = "a copy of the whole store, outside of the cluster";
+    pub(crate) const SAVED: &str = "a copy of the whole store, outside the cluster";
     pub(crate) const NOT_SAVED: &str = "not saved yet";
 
     pub(crate) fn caption(is_full: bool, is_saved: bool) -> &'static str {
@@ -450,6 +454,6 @@ pub(crate) mod storage {
     }
 
     pub(crate) fn parts(used: u64, free: u64) -> String {
-        format!("{} hold keys and their past; a defrag can free {}", bytes(used), bytes(free))
+        format!("{} hold keys and their history; a defrag can free {}", bytes(used), bytes(free))
     }
 }

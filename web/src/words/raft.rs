@@ -11,7 +11,7 @@ use crate::state::logs::{Pending, Replication};
 
 pub(crate) const YOU: &str = "you";
 pub(crate) const HEARTBEAT: &str = "heartbeat";
-pub(crate) const TIMER_RUNS: &str = "its timer runs";
+pub(crate) const TIMER_RUNS: &str = "timer running";
 pub(crate) const PARTITION: &str = "partition";
 /// The value of a node whose store has never had a key.
 pub(crate) const EMPTY: &str = "empty";
@@ -61,7 +61,7 @@ pub(crate) fn replication(entry: &Replication) -> String {
     let Replication { leader, ref label, has_arrived, is_committed } = *entry;
     let label = if is_internal(label) { "its first entry".into() } else { clipped(label, TAG_MAX) };
     match () {
-        () if is_committed => format!("A majority has answered: node {leader} commits {label}."),
+        () if is_committed => format!("A majority has replied: node {leader} commits {label}."),
         () if has_arrived => format!("Node {leader} waits for a majority to acknowledge {label}."),
         () => format!("Node {leader} sends {label} to the others. It is not committed yet."),
     }
@@ -160,7 +160,7 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
         {
             "stored"
         }
-        (MessageKind::Append, true) => "refused",
+        (MessageKind::Append, true) => "rejected",
         // A restarted leader compares logs with pre-votes, and does not stand for election.
         (MessageKind::PreVote, _) if leads => return None,
         (MessageKind::PreVote, false) if has_names => "PreVote",
@@ -173,7 +173,7 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
         (MessageKind::ReadIndex, false) => "what is committed?",
         (MessageKind::ReadIndex, true) => return field("index").map(|it| format!("entry {it}")),
         (MessageKind::Snapshot, false) => "InstallSnapshot",
-        (MessageKind::TransferLeader, false) => "new leader, please",
+        (MessageKind::TransferLeader, false) => "take over, please",
         _ => return None,
     };
     Some(fixed.to_owned())
@@ -201,7 +201,7 @@ pub(crate) fn call(call: &Call, is_running: bool) -> [String; 3] {
         }
         Some(reply) => (reply.label.replace("etcdserver: ", ""), format!("node {node}")),
         None if is_running => ("…".to_owned(), format!("asks node {node}")),
-        None => ("no answer".to_owned(), format!("node {node}")),
+        None => ("no reply".to_owned(), format!("node {node}")),
     };
     [call.label.clone(), answer, source]
 }
@@ -221,15 +221,15 @@ pub(crate) fn link(delay_us: u32, loss_ppm: u32) -> Option<String> {
 
 pub(crate) fn joining(node: NodeNumber) -> String {
     format!(
-        "Node {node} waits to join. The cluster accepts a new member only when all its members \
-         have been reachable for some seconds."
+        "Node {node} is waiting to join. The cluster accepts a new member only after all existing \
+         members have been reachable for a few seconds."
     )
 }
 
 pub(crate) fn not_joined(node: NodeNumber) -> String {
     format!(
-        "Node {node} was not added, because a member was not reachable. Repair the cluster, and \
-         add it again."
+        "Node {node} was not added because a member was unreachable. Repair the cluster, and add \
+         it again."
     )
 }
 

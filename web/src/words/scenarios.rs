@@ -111,8 +111,8 @@ const STALE_READ: Scenario = Scenario {
         Stop {
             script: &[Exec("ONE", "get colour --consistency=s"), Run(200)],
             title: "A serializable read is stale",
-            text: "Node ONE answers a serializable read from its own copy, and returns `red`. \
-                   Such a read is fast and needs no leader, but its value can be stale.",
+            text: "Node ONE serves a serializable read from its own copy, and returns `red`. Such \
+                   a read is fast and needs no leader, but its value can be stale.",
             nodes: "ONE",
             outputs: 1,
             ..PLAIN
@@ -215,8 +215,8 @@ const LEASE: Scenario = Scenario {
         Stop {
             script: &[Act(r#"{"crash": LEADER}"#), Until(NEW_LEADER), Run(300)],
             title: "The new leader resets the lease",
-            text: "Node LEADER has crashed, and node NEW leads now. It does not know when the \
-                   lease was last renewed, so it grants the full 6 seconds again, plus an \
+            text: "Node LEADER has crashed, and node NEW is now the leader. It does not know when \
+                   the lease was last renewed, so it grants the full 6 seconds again, plus an \
                    election timeout: a lease may expire late, but never early.",
             nodes: "NEW",
             tab: Tab::Picture(Picture::Leases),
@@ -318,8 +318,8 @@ const MEMBERS: Scenario = Scenario {
             ],
             title: "Four voters need a majority of three",
             text: "Node 4 has caught up and was promoted. A majority of four is three, so the \
-                   cluster still tolerates only one failure. An even number of voters adds no \
-                   safety.",
+                   cluster still tolerates only one failure. The fourth voter adds no fault \
+                   tolerance.",
             nodes: "4",
             ..PLAIN
         },
@@ -456,7 +456,7 @@ const SNAPSHOT: Scenario = Scenario {
             ],
             title: "The log is compacted",
             text: "Node ONE is down and has missed 19 writes. The other nodes discard old entries \
-                   that they have applied. Here they do so after 5 entries; etcd does after \
+                   that they have applied. Here that happens every 5 entries; etcd's default is \
                    10,000.",
             nodes: "ONE",
             ..PLAIN

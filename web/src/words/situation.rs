@@ -5,18 +5,23 @@ use coracle_core::trace::Role;
 use coracle_lab::outlook::{Outlook, Trouble, Voters, outlook, voters};
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal, Stall};
 
-use super::nodes;
+use super::{capital, list, nodes};
 
 pub(crate) const STARTING: &str = "The nodes are starting.";
 
 /// Describes the state of the whole cluster in a few short sentences.
 pub fn situation(lab: &Lab) -> String {
-    describe(lab, Style::Full)
+    describe(lab, Style::Full, Naming::Numbers)
+}
+
+/// The same for a real cluster. `names` are in the order of the nodes.
+pub fn of_members(lab: &Lab, names: &[String]) -> String {
+    describe(lab, Style::Full, Naming::Members(names))
 }
 
 /// The same in fewer words, for the laboratory, whose picture says the rest.
 pub(crate) fn brief(lab: &Lab) -> String {
-    describe(lab, Style::Brief)
+    describe(lab, Style::Brief, Naming::Numbers)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,6 +29,36 @@ enum Style {
     Full,
     WithoutTerms,
     Brief,
+}
+
+#[derive(Clone, Copy)]
+enum Naming<'a> {
+    Numbers,
+    Members(&'a [String]),
+}
+
+impl Naming<'_> {
+    /// Names nodes within a sentence.
+    fn within(self, numbers: &[NodeNumber]) -> String {
+        let Naming::Members(names) = self else { return nodes(numbers) };
+        let name = |number: &NodeNumber| names.get(usize::from(*number).checked_sub(1)?).cloned();
+        list(&numbers.iter().filter_map(name).collect::<Vec<_>>())
+    }
+
+    /// The same at the beginning of a sentence. A member's name keeps its spelling.
+    fn first(self, numbers: &[NodeNumber]) -> String {
+        match self {
+            Naming::Numbers => capital(nodes(numbers)),
+            Naming::Members(_) => self.within(numbers),
+        }
+    }
+
+    /// The word for the nodes that count. It says "voting" only if there are others.
+    fn voters(self, lab: &Lab, voters: &Voters) -> String {
+        let all = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
+        let noun = if matches!(self, Naming::Numbers) { "nodes" } else { "members" };
+        if all.count() == voters.count { noun.to_owned() } else { format!("voting {noun}") }
+    }
 }
 
 /// Splits a caption after the sentence that says whether writes work, if it begins with one.
@@ -34,7 +69,7 @@ pub fn split(caption: &str) -> (&str, &str) {
 
 /// Like [`situation`], for a picture without terms.
 pub(crate) fn without_terms(lab: &Lab) -> String {
-    describe(lab, Style::WithoutTerms)
+    describe(lab, Style::WithoutTerms, Naming::Numbers)
 }
 
 /// The same for a picture without roles.
@@ -45,22 +80,25 @@ pub(crate) fn without_roles(lab: &Lab) -> String {
         Outlook::Commits { .. } => "Writes work.".into(),
         Outlook::Uncertain { trouble, .. } => uncertain(trouble),
         Outlook::Refused { refusal, .. } => refused(refusal).into(),
-        Outlook::Waits => "Writes wait for a moment.".into(),
+        Outlook::Waits => "Writes are briefly delayed.".into(),
         Outlook::Blocked { .. } => "Writes cannot succeed.".into(),
     };
     format!("{result} Running nodes: {running} of {}.", lab.nodes.len())
 }
 
-fn describe(lab: &Lab, style: Style) -> String {
+fn describe(lab: &Lab, style: Style, naming: Naming) -> String {
     if is_starting(lab) {
         return STARTING.into();
     }
     let voters = voters(lab);
     let is_brief = style == Style::Brief;
-    let name_leader = |NodeView { id, term, .. }: &NodeView| match style {
-        Style::Full => format!("Node {id} is the leader of term {term}"),
-        Style::WithoutTerms => format!("Node {id} is the leader"),
-        Style::Brief => format!("Node {id} leads term {term}"),
+    let name_leader = |NodeView { id, term, .. }: &NodeView| {
+        let name = naming.first(&[*id]);
+        match style {
+            Style::Full => format!("{name} is the leader of term {term}"),
+            Style::WithoutTerms => format!("{name} is the leader"),
+            Style::Brief => format!("{name} leads term {term}"),
+        }
     };
     let named = |leader| lab.nodes.iter().find(|node| node.id == leader).map(name_leader);
     let with_leader = |leader, text: String| match named(leader) {
@@ -70,18 +108,20 @@ fn describe(lab: &Lab, style: Style) -> String {
     let (leader, truth) = match outlook(lab) {
         Outlook::Commits { leader, reached, only_through } => {
             let verdict = match only_through.or_else(|| without_cut_off(lab, reached)) {
-                Some(sound) => format!("Writes work through {}.", nodes(&sound)),
+                Some(sound) => format!("Writes work through {}.", naming.within(&sound)),
                 None => "Writes work.".to_owned(),
             };
             let named = named(leader).unwrap_or_default();
-            let reach = reach(lab, reached, &voters, is_brief);
+            let reach = reach(reached, voters.count, &naming.voters(lab, &voters), is_brief);
             let comma = if is_brief { "" } else { "," };
             (Some(leader), format!("{verdict} {named}{comma} and {reach}."))
         }
         Outlook::Uncertain { leader, trouble } => with_leader(leader, uncertain(trouble)),
         Outlook::Refused { leader, refusal } => with_leader(leader, refused(refusal).into()),
-        Outlook::Waits => (None, waits(lab, is_brief)),
-        Outlook::Blocked { reached } => (None, blocked(lab, &voters, reached)),
+        Outlook::Waits => (None, waits(lab, is_brief, naming)),
+        Outlook::Blocked { reached } => {
+            (None, blocked(&voters, reached, &naming.voters(lab, &voters)))
+        }
     };
     let believes = |node: &&NodeView| {
         let leads = node.role == Role::Leader && node.condition == Condition::Up;
@@ -89,20 +129,20 @@ fn describe(lab: &Lab, style: Style) -> String {
     };
     let mistaken: Vec<_> = lab.nodes.iter().filter(believes).map(|node| node.id).collect();
     let belief = match mistaken.as_slice() {
-        [] if leader.is_none() => return truth + &stepped_down(lab),
+        [] if leader.is_none() => return truth + &stepped_down(lab, naming),
         [] => return truth,
         [_] if is_brief => "still thinks it leads",
         [_] => "still thinks it leads, but it cannot commit anything",
         _ => "still think they lead, but they cannot commit anything",
     };
-    format!("{truth} {} {belief}.", capital(nodes(&mistaken)))
+    format!("{truth} {} {belief}.", naming.first(&mistaken))
 }
 
 /// Explains why a former leader does not campaign, although the cluster has no leader.
-fn stepped_down(lab: &Lab) -> String {
+fn stepped_down(lab: &Lab, naming: Naming) -> String {
     let former = lab.nodes.iter().find(|node| node.stall == Some(Stall::SteppedDown));
     former.map_or_else(String::new, |node| {
-        format!(" Node {} has stepped down, and waits for a majority.", node.id)
+        format!(" {} has stepped down, and waits for a majority.", naming.first(&[node.id]))
     })
 }
 
@@ -141,15 +181,7 @@ fn without_cut_off(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
     })
 }
 
-/// The word for the nodes that count. It says "voting" only if there are others.
-fn voting_nodes(lab: &Lab, voters: &Voters) -> &'static str {
-    let members = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
-    if members.count() == voters.count { "nodes" } else { "voting nodes" }
-}
-
-fn reach(lab: &Lab, reached: usize, voters: &Voters, is_brief: bool) -> String {
-    let count = voters.count;
-    let nodes = voting_nodes(lab, voters);
+fn reach(reached: usize, count: usize, nodes: &str, is_brief: bool) -> String {
     match count {
         1 => "decides alone".into(),
         _ if reached == count => format!("reaches all {count} {nodes}"),
@@ -160,62 +192,54 @@ fn reach(lab: &Lab, reached: usize, voters: &Voters, is_brief: bool) -> String {
 
 fn uncertain(trouble: Trouble) -> String {
     let reason = match trouble {
-        Trouble::Loss => "Messages get lost",
+        Trouble::Loss => "Messages are being lost",
         Trouble::SlowLink => "Messages are too slow for the timeouts",
         Trouble::SlowDisk => "A disk is too slow for the timeouts",
-        Trouble::Clock => "A wrong clock upsets the timeouts",
-        Trouble::Heartbeat => "Heartbeats are too rare for the election timeout",
-        Trouble::Backlog => "An earlier write is still waiting",
-        Trouble::Hindered => "A link holds messages back",
+        Trouble::Clock => "Clock skew is upsetting the timeouts",
+        Trouble::Heartbeat => "Heartbeats are too infrequent for the election timeout",
+        Trouble::Backlog => "An earlier write is still pending",
+        Trouble::Hindered => "A link is holding up messages",
     };
     format!("Writes may fail. {reason}.")
 }
 
 fn refused(refusal: Refusal) -> &'static str {
     match refusal {
-        Refusal::NoSpace => "Puts are refused. The database is out of space (NOSPACE).",
-        Refusal::Corrupt => "Writes are refused. The alarm CORRUPT is raised.",
+        Refusal::NoSpace => "Puts are rejected. The database is out of space (NOSPACE).",
+        Refusal::Corrupt => "Writes are rejected. The CORRUPT alarm is raised.",
     }
 }
 
-fn waits(lab: &Lab, is_brief: bool) -> String {
+fn waits(lab: &Lab, is_brief: bool, naming: Naming) -> String {
     let ask = |node: &&NodeView| node.role == Role::Candidate && node.condition == Condition::Up;
     let candidates = || lab.nodes.iter().filter(ask);
     let term = candidates().map(|node| node.term).max().unwrap_or(0);
     let newest: Vec<_> = candidates().filter(|node| node.term == term).map(|it| it.id).collect();
     let next = match newest.as_slice() {
         [] if is_brief => "No leader reaches a majority.".into(),
-        [] => "No leader reaches a majority. The first node whose timer runs out asks for votes."
-            .into(),
-        [one] => format!("Node {one} asks the others for their votes."),
+        [] => "No leader reaches a majority. The first node to time out will campaign.".into(),
+        [one] => format!("{} is asking for votes.", naming.first(&[*one])),
         several => format!(
-            "{} ask for votes at once, so the votes are split. If none wins, they try again.",
-            capital(nodes(several))
+            "{} campaign at once, which may split the vote. If none wins, they retry.",
+            naming.first(several)
         ),
     };
     format!("Writes wait for an election. {next}")
 }
 
-/// The text with a capital letter at the beginning.
-fn capital(mut text: String) -> String {
-    text[..1].make_ascii_uppercase();
-    text
-}
-
-fn blocked(lab: &Lab, voters: &Voters, reached: usize) -> String {
+fn blocked(voters: &Voters, reached: usize, nodes: &str) -> String {
     let (count, majority) = (voters.count, voters.majority());
     if let Some(sentence) = majority_lost(voters) {
         return format!("Writes cannot succeed. {sentence}");
     }
-    let nodes = voting_nodes(lab, voters);
     let crashed = voters.nodes.iter().filter(|node| node.condition == Condition::Down).count();
     if reached > 0 && reached + crashed == count {
-        let run = if reached == 1 { "runs" } else { "run" };
+        let run = if reached == 1 { "is up" } else { "are up" };
         return format!("Writes cannot succeed. Only {reached} of {count} {nodes} {run}.");
     }
     let most = match reached {
-        0 => "none of them works".into(),
-        1 => "each of them is alone".into(),
+        0 => "none is running".into(),
+        1 => "each is isolated".into(),
         _ => format!("at most {reached} do"),
     };
     format!(
@@ -232,8 +256,8 @@ pub(crate) fn lost_disks(lab: &Lab) -> Option<String> {
     }
     let waits = || {
         format!(
-            "The data on the disk of {} is lost. A node without data comes back as a new member, \
-             when a majority of the others accepts it.",
+            "The data on the disk of {} is lost. A wiped node rejoins as a new member once a \
+             majority accepts it.",
             nodes(&lost)
         )
     };
@@ -244,8 +268,8 @@ fn majority_lost(voters: &Voters) -> Option<String> {
     let lost = voters.nodes.iter().filter(|node| node.disk_lost).count();
     (lost >= voters.majority()).then(|| {
         format!(
-            "The disks of {lost} of {} voting nodes are lost. Without a majority the cluster \
-             cannot accept new members either: it can only start over.",
+            "The disks of {lost} of {} voting nodes are lost. Without a quorum, the cluster \
+             cannot accept new members either, so it has to start over.",
             voters.count
         )
     })

@@ -180,7 +180,7 @@ fn the_caption_says_when_the_quota_refuses_puts() {
     assert!((0..100).any(|_| lab.exec(&large, None).code != 0), "the quota is not reached");
     lab.run(500);
     let (caption, succeeded) = put(&mut lab, 0);
-    assert!(caption.starts_with("Puts are refused.") && !succeeded, "{caption}");
+    assert!(caption.starts_with("Puts are rejected.") && !succeeded, "{caption}");
     assert!(caption.contains("(NOSPACE)"), "{caption}");
 
     lab.exec("del large", None);

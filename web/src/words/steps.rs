@@ -6,8 +6,8 @@ use super::{list, node, node_first, nodes};
 
 pub(crate) const FOLLOW_HINT: &str = "Follow this command through the cluster";
 pub(crate) const TITLE: &str = "The life of a command";
-pub(crate) const NO_REQUESTS: &str = "Nothing is known of this command: it has sent no request of \
-     its own, or it was long ago.";
+pub(crate) const NO_REQUESTS: &str =
+    "There is no record of this command: it sent no request of its own, or it is too old.";
 
 /// The node that received the request, and the kind of request.
 pub(crate) fn request(request: &Request) -> String {
@@ -26,31 +26,31 @@ pub(crate) fn step(step: &Step) -> String {
     match step.step {
         Passed::Sent => format!("{who} sends the request."),
         Passed::Arrived => format!("{who} receives it."),
-        Passed::Forwarded => format!("{who} passes it on to the leader, {other}."),
-        Passed::Appended => format!("{who} adds it to its log, as entry {number}."),
-        Passed::Synced => format!("{who} has saved the entry to its disk."),
+        Passed::Forwarded => format!("{who} forwards it to the leader, {other}."),
+        Passed::Appended => format!("{who} appends it to its log as entry {number}."),
+        Passed::Synced => format!("{who} syncs the entry to disk."),
         Passed::Acknowledged => {
-            format!("{who} hears from {other} that the entry is on its disk.")
+            format!("{who} receives an acknowledgement from {other}.")
         }
         Passed::Committed => {
-            format!("{who} knows that the entry is committed: it cannot be lost.")
+            format!("{who} learns that the entry is committed.")
         }
         Passed::Dropped => {
-            format!("{who} removes the entry from its log: the new leader has another one there.")
+            format!("{who} truncates the entry: it conflicts with the new leader's log.")
         }
         Passed::Confirmed => format!(
-            "A majority confirms that the leader still leads, so the data of {} up to entry \
-             {number} is the latest.",
+            "A majority confirms the leader, so {} is up to date once it has applied entry \
+             {number}.",
             node(step.node)
         ),
         Passed::Applied => {
-            format!("{who} applies the entry: its data is at revision {number} now.")
+            format!("{who} applies the entry and reaches revision {number}.")
         }
         Passed::Read => format!("{who} reads its data at revision {number}."),
-        Passed::Notified => format!("{who} tells {other}, which watches the key."),
-        Passed::Heard => format!("{who} hears of the change through its watch."),
-        Passed::Answered => format!("{who} answers."),
-        Passed::Received => format!("{who} has the answer."),
+        Passed::Notified => format!("{who} notifies {other}, which is watching the key."),
+        Passed::Heard => format!("{who} receives the change through its watch."),
+        Passed::Answered => format!("{who} responds."),
+        Passed::Received => format!("{who} receives the response."),
     }
 }
 
@@ -87,16 +87,13 @@ pub(crate) fn waits(request: &Request) -> Option<String> {
     }
     let missing: Vec<_> = request.missing.iter().map(|missing| node(*missing)).collect();
     Some(if !missing.is_empty() {
-        format!(
-            "It waits: not enough nodes have the entry for a majority. No word has come from {}.",
-            list(&missing)
-        )
+        format!("The entry is not on a majority yet. Still waiting for {}.", list(&missing))
     } else if has(Passed::Appended) || has(Passed::Answered) {
-        "The answer is on its way.".into()
+        "The response is on its way.".into()
     } else if has(Passed::Forwarded) {
-        "It waits for the leader to take it.".into()
+        "It is waiting for the leader to accept it.".into()
     } else if has(Passed::Arrived) {
-        format!("It waits: {} needs a leader with a majority for this.", node(request.node))
+        format!("It is waiting: {} needs a leader with a majority.", node(request.node))
     } else {
         format!("It has not reached {} yet.", node(request.node))
     })
@@ -129,7 +126,7 @@ mod tests {
         assert_eq!(waits(&answered), None);
         assert_eq!(summary(&[answered]).unwrap(), "node 2 · 34 ms");
         let stuck = request(&[(100.0, Passed::Sent), (110.0, Passed::Appended)], &[1, 3]);
-        assert!(waits(&stuck).unwrap().ends_with("No word has come from node 1 and node 3."));
+        assert!(waits(&stuck).unwrap().ends_with("Still waiting for node 1 and node 3."));
         assert_eq!(summary(&[stuck]), None);
     }
 }

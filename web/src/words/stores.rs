@@ -8,7 +8,8 @@ use crate::state::stores::Cell;
 
 pub(crate) const TITLE: &str = "The keys of all nodes";
 pub(crate) const ABOUT: &str = "Each node has a copy of all keys. A red value differs from the \
-     most recent copy. Point at a value, or reach it with Tab and the arrow keys.";
+                                most recent copy. For details, hover over a value or select it \
+                                with Tab and the arrow keys.";
 pub(crate) const EMPTY: &str = "There are no keys here.";
 pub(crate) const CUT: &str = "There are more keys than are shown here.";
 pub(crate) const KEY: &str = "Key";
@@ -44,11 +45,13 @@ fn shown(text: &[u8]) -> String {
 pub(crate) fn about(at: NodeNumber, name: &[u8], cell: &Cell, lease: Option<&Lease>) -> String {
     let (name, who) = (bytes(name), node_first(at));
     match cell {
-        Cell::Unknown => format!("{who} cannot be asked for {name} now."),
+        Cell::Unknown => format!("{who} cannot be queried for {name} right now."),
         Cell::Key { key: None, differs: true } => {
             format!("{who} does not have {name}, unlike the node with the newest data.")
         }
-        Cell::Key { key: None, .. } => format!("{who} does not have {name}, which is right."),
+        Cell::Key { key: None, .. } => {
+            format!("{who} does not have {name}, and neither does the node with the newest data.")
+        }
         Cell::Key { key: Some(key), differs } => {
             let changes = match key.version {
                 1 => "has not changed since (version 1)".into(),
@@ -60,13 +63,13 @@ pub(crate) fn about(at: NodeNumber, name: &[u8], cell: &Cell, lease: Option<&Lea
                 (0, _) => String::new(),
                 (id, lease) => {
                     let left = lease.and_then(left).map_or(String::new(), |left| {
-                        format!(", which ends in {left} unless a client renews it")
+                        format!(", which expires in {left} unless a client renews it")
                     });
-                    format!(" It belongs to lease {id:x}{left}.")
+                    format!(" It is attached to lease {id:x}{left}.")
                 }
             };
             let differs = match differs {
-                true => " The node with the newest data has something else.",
+                true => " The node with the newest data has a different value.",
                 false => "",
             };
             format!(
@@ -83,13 +86,13 @@ pub(crate) fn about(at: NodeNumber, name: &[u8], cell: &Cell, lease: Option<&Lea
 pub(crate) fn no_answer(at: NodeNumber, error: &str) -> String {
     let who = node_first(at);
     if error.contains("future revision") {
-        format!("{who} has not got as far as this revision yet.")
+        format!("{who} has not reached this revision yet.")
     } else if error.contains("compacted") {
-        format!("{who} has deleted the data of this revision: it was compacted.")
-    } else if error.contains("does not run") {
-        format!("{who} is not running, so it cannot be asked. Its data is on its disk.")
+        format!("{who} has compacted this revision.")
+    } else if error.contains("is not running") {
+        format!("{who} is not running, so it cannot be queried. Its data is still on disk.")
     } else {
-        format!("{who} cannot be asked: {error}")
+        format!("{who} cannot be queried: {error}")
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn sentence(symbol: Symbol) -> Option<&'static str> {
         Symbol::Logs => "Each row is a node's log of writes.",
         Symbol::Commits => "Filled entry: committed by a majority.",
         Symbol::Indexes => "Index: the number of an entry. t3: from term 3.",
-        Symbol::Revisions => "Revision: the count of changes to the keys.",
+        Symbol::Revisions => "Revision: counts the changes to the keys.",
         Symbol::You | Symbol::Votes | Symbol::Names => return None,
     })
 }

@@ -5,32 +5,32 @@ use super::{grading, homework};
 use crate::components::icon::Icon;
 
 pub(crate) const FOR_TEACHERS: &str = "For teachers";
-pub(crate) const ONLY_A_LINK: &str = "Your class needs only a link.";
+pub(crate) const ONLY_A_LINK: &str = "All your class needs is a link.";
 pub(crate) const GUIDE: &str = "The teacher’s guide";
 
 pub(crate) const TITLE: &str = "Teach Raft on a real cluster.";
-pub(crate) const ABOUT: &str = "Students need no account and no installation. While a lesson is \
-                                open, the address bar has the link to its step.";
+pub(crate) const ABOUT: &str = "Students need no account and install nothing. To share a step of \
+                                a lesson, copy the link from the address bar.";
 
 pub(crate) const LECTURE: Link = Link {
     icon: Some(Icon::Projector),
     title: "Give a lecture",
     address: "#teach",
-    about: "A plan for 90 minutes, with pictures large enough for a projector.",
+    about: "A 90-minute plan, with pictures large enough for a projector.",
     note: "",
 };
 pub(crate) const HOMEWORK: Link = Link {
     icon: Some(Icon::List),
     title: homework::SET,
     address: "class.html",
-    about: "Tick steps, challenges and exercises, and give the link to your class.",
+    about: "Pick steps, challenges and exercises, then send your class the link.",
     note: "",
 };
 pub(crate) const GRADE: Link = Link {
     icon: Some(Icon::Table),
     title: grading::GRADE,
     address: "class.html#grade",
-    about: "The page replays each answer, and saves the table as CSV.",
+    about: "Replay every submission in your browser, and export the results as CSV.",
     note: "",
 };
 
@@ -38,13 +38,13 @@ pub(crate) const AFTER: &str = "After the lecture";
 pub(crate) const ABOUT_AFTER: &str = "Each student hands in one file. Nothing is sent to a server.";
 
 pub(crate) const SHOW: &str = "Show more";
-pub(crate) const ABOUT_SHOW: &str = "The key x makes any lesson large enough for a projector.";
+pub(crate) const ABOUT_SHOW: &str = "Press x to enlarge any lesson for a projector.";
 pub(crate) const PROJECTED: [Link; 3] = [
     Link {
         icon: None,
         title: "A split vote",
         address: "?projector#scenario=split-vote",
-        about: "One of the scenarios, which stop and explain each event.",
+        about: "A guided scenario that pauses to explain each event.",
         note: "",
     },
     Link {
@@ -73,11 +73,11 @@ pub(crate) struct Activity {
 }
 
 pub(crate) const ABOUT_PLAN: &str =
-    "It takes 90 minutes, and needs one laptop or phone for each pair of students.";
+    "It takes 90 minutes and needs one laptop or phone per pair of students.";
 pub(crate) const PLAN: [Activity; 11] = [
     Activity {
         minutes: 10,
-        title: "The story, up to the random timers",
+        title: "The story, up to randomized timeouts",
         address: "?projector#lesson=raft",
         task: "Before each crash, ask what the other nodes can notice.",
     },
@@ -91,19 +91,19 @@ pub(crate) const PLAN: [Activity; 11] = [
         minutes: 10,
         title: "The story, from the log on",
         address: "?projector#lesson=raft&step=log",
-        task: "Stop at the two leaders. Ask which of them can confirm a write.",
+        task: "Stop at the two leaders. Ask which of them can commit a write.",
     },
     Activity {
         minutes: 5,
-        title: "An old log",
+        title: "An outdated log",
         address: "?projector#lesson=raft-logs&step=old-log",
-        task: "Let the class say what would be lost if this node won.",
+        task: "Ask the class what would be lost if this node won.",
     },
     Activity {
         minutes: 10,
         title: "You are the node: votes",
         address: "class.html#node=vote&seed=1",
-        task: "Decide two situations together. Pairs continue until five in a row are right.",
+        task: "Decide two situations together. Pairs continue until they get five in a row.",
     },
     Activity { minutes: 5, title: "Break", address: "", task: "" },
     Activity {
@@ -134,6 +134,6 @@ pub(crate) const PLAN: [Activity; 11] = [
         minutes: 5,
         title: "A write that times out",
         address: "?projector#lesson=writes&step=unknown",
-        task: "Ask whether the client may repeat it, and give out the homework.",
+        task: "Ask whether the client may retry it, then hand out the homework.",
     },
 ];

@@ -2,32 +2,31 @@
 
 use coracle_lessons::homework::file::BadFile;
 
-pub(crate) const SHOWN: &str = "The solution was shown, so this attempt does not count. The step \
-                                counts when you begin it again and do it alone.";
-pub(crate) const LINKED: &str = "This run comes from a link or a file, so it does not count. The \
-                                 step counts when you begin it again and do it alone.";
-pub(crate) const ALONE: &str = "Do it alone";
-pub(crate) const NO_CREDIT: &str = "Shows the solution. This attempt then does not count.";
+pub(crate) const SHOWN: &str = "The solution was shown, so this attempt does not count. To get \
+                                credit, restart the step and solve it on your own.";
+pub(crate) const LINKED: &str = "This run comes from a link or a file, so it does not count. To \
+                                 get credit, restart the step and solve it on your own.";
+pub(crate) const ALONE: &str = "Try it on your own";
+pub(crate) const NO_CREDIT: &str = "Shows the solution. This attempt will not count.";
 
 pub(crate) const EXPORT: &str = "Export progress";
 pub(crate) const IMPORT: &str = "Open a progress file";
 pub(crate) const ADOPT: &str = "Add to my progress";
-pub(crate) const ADOPTED: &str = "The steps of the file were added to your progress.";
+pub(crate) const ADOPTED: &str = "The steps in the file were added to your progress.";
 pub(crate) const CLOSE: &str = "Close";
 pub(crate) const TO_TABLE: &str = "Check students’ files";
 pub(crate) const NOT_STORED: &str = "This browser cannot store your progress. To keep it, choose \
                                      “Export progress” in the list of lessons before you leave.";
-const NO_RECORD: &str =
-    "This is not a progress file. Choose a file that “Export progress” has saved.";
+const NO_RECORD: &str = "This is not a progress file. Choose a file saved with “Export progress”.";
 const NEWER_RECORD: &str =
-    "A newer version of this page has saved the file. Open it in that version.";
-const DAMAGED_RECORD: &str = "A step in this file is damaged. Export the progress again.";
+    "This file was saved by a newer version of the site. Open it in that version.";
+const DAMAGED_RECORD: &str = "A step in this file is corrupt. Export your progress again.";
 const TOO_LARGE: &str =
-    "This file is too large to be a progress file. Choose a file that “Export progress” has saved.";
+    "This file is too large to be a progress file. Choose a file saved with “Export progress”.";
 
 pub(crate) const CHECK: &str = "Check this lesson";
-pub(crate) const CHECK_ABOUT: &str = "The page plays the solution and the mistake of each step. \
-                                      The solution must reach the goals, and the mistake must not.";
+pub(crate) const CHECK_ABOUT: &str = "The check plays each step's solution and its typical \
+    mistake. The solution must reach the goals, and the mistake must not.";
 pub(crate) const CANCEL: &str = "Cancel";
 pub(crate) const PASSED: &str = "✓ The solution reaches the goals, and the mistake does not.";
 pub(crate) const PREPARED: &str = "✓ The step has no goal. Its cluster can be prepared.";
@@ -52,14 +51,14 @@ pub(crate) fn solved_steps(count: usize) -> String {
 /// The state of a check of `count` steps.
 pub(crate) fn checked(done: usize, faulty: usize, count: usize, is_running: bool) -> String {
     match () {
-        () if is_running => format!("Step {} of {count} is being checked …", done + 1),
+        () if is_running => format!("Checking step {} of {count}…", done + 1),
         () if done < count => format!("The check was cancelled after {done} of {count} steps."),
-        () if faulty == 0 => "The check has found no problem.".into(),
-        () => format!("The check has found problems in {faulty} of {count} steps."),
+        () if faulty == 0 => "The check found no problems.".into(),
+        () => format!("The check found problems in {faulty} of {count} steps."),
     }
 }
 
 /// Stands for an image whose address is relative, in a lesson that has no address.
 pub(crate) fn image_of_file(description: &str) -> String {
-    format!("[Image: {description}. It is shown when the lesson is opened by its address.]")
+    format!("[Image: {description}. It is shown when the lesson is opened from a URL.]")
 }

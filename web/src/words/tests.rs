@@ -21,13 +21,13 @@ fn say(node: NodeNumber, what: What) -> String {
 fn an_election_is_described_in_sentences() {
     let event = |event| say(2, What::Node(event));
     let role = |role, leader| event(Event::Role { role, term: 3, leader });
-    let asks = "Node 2 asks the others for their votes in term 3.";
+    let asks = "Node 2 campaigns in term 3.";
     assert_eq!(role(Role::Candidate, None), asks);
     let voted = Event::Voted { term: 3, candidate: 0xb2, committed: false };
     assert_eq!(say(1, What::Node(voted)), "Node 1 votes for node 2 in term 3.");
     assert_eq!(role(Role::Leader, Some(0xb2)), "Node 2 is elected leader of term 3.");
     assert_eq!(role(Role::Follower, Some(0xff)), "Node 2 follows member ff in term 3.");
-    let waits = "Node 2 is now in term 3 and does not know of a leader yet.";
+    let waits = "Node 2 enters term 3, with no leader yet.";
     assert_eq!(role(Role::Follower, None), waits);
 }
 
@@ -36,7 +36,7 @@ fn changes_contain_their_key_and_revision() {
     let applied =
         |change| say(3, What::Node(Event::Applied { index: 7, term: 1, revision: 4, change }));
     let put = applied(Change::Put { key: b"a\n".to_vec(), lease: 0 });
-    assert_eq!(put, "Node 3 applies entry 7: put \"a\\n\" makes revision 4.");
+    assert_eq!(put, "Node 3 applies entry 7: put \"a\\n\", revision 4.");
     let voters = applied(Change::Membership { voters: vec![0xb2, 0xa1], learners: vec![0xc3] });
     let expected = "Node 3 applies entry 7: the voters are node 1 and node 2, the learners node 3.";
     assert_eq!(voters, expected);
@@ -51,7 +51,7 @@ fn messages_and_their_losses_are_described() {
     let append = sent(2, MessageKind::Append, false, ("term", "2"));
     assert_eq!(append, "Node 1 sends node 2 new log entries (term 2).");
     let vote = sent(2, MessageKind::Vote, true, ("granted", "true"));
-    assert_eq!(vote, "Node 1 sends node 2 an answer to the request for its vote (granted true).");
+    assert_eq!(vote, "Node 1 sends node 2 a reply to its vote request (granted true).");
     let error = sent(0, MessageKind::Client, true, ("error", "no leader"));
     assert_eq!(error, "Node 1 sends the client an error: no leader.");
     let fields = vec![("call".into(), "Range".into()), ("bytes".into(), "3".into())];
@@ -69,7 +69,7 @@ fn actions_of_the_visitor_are_described() {
     let loss = NetworkChange { loss: Some(0.25), delay_ms: Some(5.0), ..NetworkChange::default() };
     assert_eq!(
         say(0, What::Acted(Action::Network(loss))),
-        "The network now has a delay of 5 ms and 25 % lost messages."
+        "The network now has a delay of 5 ms and 25 % message loss."
     );
     let groups = vec![vec![1, 2, 4], vec![3]];
     assert_eq!(
@@ -122,12 +122,12 @@ fn the_caption_says_whether_writes_work() {
     assert!(situation(&crashed).starts_with("Writes work. "));
     assert!(situation(&crashed).ends_with("2 of 3 nodes, a majority."));
     crashed.nodes[1].condition = Condition::Down;
-    assert!(situation(&crashed).starts_with("Writes cannot succeed. Only 1 of 3 nodes runs."));
+    assert!(situation(&crashed).starts_with("Writes cannot succeed. Only 1 of 3 nodes is up."));
     lab.nodes[1].condition = Condition::Down;
     assert_eq!(
         situation(&lab),
-        "Writes cannot succeed. 2 of 3 nodes have to reach each other, and each of them is \
-         alone. Node 1 still thinks it leads, but it cannot commit anything."
+        "Writes cannot succeed. 2 of 3 nodes have to reach each other, and each is isolated. \
+         Node 1 still thinks it leads, but it cannot commit anything."
     );
     lab.nodes[1].disk_lost = true;
     lab.nodes[2].disk_lost = true;
@@ -141,7 +141,10 @@ fn the_caption_says_why_writes_may_fail() {
         change(&mut lab);
         situation(&lab).replace(" Node 1 is the leader of term 2.", "")
     };
-    assert_eq!(after(|lab| lab.network.loss_ppm = 900_000), "Writes may fail. Messages get lost.");
+    assert_eq!(
+        after(|lab| lab.network.loss_ppm = 900_000),
+        "Writes may fail. Messages are being lost."
+    );
     assert_eq!(
         after(|lab| lab.network.delay_us = 700_000),
         "Writes may fail. Messages are too slow for the timeouts."
@@ -152,15 +155,15 @@ fn the_caption_says_why_writes_may_fail() {
     );
     assert_eq!(
         after(|lab| lab.nodes[0].clock_permille = 100),
-        "Writes may fail. A wrong clock upsets the timeouts."
+        "Writes may fail. Clock skew is upsetting the timeouts."
     );
     assert_eq!(
         after(|lab| lab.nodes[0].refusal = Some(Refusal::NoSpace)),
-        "Puts are refused. The database is out of space (NOSPACE)."
+        "Puts are rejected. The database is out of space (NOSPACE)."
     );
     assert_eq!(
         after(|lab| lab.nodes[0].refusal = Some(Refusal::Corrupt)),
-        "Writes are refused. The alarm CORRUPT is raised."
+        "Writes are rejected. The CORRUPT alarm is raised."
     );
     assert_eq!(
         after(|lab| lab.nodes[2].disk_latency_us = 5_000_000),
@@ -214,11 +217,9 @@ fn the_caption_explains_a_split_vote() {
     for node in &mut lab.nodes[..2] {
         node.role = Role::Candidate;
     }
-    assert!(
-        situation(&lab).contains("Nodes 1 and 2 ask for votes at once, so the votes are split")
-    );
+    assert!(situation(&lab).contains("Nodes 1 and 2 campaign at once, which may split the vote"));
     lab.nodes[1].role = Role::Follower;
-    assert!(situation(&lab).ends_with("Node 1 asks the others for their votes."));
+    assert!(situation(&lab).ends_with("Node 1 is asking for votes."));
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(crate) const STEPS: [&str; 4] = [
 ];
 pub(crate) const WRITE: &str = "Write greeting = hello";
 pub(crate) const BROKEN: &str =
-    "A node or a link is out of order, and the rest of the tour needs a majority after the crash.";
+    "A node or a link is down. The rest of the tour needs a majority to survive the crash.";
 pub(crate) const AGAIN: &str = "Take the tour again";
 pub(crate) const LABORATORY: &str = "Open the laboratory";
 pub(crate) const SERVER: &str = "Run the server";
@@ -23,31 +23,31 @@ pub(crate) const SERVER: &str = "Run the server";
 pub(crate) fn now(tour: &Tour) -> String {
     match tour {
         Tour::Electing => {
-            "Each node waits a random time, until its arc is full. The first one asks for votes."
+            "Each node waits for a random timeout, shown by its arc. The first to time out asks \
+             for votes."
                 .to_owned()
         }
         Tour::Elected { leader, .. } => {
             format!(
                 "Node {leader} has won a majority of the votes. Its heartbeats, the grey dots, \
-                 say that it is alive."
+                 show that it is alive."
             )
         }
         Tour::Writing { .. } => {
-            "In slow motion: the leader adds your write to its log, and copies it to the other \
-             logs. When a majority has it, it is committed and filled."
+            "In slow motion: the leader appends your write to its log and replicates it. Once a \
+             majority has it, the entry is committed and turns solid."
                 .to_owned()
         }
         Tour::Written { leader, .. } => {
-            format!("etcd has said OK. Now click node {leader}, the leader, and choose “Crash”.")
+            format!("etcd replied OK. Now click node {leader}, the leader, and choose “Crash”.")
         }
         Tour::Failover { .. } | Tour::Reading { .. } => {
-            "The others hear nothing more. Their timers \
-                                                         run out, and one of them asks for votes."
+            "The heartbeats have stopped. One of the others times out and asks for votes."
                 .to_owned()
         }
         Tour::Done { leader, key } => format!(
-            "Node {leader} leads now, and {key} is still there: a majority had it on disk before \
-             etcd said OK."
+            "Node {leader} is the new leader, and {key} is still there: a majority had it on disk \
+             before etcd replied OK."
         ),
     }
 }

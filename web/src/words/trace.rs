@@ -21,7 +21,7 @@ pub(crate) fn sentence(record: &Record, names: &Names) -> String {
         }
         What::Lost { to, why, .. } => {
             let why = match why {
-                Loss::Chance => "is lost on the way",
+                Loss::Chance => "is lost in transit",
                 Loss::Cut => "is lost: the link is cut",
                 Loss::Down => "is lost: that node is down",
                 Loss::Visitor => "was dropped by you",
@@ -29,35 +29,31 @@ pub(crate) fn sentence(record: &Record, names: &Names) -> String {
             format!("A message from {} to {} {why}.", node(record.node), node(*to))
         }
         What::Acted(action) => actions::sentence(action),
-        What::Failed(sentence) => format!("That did not work: {sentence}"),
+        What::Failed(sentence) => format!("That failed: {sentence}"),
         What::Violation(sentence) => {
-            format!("A promise was broken: {sentence}")
+            format!("A guarantee was violated: {sentence}")
         }
     }
 }
 
 /// A node stands for election because it has not heard a leader for this long.
 pub(crate) fn stands_after_silence(who: NodeNumber, term: u64, millis: u64) -> String {
-    format!(
-        "{} has heard from no leader for {millis} ms, so it asks the others for their votes in \
-         term {term}.",
-        node_first(who)
-    )
+    format!("{} times out after {millis} ms and campaigns in term {term}.", node_first(who))
 }
 
 /// A node asks for votes before its time.
 pub(crate) fn stands_as_told(who: NodeNumber, term: u64, order: Order) -> String {
     let why = match order {
-        Order::Visitor => "because you told it to",
-        Order::Leader => "because the leader hands over to it",
+        Order::Visitor => "at your request",
+        Order::Leader => "to take over from the leader",
     };
-    format!("{} asks the others for their votes in term {term}, {why}.", node_first(who))
+    format!("{} campaigns in term {term} {why}.", node_first(who))
 }
 
 /// These nodes, the new leader among them, have elected it.
 pub(crate) fn elected(who: NodeNumber, term: u64, voters: &[NodeNumber]) -> String {
     let who = node_first(who);
-    format!("{who} is elected leader of term {term} with the votes of {}.", nodes(voters))
+    format!("{who} is elected leader of term {term} by {}.", nodes(voters))
 }
 
 /// A leader hears of a newer term, and perhaps who leads in it.
@@ -66,34 +62,31 @@ pub(crate) fn gives_way(who: NodeNumber, term: u64, leader: Option<u64>, names: 
     match leader {
         Some(leader) => {
             let leader = names.member(leader);
-            format!("{who} no longer leads: it has heard of {leader}, the leader of term {term}.")
+            format!("{who} steps down: {leader} leads term {term}.")
         }
-        None => format!("{who} no longer leads: it has heard that term {term} has begun."),
+        None => format!("{who} steps down: it has seen term {term}."),
     }
 }
 
 /// A leader gives up within its term.
 pub(crate) fn steps_down(who: NodeNumber) -> String {
-    format!("{} stops leading: it cannot work with a majority.", node_first(who))
+    format!("{} steps down: it has lost its quorum.", node_first(who))
 }
 
 pub(crate) fn hears_of_term(who: NodeNumber, term: u64) -> String {
-    format!(
-        "{} has heard that term {term} has begun, and does not know its leader yet.",
-        node_first(who)
-    )
+    format!("{} enters term {term}, with no leader yet.", node_first(who))
 }
 
 /// The line in place of omitted records.
 pub(crate) fn omitted(count: u64) -> String {
-    format!("So much happened at once that {} are not shown here.", plural(count, "event"))
+    format!("Too much happened at once: {} omitted.", plural(count, "event"))
 }
 
 /// The line for consecutive heartbeats. `first` sent the first of them.
 pub(crate) fn heartbeats(first: NodeNumber, count: u32) -> String {
     match count {
         1 => format!("{} sends a heartbeat.", node_first(first)),
-        _ => format!("{count} heartbeats and answers."),
+        _ => format!("{count} heartbeats and replies."),
     }
 }
 
@@ -106,17 +99,17 @@ fn sent(message: &Message) -> String {
         MessageKind::Heartbeat => "a heartbeat",
         MessageKind::Append => "new log entries",
         MessageKind::PreVote => "a pre-vote request",
-        MessageKind::Vote => "a request for its vote",
-        MessageKind::Snapshot => "a part of a snapshot",
-        MessageKind::TransferLeader => "a request to take over as the leader",
+        MessageKind::Vote => "a vote request",
+        MessageKind::Snapshot => "a snapshot chunk",
+        MessageKind::TransferLeader => "a leadership transfer",
         MessageKind::Propose => "a client's write",
-        MessageKind::ReadIndex => "a question about the latest entry",
+        MessageKind::ReadIndex => "a read index request",
         MessageKind::Other | MessageKind::Client => "a message",
     };
     let what = match (message.answer, message.kind) {
         (false, _) => request.to_owned(),
-        (true, MessageKind::Vote) => "an answer to the request for its vote".to_owned(),
-        (true, _) => format!("an answer to {request}"),
+        (true, MessageKind::Vote) => "a reply to its vote request".to_owned(),
+        (true, _) => format!("a reply to {request}"),
     };
     let fields = message.fields.iter().take(FIELDS_MAX);
     let fields: Vec<_> = fields.map(|(name, value)| format!("{name} {value}")).collect();
@@ -133,7 +126,7 @@ fn sent_by_client(message: &Message) -> String {
         (Some(call), _, _) => format!("a {call} request"),
         (_, Some(error), _) => format!("an error: {error}"),
         (_, _, Some(says)) => format!("the message \"{says}\""),
-        _ if message.answer => "an answer".into(),
+        _ if message.answer => "a response".into(),
         _ => "more of its request".into(),
     }
 }
@@ -141,15 +134,15 @@ fn sent_by_client(message: &Message) -> String {
 fn event(who: &str, event: &Event, names: &Names) -> String {
     match event {
         Event::Started { applied: 0, .. } => format!("{who} starts with an empty disk."),
-        Event::Started { applied, revision, .. } => format!(
-            "{who} starts. Its disk has the data of revision {revision}, up to log entry {applied}."
-        ),
+        Event::Started { applied, revision, .. } => {
+            format!("{who} starts at revision {revision}, entry {applied}.")
+        }
         Event::Stopped { reason } => {
-            format!("{who} stops by itself: {}.", reason.trim_end_matches('.'))
+            format!("{who} shuts down: {}.", reason.trim_end_matches('.'))
         }
         Event::Role { role, term, leader } => became(who, *role, *term, *leader, names),
         Event::ElectionTimeout { millis } => {
-            format!("{who} will ask for votes if it hears from no leader for {millis} ms.")
+            format!("{who} sets its election timeout to {millis} ms.")
         }
         Event::Voted { term, candidate, committed: false } => {
             format!("{who} votes for {} in term {term}.", names.member(*candidate))
@@ -158,35 +151,30 @@ fn event(who: &str, event: &Event, names: &Names) -> String {
             format!("{who} accepts {} as the leader of term {term}.", names.member(*candidate))
         }
         Event::Appended { first, last, term } if first == last => {
-            format!("{who} adds entry {first} of term {term} to its log.")
+            format!("{who} appends entry {first} (term {term}).")
         }
         Event::Appended { first, last, term } => {
-            format!("{who} adds entries {first} to {last} of term {term} to its log.")
+            format!("{who} appends entries {first}–{last} (term {term}).")
         }
-        Event::Truncated { after } => format!(
-            "{who} removes the entries after {after} from its log: the leader has different ones."
-        ),
-        Event::Purged { upto } => format!(
-            "{who} deletes log entries up to {upto}: it has a snapshot of what they changed."
-        ),
+        Event::Truncated { after } => {
+            format!("{who} truncates its conflicting entries after {after}.")
+        }
+        Event::Purged { upto } => format!("{who} compacts its log up to entry {upto}."),
         Event::LogSynced { bytes, .. } => {
-            format!("{who} has saved {bytes} bytes of its log to disk.")
+            format!("{who} syncs {bytes} bytes of its log.")
         }
         Event::Committed { index } => {
-            format!("{who} knows that entry {index} is committed: it cannot be lost.")
+            format!("{who} learns that entry {index} is committed.")
         }
         Event::Applied { index, revision, change, .. } => {
             format!("{who} applies entry {index}: {}.", changed(change, *revision, names))
         }
-        Event::ReadIndex { index } => format!(
-            "{who} knows from a majority that reads are up to date with everything up to entry \
-             {index}."
-        ),
+        Event::ReadIndex { index } => format!("{who} confirms read index {index} with a majority."),
         Event::Read { serializable: true, revision } => {
-            format!("{who} answers a serializable read from its own copy, at revision {revision}.")
+            format!("{who} serves a serializable read at revision {revision}.")
         }
         Event::Read { serializable: false, revision } => {
-            format!("{who} answers a linearizable read at revision {revision}.")
+            format!("{who} serves a linearizable read at revision {revision}.")
         }
         Event::Note(note) => notes::sentence(who, note, names),
         _ => of_leases_and_watches(who, event),
@@ -196,63 +184,55 @@ fn event(who: &str, event: &Event, names: &Names) -> String {
 fn of_leases_and_watches(who: &str, event: &Event) -> String {
     match event {
         Event::LeaseExpired { id } => {
-            format!("{who} sees that lease {id:x} has expired: no client has renewed it in time.")
+            format!("{who} finds that lease {id:x} has expired.")
         }
         Event::LeaseKeptAlive { id, ttl } => format!("{who} renews lease {id:x} for {ttl} s."),
         Event::WatchCreated { revision, .. } => {
-            format!("{who} starts a watch; its store is at revision {revision}.")
+            format!("{who} starts a watch at revision {revision}.")
         }
-        Event::WatchCanceled { compact_revision: 0, .. } => format!("{who} ends a watch."),
-        Event::WatchCanceled { compact_revision, .. } => format!(
-            "{who} ends a watch: it asked for revisions before {compact_revision}, which are \
-             compacted."
-        ),
+        Event::WatchCanceled { compact_revision: 0, .. } => format!("{who} cancels a watch."),
+        Event::WatchCanceled { compact_revision, .. } => {
+            format!("{who} cancels a watch: revisions before {compact_revision} are compacted.")
+        }
         Event::WatchSent { events, revision, .. } => format!(
             "{who} sends {} to a watcher, up to revision {revision}.",
             plural(*events, "event")
         ),
         Event::StateFlushed { applied } => {
-            format!("{who} has saved its data to disk, up to entry {applied}.")
+            format!("{who} flushes its state up to entry {applied}.")
         }
         Event::SnapshotBuilt { index } => {
-            format!(
-                "{who} makes a snapshot of its data up to entry {index}, so that it can delete \
-                 the log entries before."
-            )
+            format!("{who} takes a snapshot up to entry {index}.")
         }
         Event::SnapshotInstalled { index } => {
-            format!(
-                "{who} replaces its data with a snapshot up to entry {index}: the leader no longer \
-                 has the log entries that are missing here."
-            )
+            format!("{who} installs the leader's snapshot, up to entry {index}.")
         }
-        _ => format!("{who} did something that this page has no words for."),
+        _ => format!("{who} reports an unknown event."),
     }
 }
 
 fn became(who: &str, role: Role, term: u64, leader: Option<u64>, names: &Names) -> String {
     match (role, leader) {
         (Role::Leader, _) => format!("{who} is elected leader of term {term}."),
-        (Role::Candidate, _) => format!("{who} asks the others for their votes in term {term}."),
+        (Role::Candidate, _) => format!("{who} campaigns in term {term}."),
         (Role::Follower, Some(leader)) => {
             format!("{who} follows {} in term {term}.", names.member(leader))
         }
         (Role::Follower, None) => {
-            format!("{who} is now in term {term} and does not know of a leader yet.")
+            format!("{who} enters term {term}, with no leader yet.")
         }
-        (Role::Learner, Some(leader)) => format!(
-            "{who} copies the log of {} in term {term}, without a vote.",
-            names.member(leader)
-        ),
+        (Role::Learner, Some(leader)) => {
+            format!("{who} follows {} in term {term}, as a learner.", names.member(leader))
+        }
         (Role::Learner, None) if term == 0 => format!("{who} does not belong to a cluster yet."),
-        (Role::Learner, None) => format!("{who} is a learner and hears from no leader."),
+        (Role::Learner, None) => format!("{who} is a learner with no leader."),
     }
 }
 
 fn changed(change: &Change, revision: i64, names: &Names) -> String {
     let at = format!("revision {revision}");
     match change {
-        Change::Blank => "the no-op entry with which a new leader begins".into(),
+        Change::Blank => "the new leader's no-op".into(),
         Change::Membership { voters, learners } if learners.is_empty() => {
             format!("the voters are {}", names.members(voters))
         }
@@ -261,8 +241,8 @@ fn changed(change: &Change, revision: i64, names: &Names) -> String {
             names.members(voters),
             names.members(learners)
         ),
-        Change::Put { key, lease: 0 } => format!("put {} makes {at}", bytes(key)),
-        Change::Put { key, lease } => format!("put {} with lease {lease:x} makes {at}", bytes(key)),
+        Change::Put { key, lease: 0 } => format!("put {}, {at}", bytes(key)),
+        Change::Put { key, lease } => format!("put {} with lease {lease:x}, {at}", bytes(key)),
         Change::DeleteRange { key, range_end } if range_end.is_empty() => {
             format!("delete {}, {at}", bytes(key))
         }
@@ -273,15 +253,15 @@ fn changed(change: &Change, revision: i64, names: &Names) -> String {
             format!("a transaction with {}, {at}", plural(*operations, "operation"))
         }
         Change::Compaction { revision } => {
-            format!("values from before revision {revision} are deleted")
+            format!("compaction up to revision {revision}")
         }
         Change::LeaseGrant { id, ttl } => format!("lease {id:x} is granted for {ttl} s"),
-        Change::LeaseRevoke { id } => format!("lease {id:x} ends, and its keys with it, {at}"),
+        Change::LeaseRevoke { id } => format!("lease {id:x} is revoked, {at}"),
         Change::LeaseCheckpoint { leases } => {
-            format!("the remaining time of {} is saved", plural(*leases, "lease"))
+            format!("a checkpoint of {}", plural(*leases, "lease"))
         }
-        Change::Alarm => "an alarm is raised or cleared".into(),
-        Change::AlarmList => "a client asks which alarms there are".into(),
+        Change::Alarm => "an alarm is raised or disarmed".into(),
+        Change::AlarmList => "a client lists the alarms".into(),
         of_cluster => changed_cluster(of_cluster, names),
     }
 }
@@ -294,16 +274,16 @@ fn changed_cluster(change: &Change, names: &Names) -> String {
         Change::MemberAdd { id, .. } => format!("{} joins", names.member(*id)),
         Change::MemberRemove { id } => format!("{} is removed", names.member(*id)),
         Change::MemberUpdate { id } => format!("{} has a new address", names.member(*id)),
-        Change::MemberPromote { id } => format!("{} has a vote from now on", names.member(*id)),
-        Change::MemberPublish { id } => format!("{} tells its name", names.member(*id)),
-        Change::Auth => "users or their rights change".into(),
+        Change::MemberPromote { id } => format!("{} is promoted to a voter", names.member(*id)),
+        Change::MemberPublish { id } => format!("{} publishes its name", names.member(*id)),
+        Change::Auth => "users or permissions change".into(),
         Change::ClusterVersionSet { version } => {
-            format!("the cluster works as version {version} of etcd")
+            format!("the cluster version is set to {version}")
         }
         Change::Downgrade { target: Some(version) } => {
-            format!("the cluster prepares to go back to version {version}")
+            format!("a downgrade to {version} is enabled")
         }
-        Change::Downgrade { target: None } => "the downgrade of the cluster ends".into(),
+        Change::Downgrade { target: None } => "the downgrade ends".into(),
         _ => "something else".into(),
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn link(link: &Link) -> Html {
 }
 
 /// A text in which backticks enclose code.
-fn with_code(text: &str) -> Html {
+pub(crate) fn with_code(text: &str) -> Html {
     let piece = |(number, piece): (usize, &str)| match number % 2 {
         0 => html! { { piece } },
         _ => html! { <code>{ piece }</code> },

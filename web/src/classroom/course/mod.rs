@@ -6,10 +6,11 @@
 //! | [`drawings`] | the small pictures of the tracks and of the story |
 //! | [`teach`] | the view for teachers |
 
-mod cards;
+pub(super) mod cards;
 mod drawings;
 pub(super) mod teach;
 
+use coracle_lessons::lesson::Entry;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
@@ -60,7 +61,7 @@ pub(super) fn Course() -> Html {
                 </div>
                 { for all.iter().find(|lesson| lesson.entry.id == START).map(start) }
             </div>
-            { for parts(&all).into_iter().map(track) }
+            { for parts(&course).into_iter().map(track) }
             { teach::invitation() }
             <Files />
         </div>
@@ -120,14 +121,22 @@ fn track(name: &str, lessons: &[&Standing], current: Option<&Standing>) -> Html 
 }
 
 /// The names of the parts in their order. Other names than those of the tracks follow these.
-fn parts<'a>(lessons: &[Standing<'a>]) -> Vec<&'a str> {
+fn parts(course: &[Entry]) -> Vec<&str> {
     let mut names = Track::ALL.map(Track::name).to_vec();
-    for Standing { entry, .. } in lessons {
+    for entry in course {
         if !names.contains(&entry.part.as_str()) {
             names.push(&entry.part);
         }
     }
     names
+}
+
+/// The lessons in the order in which the course lists them.
+pub fn in_order(course: &[Entry]) -> Vec<&Entry> {
+    let parts = parts(course);
+    let mut lessons: Vec<&Entry> = course.iter().collect();
+    lessons.sort_by_key(|it| (it.id != START, parts.iter().position(|part| *part == it.part)));
+    lessons
 }
 
 /// Opens a lesson from a file, and exports and imports progress.

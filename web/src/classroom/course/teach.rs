@@ -45,7 +45,8 @@ pub(crate) fn Teach() -> Html {
             </li>
         }
     };
-    let plan = html! { <ol class="card plan">{ for words::PLAN.iter().map(activity) }</ol> };
+    let plan =
+        html! { <ol class="card lecture-plan">{ for words::PLAN.iter().map(activity) }</ol> };
     let links =
         |links: &[_]| html! { <ul class="course">{ for links.iter().map(cards::link) }</ul> };
     html! {

@@ -47,12 +47,20 @@ pub(super) struct Columns {
     /// The number of characters of a label that fit into an entry.
     pub(super) letters: usize,
     pub(super) is_narrow: bool,
+    /// Whether each row names its node's role.
+    pub(super) has_roles: bool,
     /// Whether an entry has its term above its label.
     pub(super) is_tight: bool,
 }
 
 impl Columns {
+    /// The roles give way before an entry takes two lines, because the ring shows them too.
     pub(super) fn new(sheet: &Sheet, room: Room) -> Columns {
+        let usual = Columns::divide(sheet, room, true);
+        if usual.is_tight { Columns::divide(sheet, room, false) } else { usual }
+    }
+
+    fn divide(sheet: &Sheet, room: Room, wants_roles: bool) -> Columns {
         let is_narrow =
             room.rem < if sheet.is_selectable { NARROW_SELECTABLE_REM } else { NARROW_REM };
         let variables = variables(sheet, is_narrow);
@@ -62,6 +70,7 @@ impl Columns {
         let head_width = match is_narrow {
             true if sheet.is_selectable => 2.6,
             true => 1.9,
+            false if !wants_roles => 2.6,
             false if has_status || sheet.has_indexes => 8.0 * small,
             false => 3.0,
         };
@@ -112,6 +121,7 @@ impl Columns {
             variable_width,
             letters: ((label_width + 0.05) / LETTER).max(2.0) as usize,
             is_narrow,
+            has_roles: wants_roles && !is_narrow,
             is_tight,
         }
     }

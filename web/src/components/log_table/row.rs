@@ -55,7 +55,9 @@ impl Table<'_> {
                 <th scope="row" {class}>
                     <span>
                         <span class="log-node">{ row.node }{ " " }</span>
-                        if !self.columns.is_narrow { { row.status } }
+                        if self.columns.has_roles {
+                            <span class="log-status">{ &row.status }</span>
+                        }
                     </span>
                 </th>
                 if self.columns.has_set_up { { self.set_up(row) } }

@@ -1,0 +1,162 @@
+//! One election in detail: a lane for each node, and a sentence for each term.
+
+use coracle_lab::protocol::NodeNumber;
+use coracle_lessons::discover::election::{CRASHED, Election, LIMIT_MS, NODES, Round, Vote};
+use yew::prelude::*;
+
+use crate::components::icon::{Icon, icon};
+use crate::components::node::term_class;
+use crate::shapes::CROSS;
+use crate::words::discover::timeouts as words;
+use crate::words::raft::short_term;
+
+/// The lanes' left and right ends, the first one's height, and their distance.
+const LEFT: f64 = 32.0;
+const RIGHT: f64 = 262.0;
+const TOP: f64 = 54.0;
+const PITCH: f64 = 38.0;
+/// The widths of a term's badge, and of the longest label on a lane.
+const BADGE: f64 = 26.0;
+const LABEL: f64 = 66.0;
+
+struct Lanes<'a> {
+    election: &'a Election,
+    /// The time at the right end.
+    span_ms: f64,
+}
+
+pub(super) fn draw(election: &Election) -> Html {
+    let span_ms = match election.winner {
+        // The new leader's term needs room for its badge.
+        Some(winner) => (winner.at_ms * 1.15 / 100.0).ceil() * 100.0,
+        None => LIMIT_MS.into(),
+    };
+    let lanes = Lanes { election, span_ms };
+    let term = |line: words::TermLine| {
+        html! {
+            <li>
+                <b class={term_class(line.term, true)}>{ line.name }</b><span>{ line.text }</span>
+            </li>
+        }
+    };
+    html! {
+        <>
+            <header>
+                <h3>{ words::run(election.seed) }</h3>
+                <a href={format!("./{}", election.link)} target="_blank" title={words::REPLAY_ABOUT}
+                    data-testid="replay">{ icon(Icon::Play) }{ words::REPLAY }</a>
+            </header>
+            <p>{ words::result(election) }</p>
+            <svg class="election-lanes" viewBox="0 0 262 250" aria-hidden="true">
+                { lanes.badges() }
+                <>{ for (1..=NODES).map(|node| lanes.lane(node)) }</>
+                { lanes.axis() }
+            </svg>
+            <ol class="election-terms">{ for words::terms(election).into_iter().map(term) }</ol>
+        </>
+    }
+}
+
+fn at(x: f64, y: f64) -> String {
+    format!("translate({x:.1} {y:.1})")
+}
+
+fn text(class: &'static str, x: f64, y: f64, content: String) -> Html {
+    html! { <text {class} transform={at(x, y)}>{ content }</text> }
+}
+
+impl Lanes<'_> {
+    fn x(&self, at_ms: f64) -> f64 {
+        LEFT + (RIGHT - LEFT) * at_ms / self.span_ms
+    }
+
+    /// A badge above the middle of each term that is long enough.
+    fn badges(&self) -> Html {
+        let rounds = &self.election.rounds;
+        let start = |round: &Round| self.x(round.votes[0].at_ms);
+        let edges: Vec<f64> = [LEFT].into_iter().chain(rounds.iter().map(start)).collect();
+        let terms = [self.election.first_term].into_iter().chain(rounds.iter().map(|it| it.term));
+        let badge = |(place, term): (usize, u64)| {
+            let (from, to) = (edges[place], edges.get(place + 1).copied().unwrap_or(RIGHT));
+            (to - from >= BADGE).then(|| {
+                html! {
+                    <g class={classes!("sketch-term", term_class(term, true))}
+                        transform={at(from.midpoint(to), 14.0)}>
+                        <rect x="-13" y="-10" width="26" height="20" rx="10" />
+                        <text>{ short_term(term) }</text>
+                    </g>
+                }
+            })
+        };
+        terms.enumerate().filter_map(badge).collect()
+    }
+
+    fn lane(&self, node: NodeNumber) -> Html {
+        let has_won = self.election.winner.is_some_and(|winner| winner.node == node);
+        let class =
+            classes!(has_won.then_some("has-won"), (node == CRASHED).then_some("is-crashed"));
+        html! {
+            <g {class} transform={at(0.0, TOP + PITCH * f64::from(node - 1))}>
+                <circle class="lane-node" cx="12" r="11" />
+                { text("lane-number", 12.0, 0.0, node.to_string()) }
+                if node == CRASHED {
+                    <path class="lane-dead" d={format!("M{LEFT} 0H{RIGHT}")} />
+                    <g class="node-badge" transform={at(LEFT + 6.0, 0.0)}>
+                        <circle r="8" /><path d={CROSS} transform="scale(3.2)" />
+                    </g>
+                } else {
+                    { self.life(node) }
+                }
+            </g>
+        }
+    }
+
+    /// A node's terms, its campaigns, and the label of its first vote.
+    fn life(&self, node: NodeNumber) -> Html {
+        let Election { first_term, rounds, winner, .. } = self.election;
+        let vote = |round: &Round| round.votes.iter().find(|it| it.voter == node).copied();
+        let votes: Vec<(u64, Vote)> =
+            rounds.iter().filter_map(|round| Some((round.term, vote(round)?))).collect();
+        // Each term is painted over the ones before it.
+        let from = |class: Classes, at_ms: f64| {
+            html! { <path {class} d={format!("M{:.1} 0H{RIGHT}", self.x(at_ms))} /> }
+        };
+        let term = |term: u64, at_ms| from(classes!("lane-term", term_class(term, true)), at_ms);
+        let campaigns = votes.iter().filter(|(_, vote)| vote.candidate == node).map(|(_, vote)| {
+            html! { <circle class="lane-campaign" transform={at(self.x(vote.at_ms), 0.0)} r="6" /> }
+        });
+        let won = winner.filter(|winner| winner.node == node);
+        let first = votes.first().map(|(_, vote)| {
+            let limit = RIGHT - LABEL - if won.is_some() { 44.0 } else { 0.0 };
+            let x = (self.x(vote.at_ms) + 8.0).min(limit);
+            match vote.candidate == node {
+                true => text("is-strong", x, -14.0, words::CANDIDATE.into()),
+                false => text("", x, -14.0, words::votes_for(vote.candidate)),
+            }
+        });
+        html! {
+            <>
+                { term(*first_term, 0.0) }
+                <>{ for votes.iter().map(|(number, vote)| term(*number, vote.at_ms)) }</>
+                if let Some(winner) = won {
+                    { from("lane-leads".into(), winner.at_ms) }
+                    { text("is-strong is-end", RIGHT, -14.0, words::LEADER.into()) }
+                }
+                <>{ for campaigns }</>
+                { first }
+            </>
+        }
+    }
+
+    fn axis(&self) -> Html {
+        let middle = LEFT.midpoint(RIGHT);
+        html! {
+            <g transform={at(0.0, TOP + PITCH * f64::from(NODES) - 16.0)}>
+                <path class="lane-axis" d={format!("M{LEFT} 4V0H{RIGHT}v4M{middle} 0v4")} />
+                { text("is-middle", LEFT, 14.0, "0".into()) }
+                { text("is-middle", middle, 14.0, (self.span_ms / 2.0).to_string()) }
+                { text("is-end", RIGHT, 14.0, words::millis(self.span_ms as u32)) }
+            </g>
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The experiment on majorities: the learner picks two groups of nodes, and tries to keep them
+//! apart.
+
+use std::rc::Rc;
+
+use coracle_lab::protocol::NodeNumber;
+use coracle_lessons::discover::majorities::{CLUSTERS, Puzzle, Side, Verdict};
+use yew::prelude::*;
+
+use super::{ExperimentProps, prediction};
+use crate::components::icon::{Icon, icon};
+use crate::words::discover::majorities as words;
+
+#[derive(Clone, PartialEq)]
+struct Puzzles {
+    all: [Puzzle; CLUSTERS.len()],
+    /// The index of the cluster that is shown.
+    shown: usize,
+}
+
+#[derive(Clone, Copy)]
+enum Change {
+    Show(usize),
+    Resize(NodeNumber),
+    Toggle(Side, NodeNumber),
+    Answer,
+}
+
+impl Reducible for Puzzles {
+    type Action = Change;
+
+    fn reduce(mut self: Rc<Self>, change: Change) -> Rc<Self> {
+        let Puzzles { all, shown } = Rc::make_mut(&mut self);
+        match change {
+            Change::Show(cluster) => *shown = cluster,
+            Change::Resize(size) => all[*shown].resize(size),
+            Change::Toggle(side, node) => all[*shown].toggle(side, node),
+            Change::Answer => all[*shown].answer(),
+        }
+        self
+    }
+}
+
+/// Makes the click handler for a change.
+type Handler<'a> = &'a dyn Fn(Change) -> Callback<MouseEvent>;
+
+#[component]
+pub(super) fn Majorities(props: &ExperimentProps) -> Html {
+    let puzzles = use_reducer(|| Puzzles { all: CLUSTERS.map(Puzzle::new), shown: 0 });
+    let puzzle = &puzzles.all[puzzles.shown];
+    let solved = (puzzle.verdict == Some(Verdict::Right)).then_some(puzzles.shown);
+    use_effect_with((solved, props.on_goal.clone()), |(solved, on_goal)| {
+        solved.iter().for_each(|goal| on_goal.emit(*goal));
+    });
+    let on = |change: Change| {
+        let changes = puzzles.dispatcher();
+        Callback::from(move |_| changes.dispatch(change))
+    };
+    let segment = |label: String, id: String, is_chosen: bool, change| {
+        html! {
+            <button class={classes!("segment", is_chosen.then_some("is-chosen"))} data-testid={id}
+                aria-pressed={is_chosen.to_string()} onclick={on(change)}>{ label }</button>
+        }
+    };
+    let clusters = CLUSTERS.iter().enumerate().map(|(place, nodes)| {
+        let id = format!("cluster-{nodes}");
+        segment(words::cluster(*nodes), id, place == puzzles.shown, Change::Show(place))
+    });
+    let sizes = (1..=puzzle.nodes).map(|size| {
+        segment(size.to_string(), format!("size-{size}"), size == puzzle.size, Change::Resize(size))
+    });
+    let choice = |title: &'static str, segments: Html| {
+        html! {
+            <div role="group" aria-label={title}>
+                <h3>{ title }</h3><div class="segments">{ segments }</div>
+            </div>
+        }
+    };
+    html! {
+        <div class="wide-scene majorities">
+            <section class="card experiment-card group-settings">
+                { choice(words::CLUSTER, clusters.collect()) }
+                { choice(words::SIZE, sizes.collect()) }
+            </section>
+            <section class="card experiment-card">
+                <h3>{ words::heading(puzzle) }</h3>
+                <p>{ words::HOW_TO_PICK }</p>
+                { groups(puzzle, &on) }
+                <p class="overlap" role="status" data-testid="overlap">
+                    { words::overlap(puzzle) }
+                </p>
+            </section>
+            <section class="card experiment-card">
+                <h3>{ words::FINDINGS }</h3>
+                <p>{ words::FINDINGS_ABOUT }</p>
+                { findings(puzzle) }
+                { answer(&puzzles, &on) }
+            </section>
+        </div>
+    }
+}
+
+/// The nodes in a row, between the seats of group A above them and those of group B below.
+fn groups(puzzle: &Puzzle, on: Handler) -> Html {
+    let shared = puzzle.shared();
+    let seats = |side: Side| {
+        let seat = |node: NodeNumber| {
+            let is_in = puzzle.group(side).contains(&node);
+            html! {
+                <button aria-pressed={is_in.to_string()} aria-label={words::seat(side, node)}
+                    data-testid={format!("seat-{}{node}", words::letter(side))}
+                    onclick={on(Change::Toggle(side, node))}>
+                    { icon(if is_in { Icon::Check } else { Icon::Plus }) }
+                </button>
+            }
+        };
+        html! {
+            <div class={classes!("seats", if side == Side::A { "is-a" } else { "is-b" })}>
+                <b>{ words::group(side) }<small>{ words::picked(puzzle, side) }</small></b>
+                { for (1..=puzzle.nodes).map(seat) }
+            </div>
+        }
+    };
+    let node = |node: NodeNumber| {
+        let class = classes!(
+            puzzle.group(Side::A).contains(&node).then_some("in-a"),
+            puzzle.group(Side::B).contains(&node).then_some("in-b"),
+            shared.contains(&node).then_some("is-shared"),
+        );
+        html! { <span {class}><i>{ node }</i></span> }
+    };
+    html! {
+        <div class="two-groups" style={format!("--nodes:{}", puzzle.nodes)}>
+            { seats(Side::A) }
+            <div class="grouped-nodes" aria-hidden="true">
+                <b />{ for (1..=puzzle.nodes).map(node) }
+            </div>
+            { seats(Side::B) }
+        </div>
+    }
+}
+
+fn findings(puzzle: &Puzzle) -> Html {
+    let row = |size: NodeNumber| {
+        let fewest = puzzle.fewest_shared.get(&size).copied();
+        html! {
+            <li class={classes!(fewest.is_none().then_some("is-absent"))}>
+                <b>{ words::groups_of(size) }</b>{ " " }<span>{ words::fewest(fewest) }</span>
+            </li>
+        }
+    };
+    html! { <ol class="overlaps" data-testid="findings">{ for (1..=puzzle.nodes).map(row) }</ol> }
+}
+
+fn answer(puzzles: &Puzzles, on: Handler) -> Html {
+    let puzzle = &puzzles.all[puzzles.shown];
+    let next = CLUSTERS.get(puzzles.shown + 1).filter(|_| puzzle.verdict == Some(Verdict::Right));
+    let (label, change) = match next {
+        Some(nodes) => (words::try_cluster(*nodes), Change::Show(puzzles.shown + 1)),
+        None => (words::claim(puzzle.size), Change::Answer),
+    };
+    html! {
+        <div class="claim">
+            <div role="status" data-testid="verdict">
+                if let Some(verdict) = puzzle.verdict {
+                    <p class="outcome-row">
+                        { prediction::mark(verdict == Verdict::Right) }
+                        <span>{ words::verdict(puzzle, verdict) }</span>
+                    </p>
+                }
+            </div>
+            <button data-testid="claim" onclick={on(change)}>{ label }</button>
+        </div>
+    }
+}

@@ -1,0 +1,122 @@
+//! Discovery steps: the learner varies one parameter of an experiment until a rule emerges.
+//!
+//! | module | holds |
+//! |---|---|
+//! | this file | the text, the goals and the buttons around an experiment |
+//! | [`timeouts`], [`trials`] | the slider for election timeouts; its results so far |
+//! | [`plot`], [`lanes`] | the distribution of election times; one election |
+//! | [`majorities`] | two groups of nodes |
+
+mod lanes;
+mod majorities;
+mod plot;
+mod timeouts;
+mod trials;
+
+use coracle_lessons::lesson::Discovery;
+use yew::prelude::*;
+
+use self::majorities::Majorities;
+use self::timeouts::Timeouts;
+pub use self::trials::work;
+use super::lesson::{End, Props, hints, state};
+use super::pane::MoreBelow;
+use super::terms::Terms;
+use super::text::explained;
+use super::verbs::{HEADING, PANE};
+use super::{prediction, predictions};
+use crate::components::progress::{self, Progress};
+use crate::dom::layout;
+use crate::hooks::use_visitor;
+use crate::words::{classroom, discover as words};
+
+/// Whether each of an experiment's two goals is reached.
+type Reached = [bool; 2];
+
+#[derive(Properties, PartialEq)]
+struct ExperimentProps {
+    /// Receives the index of a goal when the learner reaches it.
+    on_goal: Callback<usize>,
+}
+
+#[derive(Default, PartialEq)]
+struct Goals(Reached);
+
+impl Reducible for Goals {
+    type Action = usize;
+
+    fn reduce(self: std::rc::Rc<Self>, goal: usize) -> std::rc::Rc<Self> {
+        let mut reached = self.0;
+        reached[goal] = true;
+        Goals(reached).into()
+    }
+}
+
+#[component]
+pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
+    let visitor = use_visitor();
+    let reached = use_reducer_eq(Goals::default);
+    let on_goal = use_callback(reached.dispatcher(), |goal, reached| reached.dispatch(goal));
+    let is_done = !reached.0.contains(&false);
+    use_effect_with((open.hints, is_done), {
+        let open = open.clone();
+        move |_| {
+            if is_done {
+                predictions::note(&open);
+            }
+            if let Some(newest) = layout::all("is-revealed").last() {
+                layout::reveal(PANE, newest);
+            }
+        }
+    });
+    let Some(discovery) = open.task().discovery else { return html! {} };
+    let (step, terms) = (open.step(), Terms::default());
+    let experiment = match discovery {
+        Discovery::Timeouts => html! { <Timeouts {on_goal} /> },
+        Discovery::Majorities => html! { <Majorities {on_goal} /> },
+    };
+    html! {
+        <article class="lesson wide-step discovery" data-testid="lesson" data-step={step.id.clone()}
+            data-state={if is_done { "done" } else { state(open) }}>
+            <div class="wide-body">
+                <div id={PANE} class="lesson-pane" tabindex="0">
+                    <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                    <div class="lesson-text">{ explained(&step.text, open, &terms) }</div>
+                    if is_done {
+                        <div class="lesson-text lesson-after is-revealed"
+                            data-testid="lesson-after">
+                            <h3>{ classroom::SEEN }</h3>
+                            { prediction::outcome(open) }
+                            { explained(&step.after, open, &terms) }
+                        </div>
+                    } else {
+                        { prediction::question(&visitor, open) }{ hints(open) }
+                    }
+                </div>
+                <>{ experiment }</>
+            </div>
+            <MoreBelow />
+            { goals(words::goals(discovery), reached.0) }
+            <End open={open.clone()} {is_done} />
+        </article>
+    }
+}
+
+fn goals(texts: [String; 2], reached: Reached) -> Html {
+    let current = reached.iter().position(|it| !it).unwrap_or(reached.len() - 1);
+    let goal = |(index, text): (usize, &String)| {
+        let progress = match reached[index] {
+            true => Progress::Reached,
+            false if index == current => Progress::Current,
+            false => Progress::Open,
+        };
+        let class = classes!(progress.class(), (index == current).then_some("is-current"));
+        html! { <li {class} data-testid="goal">{ progress::mark(progress) }{ text }</li> }
+    };
+    html! {
+        <div class="goals" role="status">
+            <p class="goal-number">{ classroom::goal(current + 1, texts.len()) }</p>
+            <ol>{ for texts.iter().enumerate().map(goal) }</ol>
+        </div>
+    }
+}

@@ -1,0 +1,228 @@
+//! The end of a lesson: its takeaways, the learner's predictions, and the next lesson.
+
+use coracle_lessons::lesson::{Entry, Prediction, Step, Text};
+use yew::prelude::*;
+
+use super::course::{cards, in_order};
+use super::lesson::Props;
+use super::load::link;
+use super::prediction::mark;
+use super::predictions::Predictions;
+use super::record::Solved;
+use super::sketches::sketch;
+use super::state::Open;
+use super::text::texts;
+use super::verbs::HEADING;
+use crate::components::icon::{Icon, icon};
+use crate::components::progress::{self, Progress};
+use crate::dom;
+use crate::hooks::use_slice;
+use crate::words::{classroom, ending as words};
+
+/// The step in the address of an ending. No step of a lesson can have this name.
+pub(super) const END: &str = "_end";
+
+#[component]
+pub(super) fn Ending(Props { open }: &Props) -> Html {
+    let (course, done) =
+        use_slice((), |state, ()| (state.classroom.course.clone(), state.classroom.done.clone()));
+    let lesson = &open.lesson;
+    let is_complete = !open.solved(&done).contains(&false);
+    let has_predictions = lesson.steps.iter().any(|step| step.task.predict.is_some());
+    // A lesson in a frame belongs to a course with its own order, which also keeps the score.
+    let has_course = !dom::is_embedded();
+    let lessons = in_order(&course);
+    let next = lessons.iter().skip_while(|entry| entry.id != open.name).nth(1);
+    html! {
+        <article class="lesson wide-step ending" data-testid="ending">
+            <div class="wide-body">
+                <div class="lesson-pane">
+                    <p class="ending-state">
+                        if is_complete { { progress::mark(Progress::Reached) } }
+                        { if is_complete { words::COMPLETE } else { words::INCOMPLETE } }
+                    </p>
+                    <h2 id={HEADING} tabindex="-1">{ &lesson.title }</h2>
+                    { takeaways(open) }
+                </div>
+                <div class="wide-scene">
+                    { if has_predictions { predictions(open, &done) } else { steps(open, &done) } }
+                    if let Some(next) = next.filter(|_| has_course) { { next_lesson(next) } }
+                </div>
+            </div>
+            <nav class="lesson-end" aria-label={classroom::STEPS}>
+                <a class="button" href={link(&open.name, &open.step().id)} data-testid="back">
+                    { icon(Icon::Back) }{ classroom::BACK }
+                </a>
+                <a class="button quiet" href={link(&open.name, &lesson.steps[0].id)}>
+                    { icon(Icon::Again) }{ words::AGAIN }
+                </a>
+                if has_course {
+                    <a class="button quiet next" href="#course">{ classroom::ALL_LESSONS }</a>
+                }
+            </nav>
+        </article>
+    }
+}
+
+fn takeaways(open: &Open) -> Html {
+    let lesson = &open.lesson;
+    if lesson.takeaways.is_empty() {
+        return html! { <p class="lead">{ cards::with_code(&lesson.about) }</p> };
+    }
+    let item = |(place, text): (usize, &Vec<Text>)| {
+        let (claim, reason) = split_sentence(text);
+        let sign = lesson.sketches.get(place).map_or_else(|| (place + 1).into(), |it| sketch(*it));
+        html! {
+            <li>
+                <span class="takeaway-sketch" aria-hidden="true">{ sign }</span>
+                <p><b>{ texts(&claim, open) }</b>{ texts(&reason, open) }</p>
+            </li>
+        }
+    };
+    html! {
+        <>
+            <h3>{ words::LEARNED }</h3>
+            <ol class="takeaways" data-testid="takeaways">
+                { for lesson.takeaways.iter().enumerate().map(item) }
+            </ol>
+        </>
+    }
+}
+
+/// Splits a text after its first sentence.
+fn split_sentence(text: &[Text]) -> (Vec<Text>, Vec<Text>) {
+    for (place, piece) in text.iter().enumerate() {
+        if let Text::Plain(words) = piece
+            && let Some(end) = words.find(". ")
+        {
+            let [head, tail] = [&words[..=end], &words[end + 1..]].map(|it| Text::Plain(it.into()));
+            return ([&text[..place], &[head]].concat(), [&[tail], &text[place + 1..]].concat());
+        }
+    }
+    (text.to_vec(), Vec::new())
+}
+
+/// What the ending may show of one prediction.
+#[derive(Clone, Copy, PartialEq)]
+enum Answer {
+    /// The step is not solved, so its outcome stays hidden.
+    Unsolved,
+    Skipped,
+    Chosen(usize),
+}
+
+fn predictions(open: &Open, done: &[Solved]) -> Html {
+    let stored = Predictions::stored().choices;
+    let (mut rows, mut made, mut right) = (Vec::new(), 0, 0);
+    for step in &open.lesson.steps {
+        let Some(prediction) = &step.task.predict else { continue };
+        let seen = stored.get(&open.place_of(step));
+        let is_solved =
+            if step.task.counts() { open.has_solved(step, done) } else { seen.is_some() };
+        // The lesson may have been edited since the choice was stored.
+        let answer = match seen.copied().flatten().filter(|it| *it < prediction.choices.len()) {
+            _ if !is_solved => Answer::Unsolved,
+            Some(choice) => Answer::Chosen(choice),
+            None => Answer::Skipped,
+        };
+        made += usize::from(matches!(answer, Answer::Chosen(_)));
+        right += usize::from(answer == Answer::Chosen(prediction.right));
+        rows.push(row(open, step, prediction, answer));
+    }
+    html! {
+        <section class="card recap" data-testid="predictions">
+            <header>
+                <h3>{ words::PREDICTIONS }</h3>
+                if made > 0 { <span>{ words::score(right, made) }</span> }
+            </header>
+            <table>
+                <thead>
+                    <tr>{ for words::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }</tr>
+                </thead>
+                <tbody>{ for rows }</tbody>
+            </table>
+        </section>
+    }
+}
+
+fn row(open: &Open, step: &Step, prediction: &Prediction, answer: Answer) -> Html {
+    let Prediction { question, choices, right } = prediction;
+    let to_step = |label: &str| html! { <a href={link(&open.name, &step.id)}>{ label }</a> };
+    let [_, predicted, happened] = words::COLUMNS;
+    html! {
+        <tr>
+            <th scope="row">{ texts(question, open) }</th>
+            if answer == Answer::Unsolved {
+                <td colspan="2" class="is-absent">
+                    { words::UNSOLVED }{ " " }{ to_step(words::TRY) }
+                </td>
+            } else {
+                if let Answer::Chosen(choice) = answer {
+                    <td data-label={predicted}>
+                        <span class="outcome-row">
+                            { mark(choice == *right) }<span>{ texts(&choices[choice], open) }</span>
+                        </span>
+                    </td>
+                } else {
+                    <td class="is-absent">{ words::SKIPPED }</td>
+                }
+                <td data-label={happened}>
+                    { texts(&choices[*right], open) }
+                    if answer != Answer::Chosen(*right) { { " " }{ to_step(words::REVISIT) } }
+                </td>
+            }
+        </tr>
+    }
+}
+
+/// Stands in for the predictions in a lesson that has none.
+fn steps(open: &Open, done: &[Solved]) -> Html {
+    let item = |step: &Step| {
+        let is_solved = open.has_solved(step, done);
+        html! {
+            <li>
+                if step.task.counts() {
+                    { progress::mark(if is_solved { Progress::Reached } else { Progress::Open }) }
+                }
+                <a href={link(&open.name, &step.id)}>{ &step.title }</a>
+            </li>
+        }
+    };
+    html! {
+        <section class="card recap">
+            <header><h3>{ words::STEPS }</h3></header>
+            <ol>{ for open.lesson.steps.iter().map(item) }</ol>
+        </section>
+    }
+}
+
+fn next_lesson(entry: &Entry) -> Html {
+    html! {
+        <section class="next-lesson" data-testid="next-lesson">
+            <div>
+                <p class="label">{ words::next(entry.minutes) }</p>
+                <h3>{ &entry.title }</h3>
+                <p>{ cards::with_code(&entry.about) }</p>
+            </div>
+            <a class="button primary" href={link(&entry.id, "")}>
+                { words::START_NEXT }{ icon(Icon::Forward) }
+            </a>
+        </section>
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_lessons::lesson::plain;
+
+    use super::*;
+
+    #[test]
+    fn a_takeaway_is_split_after_its_first_sentence_but_not_inside_code() {
+        let words = |text: &str| Text::Plain(text.into());
+        let code = Text::Element("code".into(), vec![words("a. b")]);
+        let (claim, reason) = split_sentence(&[code.clone(), words(" is a key. So is "), code]);
+        assert_eq!([plain(&claim), plain(&reason)], ["a. b is a key.", " So is a. b"]);
+        assert_eq!(split_sentence(&[words("One.")]), (vec![words("One.")], Vec::new()));
+    }
+}

@@ -1,0 +1,64 @@
+//! The prediction of a step: the question before the experiment, and the outcome after it.
+
+use coracle_lessons::lesson::Prediction;
+use yew::prelude::*;
+
+use super::state::Open;
+use super::text::texts;
+use crate::components::icon::{Icon, icon};
+use crate::hooks::Visitor;
+use crate::words::classroom as words;
+
+pub(super) fn question(visitor: &Visitor, open: &Open) -> Html {
+    let Some(Prediction { question, choices, .. }) = &open.task().predict else { return html! {} };
+    let choice = |(number, text): (usize, &Vec<_>)| {
+        let visitor = visitor.clone();
+        let onchange = Callback::from(move |_| visitor.predict(number));
+        html! {
+            <label class="choice">
+                <input type="radio" name="prediction" checked={open.choice == Some(number)}
+                    {onchange} data-testid="choice" />
+                <span>{ texts(text, open) }</span>
+            </label>
+        }
+    };
+    html! {
+        <fieldset class="prediction">
+            <legend><span class="label">{ words::PREDICT }</span>{ texts(question, open) }</legend>
+            { for choices.iter().enumerate().map(choice) }
+        </fieldset>
+    }
+}
+
+/// The learner's answer next to the right one. It replaces the question.
+pub(super) fn outcome(open: &Open) -> Html {
+    let Some(Prediction { question, choices, right }) = &open.task().predict else {
+        return html! {};
+    };
+    let row = |label: &str, choice: usize| {
+        html! {
+            <p class="outcome-row">
+                { mark(choice == *right) }
+                <span><b>{ label }</b>{ " " }{ texts(&choices[choice], open) }</span>
+            </p>
+        }
+    };
+    html! {
+        <div class="outcome" data-testid="outcome">
+            <p class="outcome-question">{ texts(question, open) }</p>
+            if let Some(choice) = open.choice {
+                { row(words::predicted(choice == *right), choice) }
+            }
+            if open.choice != Some(*right) { { row(words::HAPPENED, *right) } }
+        </div>
+    }
+}
+
+pub(super) fn mark(is_right: bool) -> Html {
+    html! {
+        <span class={classes!("mark", if is_right { "is-reached" } else { "is-missed" })} role="img"
+            aria-label={if is_right { words::RIGHT } else { words::WRONG }}>
+            { icon(if is_right { Icon::Check } else { Icon::Close }) }
+        </span>
+    }
+}

@@ -1,0 +1,64 @@
+//! Stores the learner's predictions for the end of each lesson.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::state::Open;
+use crate::dom;
+
+const KEY: &str = "coracle-predictions";
+const FORMAT: u32 = 1;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Predictions {
+    format: u32,
+    /// By `LESSON/STEP`, for each step whose outcome the learner has seen: the index of the latest
+    /// choice, if there was one.
+    pub(super) choices: BTreeMap<String, Option<usize>>,
+}
+
+impl Predictions {
+    pub(super) fn stored() -> Predictions {
+        Predictions::read(&dom::stored(KEY).unwrap_or_default())
+    }
+
+    fn read(text: &str) -> Predictions {
+        let known = serde_json::from_str(text).ok().filter(|it: &Predictions| it.format == FORMAT);
+        known.unwrap_or(Predictions { format: FORMAT, choices: BTreeMap::new() })
+    }
+
+    fn add(&mut self, place: String, choice: Option<usize>) {
+        let known = self.choices.entry(place).or_default();
+        *known = choice.or(*known);
+    }
+}
+
+/// Call this when a step reveals its outcome. If the storage is full, the prediction is dropped.
+pub(super) fn note(open: &Open) {
+    if open.task().predict.is_none() {
+        return;
+    }
+    let mut all = Predictions::stored();
+    all.add(open.place(), open.choice);
+    if let Ok(text) = serde_json::to_string(&all) {
+        dom::store(KEY, &text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latest_choice_is_kept_and_other_formats_are_ignored() {
+        let mut all = Predictions::read(r#"{"format": 1, "choices": {"a/b": 0}}"#);
+        all.add("a/b".into(), Some(2));
+        all.add("a/b".into(), None);
+        all.add("a/c".into(), None);
+        assert_eq!(all.choices, [("a/b".into(), Some(2)), ("a/c".into(), None)].into());
+        for other in [r#"{"format": 2, "choices": {"a/b": 0}}"#, "[", ""] {
+            assert!(Predictions::read(other).choices.is_empty(), "{other}");
+        }
+    }
+}

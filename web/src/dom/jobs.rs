@@ -1,0 +1,52 @@
+//! Runs jobs in a worker that has this page's program.
+
+use std::rc::Rc;
+
+use wasm_bindgen::prelude::*;
+use web_sys::{ErrorEvent, MessageEvent, Worker};
+
+use super::Listener;
+
+#[wasm_bindgen]
+extern "C" {
+    /// See `www/boot.js`.
+    #[wasm_bindgen(catch, js_name = startWorker)]
+    fn start_worker(name: &str) -> Result<Worker, JsValue>;
+}
+
+/// Dropping it cancels the remaining jobs.
+pub(crate) struct Jobs {
+    worker: Worker,
+    _listeners: [Listener; 2],
+}
+
+impl Jobs {
+    /// Calls back with each result in turn. If the worker fails, it passes the error's text.
+    pub(crate) fn start(
+        jobs: impl Iterator<Item = String>,
+        on_result: impl Fn(String) + 'static,
+    ) -> Result<Jobs, String> {
+        let reason = |error: JsValue| format!("{error:?}");
+        let worker = start_worker(coracle_worker::JOBS).map_err(reason)?;
+        let on_result = Rc::new(on_result);
+        let listeners = ["message", "error"].map(|name| {
+            let on_result = on_result.clone();
+            Listener::new(worker.clone().into(), name, move |event| {
+                let result = event.dyn_ref::<MessageEvent>().and_then(|it| it.data().as_string());
+                let error = || event.dyn_ref::<ErrorEvent>().map(ErrorEvent::message);
+                on_result(result.or_else(error).unwrap_or_default());
+            })
+        });
+        let started = Jobs { worker, _listeners: listeners };
+        for job in jobs {
+            started.worker.post_message(&job.into()).map_err(reason)?;
+        }
+        Ok(started)
+    }
+}
+
+impl Drop for Jobs {
+    fn drop(&mut self) {
+        self.worker.terminate();
+    }
+}
