@@ -21,8 +21,8 @@ function startJob(job) {
   /** @type {ReturnType<typeof setTimeout>} */
   let timer;
   const result = new Promise((resolve, reject) => {
-    timer = setTimeout(reject, JOB_MS, `it has not ended within ${JOB_MS / 1000} seconds`);
-    worker.onerror = ({ message }) => reject(message ?? "its script does not load");
+    timer = setTimeout(reject, JOB_MS, `it did not finish within ${JOB_MS / 1000} seconds`);
+    worker.onerror = ({ message }) => reject(message ?? "its script failed to load");
     worker.onmessage = ({ data }) => {
       isReusable = !data.problem;
       return isReusable ? resolve(data.result) : reject(data.problem);

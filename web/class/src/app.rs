@@ -1,17 +1,18 @@
 //! The header, and the view that the address selects.
 
 use coracle_lessons::homework::link::Homework;
+use coracle_web::class::{Way, ways};
 use coracle_web::components::header::logo;
 use coracle_web::dom::address;
-use coracle_web::words::{decide, grading, homework as words};
+use coracle_web::words::{decide, homework as words};
 use yew::prelude::*;
 
 use crate::decide::{Decide, round_of};
-use crate::grade::Grade;
-use crate::set::Set;
 use crate::sheet::Sheet;
+use crate::teacher::Teacher;
 
-/// The beginnings of the teacher's addresses. The fields of a link to homework can follow.
+/// The beginnings of the teacher's addresses. The fields of a link to homework can follow. Both
+/// show the same view, but on a phone the second has the results first.
 pub(crate) const SET: &str = "#set";
 pub(crate) const GRADE: &str = "#grade";
 pub(crate) const NODE: &str = "#node";
@@ -25,29 +26,26 @@ pub(crate) fn App() -> Html {
     });
     let fragment = Some(address::fragment()).filter(|it| !it.is_empty()).unwrap_or(SET.into());
     let view = fragment.split(['&', '=']).next().unwrap_or_default();
+    let sheet = |content: Html| html! { <main class="sheet">{ content }</main> };
     let content = match (view, Homework::read(&fragment)) {
-        (NODE, _) => html! { <Decide round={round_of(&fragment)} /> },
-        (SET, homework) => html! { <Set key={&*fragment} homework={homework.ok()} /> },
-        (GRADE, homework) => html! { <Grade homework={homework.ok()} /> },
-        (_, Ok(homework)) => html! { <Sheet key={&*fragment} {homework} /> },
-        (_, Err(link)) => html! { <p role="alert">{ words::bad_link(link) }</p> },
+        (NODE, _) => sheet(html! { <Decide round={round_of(&fragment)} /> }),
+        (SET | GRADE, _) => html! { <Teacher is_grading={view == GRADE} /> },
+        (_, Ok(homework)) => sheet(html! { <Sheet key={&*fragment} {homework} /> }),
+        (_, Err(link)) => sheet(html! { <p role="alert">{ words::bad_link(link) }</p> }),
     };
-    let way = |href: &'static str, label: &str| {
-        html! { <a {href} aria-current={(view == href).then_some("page")}>{ label }</a> }
-    };
+    let is_teacher = [SET, GRADE].contains(&view);
     html! {
         <>
             <header class="header">
                 { logo() }
                 <h1>{ "Coracle" }</h1>
-                <nav class="ways" aria-label={words::PAGES}>
-                    { way("./#course", words::LESSONS) }
-                    { way(NODE, decide::TITLE) }
-                    { way(SET, words::SET) }
-                    { way(GRADE, grading::GRADE) }
-                </nav>
+                { ways("./", Some(if is_teacher { Way::Teach } else { Way::Learn })) }
+                if is_teacher {
+                    <a class="button quiet" href="./#teach">{ words::LECTURE_PLAN }</a>
+                    <a class="button quiet" href={NODE}>{ decide::TITLE }</a>
+                }
             </header>
-            <main class={classes!("sheet", (view == GRADE).then_some("is-wide"))}>{ content }</main>
+            { content }
         </>
     }
 }

@@ -5,16 +5,18 @@ use std::rc::Rc;
 
 use coracle_lessons::homework::csv;
 use coracle_lessons::homework::link::Homework;
-use coracle_lessons::homework::table::{File, Table};
+use coracle_lessons::homework::table::{File, Remark, Table};
+use coracle_web::components::icon::{Icon, icon};
 use coracle_web::dom::{self, address};
 use coracle_web::words::{grading as words, homework};
 use yew::prelude::*;
 
-use crate::app::{GRADE, SET};
+use crate::app::GRADE;
 use crate::archive::ENTRIES_MAX;
 use crate::checks::{Checks, Permit, Places, use_checks, use_columns};
 use crate::inputs::{Ask, Chosen, FILES_MAX, Skipped, file_button, on_drop};
 use crate::marks::{self, Selected};
+use crate::teacher;
 
 const STATUS: &str = "grade-status";
 
@@ -114,35 +116,70 @@ pub(crate) fn Grade(props: &Props) -> Html {
     });
     let checks = use_checks(&table, &class.permit);
     let outcomes = checks.outcomes.borrow();
-    let status = words::status(table.rows.len(), table.open(&outcomes).count(), checks.is_running);
+    let status = words::status(&table, table.open(&outcomes).count(), checks.is_running);
     let select = change.reform(Change::Select);
-    let choose = file_button(words::CHOOSE, true, change.reform(Change::Add));
+    let label = html! { <>{ icon(Icon::Plus) }{ words::CHOOSE }</> };
+    let choose = file_button(label, true, change.reform(Change::Add));
+    let has_files = !table.rows.is_empty();
     html! {
-        <>
-            <h2>{ words::GRADE }{ set.map(|set| format!(": {}", homework::title(set))) }</h2>
-            if let Some(set) = set.filter(|_| table.rows.is_empty()) {
-                <p><a href={format!("{SET}&{}", set.write())}>{ homework::CHANGE }</a></p>
-            }
-            if set.is_none() {
-                <Ask label={words::LINK} button={words::USE_LINK}
-                    onsubmit={change.reform(open_link)} />
-                <p class="faint">{ words::LINK_ABOUT }</p>
-            }
-            { for class.problems.iter().map(|it| html! { <p role="alert">{ it }</p> }) }
-            if table.rows.is_empty() {
-                <p class="drop">{ words::DROP }{ " " }{ choose }</p>
-            } else {
-                <p id={STATUS} class="verdict-of" role="status" tabindex="-1">
-                    { if is_loading { homework::LOADING } else { &status } }
-                </p>
-                { buttons(&table, &checks, &change, choose) }
+        <section class="results" aria-label={words::RESULTS}>
+            <header>
+                <div>
+                    <h2>{ words::RESULTS }</h2>
+                    <p id={STATUS} role="status" tabindex="-1">
+                        { if is_loading && has_files { homework::LOADING } else { &status } }
+                    </p>
+                </div>
+                if has_files { { buttons(&table, &checks, &change, choose.clone()) } }
+            </header>
+            { link_form(set, &table, &change) }
+            <>{ for class.problems.iter().map(|it| html! { <p role="alert">{ it }</p> }) }</>
+            if has_files {
+                { permits(&table, &checks, &change) }
                 { marks::table(&table, &outcomes, &select) }
                 { marks::dialog(&table, &outcomes, class.selected, &select) }
+            } else {
+                if let Some(set) = set { { chosen(set, &table) } }
+                <div class="drop"><p>{ words::DROP }</p>{ choose }</div>
             }
             if !class.skipped.is_empty() { { skipped(&class.skipped) } }
-            { list(words::MARKS, &words::MEANINGS) }
-            { list(words::LIMITS, &words::NOT_PREVENTED) }
-        </>
+            <div class="results-notes">
+                { list(words::MARKS, &words::MEANINGS) }
+                { list(words::LIMITS, &words::NOT_PREVENTED) }
+            </div>
+        </section>
+    }
+}
+
+/// The homework's tasks and its link, until the first files arrive.
+fn chosen(set: &Homework, table: &Table) -> Html {
+    let task = |column| html! { <li>{ marks::task_link(column) }</li> };
+    html! {
+        <section class="card picked">
+            <h3>{ homework::chosen(set.tasks.len()) }</h3>
+            <ol>{ for table.columns.iter().map(task) }</ol>
+            <label class="text-field">
+                { homework::LINK }<input readonly=true value={teacher::link(set)} />
+            </label>
+            <p class="faint">{ homework::KEEP_LINK }</p>
+        </section>
+    }
+}
+
+/// Asks for the homework's link if there is none, or if files were made with another one.
+fn link_form(set: Option<&Homework>, table: &Table, change: &Callback<Change>) -> Html {
+    let has = |remark| table.rows.iter().any(|row| row.remarks.contains(&remark));
+    let warning = match set {
+        None => has(Remark::NeedsLink).then_some(words::NEEDS_LINK),
+        Some(_) if has(Remark::OtherHomework) => Some(words::OTHER_LINK),
+        Some(_) => return html! {},
+    };
+    html! {
+        <section class={classes!("card", "link-form", warning.map(|_| "is-needed"))}>
+            if let Some(warning) = warning { <b>{ warning }</b> }
+            <Ask label={words::LINK} button={words::USE_LINK} onsubmit={change.reform(open_link)} />
+            <p class="faint">{ words::LINK_ABOUT }</p>
+        </section>
     }
 }
 
@@ -152,17 +189,6 @@ fn open_link(link: String) -> Change {
 }
 
 fn buttons(table: &Rc<Table>, checks: &Checks, change: &Callback<Change>, choose: Html) -> Html {
-    let outcomes = checks.outcomes.borrow();
-    let open = || table.open(&outcomes).map(|(_, check)| check);
-    let code: BTreeSet<_> = open().filter(|check| check.is_code()).cloned().collect();
-    let offers_code = !code.is_empty() && !checks.is_running;
-    // Each of these buttons disappears, so the status takes its focus.
-    let permit = |permit: Permit| {
-        change.reform(move |_: MouseEvent| {
-            dom::focus(STATUS);
-            Change::Permit(permit.clone())
-        })
-    };
     let save = change.reform({
         let table = table.clone();
         let outcomes = checks.outcomes.clone();
@@ -172,27 +198,49 @@ fn buttons(table: &Rc<Table>, checks: &Checks, change: &Callback<Change>, choose
             Change::Problem(saved.is_err().then_some(homework::NO_DOWNLOAD))
         }
     });
+    let is_checked = table.open(&checks.outcomes.borrow()).next().is_none();
     html! {
-        <>
-            <p class="actions">
-                { choose }
-                <button onclick={save}>{ words::CSV }</button>
-                <button onclick={change.reform(|_| Change::Clear)}>{ words::CLEAR }</button>
-                if checks.is_running {
-                    <button onclick={permit(Permit::Nothing)}>{ words::CANCEL }</button>
-                } else if open().any(|check| !check.is_code()) {
+        <p class="actions">
+            <button class="quiet" onclick={change.reform(|_| Change::Clear)}>
+                { words::CLEAR }
+            </button>
+            { choose }
+            <button class={classes!(is_checked.then_some("primary"))} onclick={save}
+                disabled={!table.rows.iter().any(|row| row.is_graded())}>
+                { icon(Icon::Save) }{ words::CSV }
+            </button>
+        </p>
+    }
+}
+
+/// The buttons that start and cancel the checks.
+fn permits(table: &Table, checks: &Checks, change: &Callback<Change>) -> Html {
+    let outcomes = checks.outcomes.borrow();
+    let open = || table.open(&outcomes).map(|(_, check)| check);
+    let code: BTreeSet<_> = open().filter(|check| check.is_code()).cloned().collect();
+    // Each of these buttons disappears, so the status takes its focus.
+    let permit = |permit: Permit| {
+        change.reform(move |_: MouseEvent| {
+            dom::focus(STATUS);
+            Change::Permit(permit.clone())
+        })
+    };
+    html! {
+        <p class="actions permits">
+            if checks.is_running {
+                <button onclick={permit(Permit::Nothing)}>{ words::CANCEL }</button>
+            } else {
+                if open().any(|check| !check.is_code()) {
                     <button onclick={permit(Permit::Replays)}>{ words::CONTINUE }</button>
                 }
-            </p>
-            if offers_code {
-                <p class="actions">
+                if !code.is_empty() {
                     <button class="primary" onclick={permit(Permit::Code(code.into()))}>
                         { words::RUN_CODE }
                     </button>
                     <span class="faint">{ words::CODE_ABOUT }</span>
-                </p>
+                }
             }
-        </>
+        </p>
     }
 }
 
@@ -212,9 +260,9 @@ fn skipped(files: &[Skipped]) -> Html {
 
 fn list(heading: &str, sentences: &[&str]) -> Html {
     html! {
-        <>
+        <section>
             <h3>{ heading }</h3>
             <ul class="bullets">{ for sentences.iter().map(|it| html! { <li>{ *it }</li> }) }</ul>
-        </>
+        </section>
     }
 }

@@ -109,7 +109,7 @@ fn read(list: &FileList, on_files: Callback<Chosen>) {
     });
 }
 
-pub(crate) fn file_button(label: &str, multiple: bool, on_files: Callback<Chosen>) -> Html {
+pub(crate) fn file_button(label: Html, multiple: bool, on_files: Callback<Chosen>) -> Html {
     let onchange = move |event: Event| {
         let field: HtmlInputElement = event.target_unchecked_into();
         field.files().inspect(|list| read(list, on_files.clone()));

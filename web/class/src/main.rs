@@ -4,6 +4,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`app`] | the header, and the view that the address selects |
+//! | [`teacher`] | the teacher's view, with the next two side by side |
 //! | [`set`] | a teacher chooses tasks |
 //! | [`sheet`] | a student's tasks and file |
 //! | [`grade`], [`marks`] | a teacher's files and buttons; the table |
@@ -24,6 +25,7 @@ mod jobs;
 mod marks;
 mod set;
 mod sheet;
+mod teacher;
 
 use coracle_web::dom;
 

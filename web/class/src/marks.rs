@@ -2,11 +2,14 @@
 
 use coracle_lessons::homework::file::Evidence;
 use coracle_lessons::homework::lesson_and_step;
-use coracle_lessons::homework::table::{Cell, Column, Outcomes, Row, Table};
+use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Row, Table};
 use coracle_web::class;
 use coracle_web::components::dialog::Dialog;
+use coracle_web::components::icon::{Icon, icon};
 use coracle_web::words::grading as words;
 use yew::prelude::*;
+
+use crate::sheet::file_name;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Selected {
@@ -17,13 +20,27 @@ pub(crate) struct Selected {
 type Select = Callback<Option<Selected>>;
 
 pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &Select) -> Html {
-    let head = |text: &str| html! { <th scope="col">{ text }</th> };
+    let graded = || table.rows.iter().filter(|row| row.is_graded());
+    let head = |(index, column): (usize, &Column)| {
+        let solved = graded().filter(|row| row.cells[index].mark(outcomes) == Mark::Checked);
+        html! {
+            <th scope="col">
+                { task_link(column) }
+                <small>{ words::solved(solved.count(), graded().count()) }</small>
+            </th>
+        }
+    };
     let cell = |cell: &Cell, selected: Selected| {
-        let mark = words::mark(cell.mark(outcomes));
+        let mark = cell.mark(outcomes);
         html! {
             <td>
-                <button data-mark={mark} onclick={select.reform(move |_| Some(selected))}>
-                    <b>{ mark }</b>{ " " }<small>{ words::summary(cell, outcomes) }</small>
+                <button data-mark={words::mark(mark)}
+                    onclick={select.reform(move |_| Some(selected))}>
+                    { sign(mark) }<b class="hidden">{ words::mark(mark) }</b>{ " " }
+                    <span>
+                        { words::account(cell, &table.columns[selected.column], outcomes) }{ " " }
+                        <small>{ words::summary(cell, outcomes) }</small>
+                    </span>
                 </button>
             </td>
         }
@@ -32,30 +49,68 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &Select) -> Html
         let cells = student.cells.iter().enumerate();
         html! {
             <tr>
-                <th scope="row">
-                    <bdi>{ &student.name }</bdi>
-                    if student.file != student.name { <small>{ &student.file }</small> }
-                    <small>{ words::remarks(student) }</small>
-                </th>
-                <td>{ student.checked(outcomes) }</td>
-                { for cells.map(|(column, it)| cell(it, Selected { row, column })) }
+                { name(student, outcomes) }
+                if student.is_graded() {
+                    { for cells.map(|(column, it)| cell(it, Selected { row, column })) }
+                } else if !student.cells.is_empty() {
+                    <td colspan={student.cells.len().to_string()} />
+                }
             </tr>
         }
     };
+    let legend = |mark| html! { <li>{ sign(mark) }{ words::mark(mark) }</li> };
     html! {
-        <div class="grades">
-            <table>
-                <caption class="faint">{ words::TABLE }</caption>
-                <thead>
-                    <tr>
-                        { head(words::NAME) }{ head(words::CHECKED) }
-                        { for table.columns.iter().map(|column| head(&column.title)) }
-                    </tr>
-                </thead>
-                <tbody>{ for table.rows.iter().enumerate().map(row) }</tbody>
-            </table>
+        <div class="card grades">
+            <div class="grades-scroll" tabindex="0">
+                <table style={format!("--columns:{}", table.columns.len())}>
+                    <thead>
+                        <tr>
+                            <th scope="col">{ words::NAME }</th>
+                            { for table.columns.iter().enumerate().map(head) }
+                        </tr>
+                    </thead>
+                    <tbody>{ for table.rows.iter().enumerate().map(row) }</tbody>
+                </table>
+            </div>
+            <footer><ul>{ for words::LEGEND.map(legend) }</ul>{ words::TABLE }</footer>
         </div>
     }
+}
+
+fn name(student: &Row, outcomes: &Outcomes) -> Html {
+    html! {
+        <th scope="row">
+            <bdi>{ &student.name }</bdi>
+            if student.is_graded() {
+                <small>{ words::solved(student.checked(outcomes), student.cells.len()) }</small>
+            }
+            if student.file != student.name && student.file != file_name(&student.name) {
+                <small class="file-name" title={student.file.clone()}>{ &student.file }</small>
+            }
+            <small>{ words::remarks(student) }</small>
+        </th>
+    }
+}
+
+fn sign(mark: Mark) -> Html {
+    let (class, content) = match mark {
+        Mark::Checked => ("is-reached", icon(Icon::Check)),
+        Mark::Failed => ("is-failed", icon(Icon::Close)),
+        Mark::Claimed => ("is-claimed", "?".into()),
+        Mark::NotCheckable => ("is-unknown", icon(Icon::Minus)),
+        Mark::NotDone => ("is-absent", html! {}),
+    };
+    html! { <span class={classes!("mark", class)} aria-hidden="true">{ content }</span> }
+}
+
+/// A column's title, which opens its task if this site has it.
+pub(crate) fn task_link(column: &Column) -> Html {
+    if column.task.is_none() {
+        return column.title.as_str().into();
+    }
+    let (lesson, step) = lesson_and_step(&column.place);
+    let href = format!("./{}", class::link(lesson, step));
+    html! { <a {href} target="_blank">{ &column.title }</a> }
 }
 
 pub(crate) fn dialog(
@@ -88,7 +143,7 @@ fn answer(table: &Table, outcomes: &Outcomes, selected: Selected) -> Option<Html
             </p>
             if let Some(prediction) = words::predicted(cell, column) { <p>{ prediction }</p> }
             if cell.code_group.is_some() { <p>{ words::equal_code(&equal) }</p> }
-            if let Some(text) = words::answer(cell, outcomes) { <pre>{ text }</pre> }
+            if let Some(text) = words::answer(cell, column, outcomes) { <pre>{ text }</pre> }
             if let Some(href) = link(cell, column, outcomes) {
                 <p><a {href} target="_blank" data-testid="replay">{ words::WATCH }</a></p>
             }

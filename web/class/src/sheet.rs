@@ -56,7 +56,7 @@ pub(crate) fn Sheet(Props { homework }: &Props) -> Html {
                 <Tasks homework={homework.clone()} name={(*name).clone()} {on_problem} />
             }
             <p class="actions">
-                { file_button(words::RESUME, false, on_files) }
+                { file_button(words::RESUME.into(), false, on_files) }
                 if !name.is_empty() {
                     <button onclick={rename.reform(|_| String::new())}>
                         { words::OTHER_NAME }
@@ -148,8 +148,7 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     let tasks =
         columns.iter().zip(cells).map(|(column, it)| task(&laboratory, column, it, &outcomes));
     let save = on_problem.reform(move |_| {
-        let name = work.name.replace(|sign: char| !sign.is_alphanumeric(), "-");
-        let saved = dom::download(&format!("homework-{name}.json"), work.write().as_bytes());
+        let saved = dom::download(&file_name(&work.name), work.write().as_bytes());
         saved.is_err().then_some(words::NO_DOWNLOAD)
     });
     html! {
@@ -196,7 +195,7 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
     html! {
         <li>
             <a href={laboratory.to_owned() + &class::link(lesson, step)}>{ &column.title }</a>
-            <span data-mark={grading::mark(mark)}>{ label }</span>
+            <span class="task-state" data-mark={grading::mark(mark)}>{ label }</span>
             <p class="faint">{ words::kind(task) }</p>
             if needs_test(cell) {
                 <p>{ words::OTHER_RELEASE }</p>
@@ -205,4 +204,9 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
             }
         </li>
     }
+}
+
+/// The name of the file that a student hands in.
+pub(crate) fn file_name(student: &str) -> String {
+    format!("homework-{}.json", student.replace(|sign: char| !sign.is_alphanumeric(), "-"))
 }
