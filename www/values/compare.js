@@ -43,8 +43,8 @@ export function compare(old, now, reveals) {
       const isContext = it?.text?.length < 200 && (isNear || it.name === "name");
       omitted = equal[at] && !isContext ? omitted + 1 : 0;
       if (omitted === 0) children.push(...(equal[at] ? [it] : merge(pair)));
-      else if (omitted === 1) children.push({ kind: "gap", text: `… 1 equal ${noun}` });
-      else children.at(-1).text = `… ${omitted} equal ${noun}s`;
+      else if (omitted === 1) children.push({ kind: "gap", text: `… 1 unchanged ${noun}` });
+      else children.at(-1).text = `… ${omitted} unchanged ${noun}s`;
     }
     return [{ ...now, children }];
   };

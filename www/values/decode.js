@@ -41,7 +41,7 @@ async function structure(bytes, text) {
     if (found || text) return found;
   }
   if (text === undefined) {
-    const format = "Probably protobuf, with the numbers of its fields";
+    const format = "Probably protobuf, shown with field numbers";
     return attempt(() => ({ format, tree: numbered(fields(bytes)) }));
   }
   if (!YAML.test(text)) return undefined;

@@ -100,6 +100,6 @@ export function kubernetes(bytes) {
   const known = TYPES[`${TYPES.groups[apiVersion.text]}.${kind.text}`];
   const tree = message(body, known ?? { 1: "metadata meta.v1.ObjectMeta" }, 0);
   tree.children.unshift({ ...apiVersion, name: "apiVersion" }, { ...kind, name: "kind" });
-  const name = known ? kind.text : "object of an unknown kind, with the numbers of its fields";
+  const name = known ? kind.text : "object of an unknown kind, shown with field numbers";
   return { format: `Kubernetes ${name}`, tree };
 }

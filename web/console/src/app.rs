@@ -13,7 +13,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use crate::accounts::AccountsView;
-use crate::activity::{Charts, ClientsView};
+use crate::activity::{Archive, Charts, ClientsView};
 use crate::api::{Api, Error};
 use crate::header::{Header, Identity};
 use crate::keys::{Browser, ChangeList, Leases, LockList, unsaved};
@@ -135,6 +135,7 @@ fn Views(props: &ViewsProps) -> Html {
         onplace.emit(Place { prefix, ..place.clone() });
     });
     let Followed { seen, health, lags, error, age } = use_cluster();
+    let archive = Archive::clone(&use_state(Archive::default));
     let onidentity = onidentity.clone();
     use_effect_with(seen.as_deref().map(Identity::of), move |it| onidentity.emit(it.clone()));
     let is_old = error.is_some();
@@ -142,12 +143,12 @@ fn Views(props: &ViewsProps) -> Html {
         place.view != View::Overview && seen.as_ref().is_some_and(|it| it.may_be_stale());
     let content = match (place.view, seen) {
         (View::Overview, Some(seen)) => {
-            html! { <Overview {seen} {health} {lags} {is_old} {session} /> }
+            html! { <Overview {seen} {health} {lags} {archive} {is_old} {session} /> }
         }
         (View::Overview, None) => parts::loading(None),
         (View::Charts, seen) => {
             let quota = seen.as_deref().and_then(overview::quota);
-            html! { <Charts place={place.clone()} {quota} /> }
+            html! { <Charts place={place.clone()} {quota} {archive} /> }
         }
         (View::Clients, _) => {
             html! { <ClientsView place={place.clone()} can_write={session.can_write} {onplace} /> }

@@ -121,8 +121,8 @@ fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
     silence(&mut cluster, 3);
     assert_eq!(
         caption(&cluster),
-        "Writes through m1 can fail. It reaches no majority, only 1 of 3 voting members, and \
-         cannot tell whether the others still work. m2 and m3 do not answer m1."
+        "Writes through m1 may fail. It reaches only 1 of 3 voting members, which is not a quorum, \
+         and cannot tell whether the others still work. m2 and m3 do not answer m1."
     );
     let found = warnings(&observe(&cluster));
     assert_eq!(found[0].title, "m1 reaches no majority");
@@ -155,7 +155,7 @@ fn the_demo_names_a_member_that_is_cut_off() {
     cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
     cluster.links = [1, 2].map(|a| Link { a, b: 3, is_cut: true, delay_ms: 0 }).into();
     report(&mut cluster, 3).unreachable = vec![1, 2];
-    let end = "Node 3 is cut off and reaches no majority: writes through it fail.";
+    let end = "m3 is isolated: writes through it fail.";
     assert!(caption(&cluster).starts_with("Writes work through nodes 1 and 2."));
     assert!(caption(&cluster).ends_with(end), "{}", caption(&cluster));
     assert_eq!(only_warning(&cluster).title, "m3 has no connection to m1 and m2");
@@ -199,7 +199,7 @@ fn a_full_quota_comes_with_the_commands_that_free_it() {
     cluster.members[0].client_urls = vec!["http://m1/$(id)".into()];
     let commands = ["compact --physical 90", "defrag --cluster", "alarm disarm"];
     assert_eq!(only_warning(&cluster).commands, commands.map(|it| format!("etcdctl {it}")));
-    assert!(caption(&cluster).starts_with("Puts are refused."));
+    assert!(caption(&cluster).starts_with("Puts are rejected."));
 }
 
 #[test]

@@ -148,9 +148,9 @@ mod tests {
             (Extent::Prefix.grant(0, b"\xff"), "read all keys from \\xff"),
             (Extent::Key.grant(1, b"a"), "write the key a"),
             (Extent::AllKeys.grant(2, b"a"), "read and write all keys"),
-            (range, "read the keys from a to before c"),
+            (range, "read the keys from a up to, but excluding, c"),
         ] {
-            assert_eq!(text::right_of("app", &grant), format!("the right of app to {wanted}"));
+            assert_eq!(text::right_of("app", &grant), format!("the permission of app to {wanted}"));
         }
     }
 }

@@ -11,7 +11,7 @@ use super::axis::{Axis, left};
 use super::events::{self, EventList};
 use super::plot::{Chart, Size};
 use super::series::{self, Measure};
-use super::{DAY, MINUTE, answers, frame, markers, missing, periods, seconds};
+use super::{Archive, DAY, MINUTE, answers, frame, markers, missing, periods, seconds};
 use crate::place::{Place, Tab, View};
 use crate::poll::{Answer, use_follow};
 use crate::words::activity::{NOW, clock};
@@ -26,6 +26,7 @@ const PAUSE_MS: u32 = 5_000;
 pub(crate) struct Props {
     pub(crate) place: Place,
     pub(crate) quota: Option<u64>,
+    pub(crate) archive: Archive,
 }
 
 #[component]
@@ -60,7 +61,8 @@ struct Row {
 impl Drawing {
     /// `None` if no member has sent figures.
     fn new(Answer { request, response }: &Answer<GetTimeline>, props: &Props) -> Option<Drawing> {
-        let Props { place, quota } = props;
+        let Props { place, quota, archive } = props;
+        let response = &archive.complete(request, response);
         let now_ms = response.now_ms;
         let step = answers(response).map(|it| it.step_ms).max().filter(|step| *step > 0)?;
         let length = request.seconds * 1_000;
@@ -120,13 +122,14 @@ fn Board(BoardProps { drawing }: &BoardProps) -> Html {
         .reform(move |event: InputEvent| dom::number(&event).unwrap_or(0.0) as u64 * axis.step);
     let in_steps = |time: u64| (time / axis.step).to_string();
     let clock = clock(chosen);
+    let letters = drawing.rows.iter().map(|row| row.chart.longest_label()).max().unwrap_or(0);
     let at_chosen = left(axis.middle(chosen));
     html! {
         <div class="charts">
             { tools(drawing) }
             { drawing.missing.clone() }
             <section class="box board" aria-label={text::CHARTS} data-testid="charts">
-                <div class="board-rows">
+                <div class="board-rows" style={format!("--letters:{letters}")}>
                     <p class="label">{ text::EVENTS }</p>
                     <>{ for drawing.rows.iter().map(|it| row(it, chosen, &clock)) }</>
                     <div class="board-area" ref={area} {onclick} {onpointermove} {onpointerleave}>

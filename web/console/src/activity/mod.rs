@@ -4,6 +4,8 @@
 //! |---|---|
 //! | [`charts`] | the view "Charts" |
 //! | [`series`], [`plot`] | the numbers of its lines, and their drawing |
+//! | [`archive`] | the past of members that have stopped responding |
+//! | [`names`] | short names for the ends of lines |
 //! | [`axis`], [`scale`] | its axes of time and of values |
 //! | [`events`], [`markers`] | its events, as a list and above the charts |
 //! | [`clients`] | the view "Clients" |
@@ -11,6 +13,7 @@
 //! | [`connected`] | its table of what callers hold now, with the button that disconnects them |
 //! | this file | what both views share |
 
+mod archive;
 pub(crate) mod axis;
 mod charts;
 mod clients;
@@ -18,6 +21,7 @@ mod connected;
 pub(crate) mod events;
 mod holders;
 mod markers;
+mod names;
 pub(crate) mod plot;
 mod ranking;
 pub(crate) mod scale;
@@ -27,6 +31,7 @@ use coracle_api::console::{Gathered, Part};
 use coracle_ctl::findings::words::part_name as name;
 use yew::prelude::*;
 
+pub(crate) use self::archive::Archive;
 pub(crate) use self::charts::Charts;
 pub(crate) use self::clients::ClientsView;
 pub(crate) use self::ranking::Column;
@@ -70,9 +75,10 @@ pub(crate) fn answers<T>(all: &Gathered<T>) -> impl Iterator<Item = &T> {
 /// Says which members are missing from an answer.
 fn missing<T>(all: &Gathered<T>) -> Html {
     let line = |member: &Part<T>| match member.error {
+        Some(_) if member.answer.is_some() => parts::faint(&text::kept(&name(member))),
         Some(_) => parts::faint(&text::silent(&name(member))),
         None => parts::faint(&text::records_nothing(&name(member))),
     };
-    let lines = all.members.iter().filter(|member| member.answer.is_none()).map(line);
+    let lines = all.members.iter().filter(|it| it.answer.is_none() || it.error.is_some()).map(line);
     html! { <div class="missing" data-testid="missing">{ for lines }</div> }
 }

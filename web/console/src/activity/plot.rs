@@ -9,7 +9,7 @@ use yew::prelude::*;
 
 use super::axis::Axis;
 use super::scale::Scale;
-use super::series::{Plot, Series};
+use super::series::{Absence, Plot, Series};
 use crate::words::charts as text;
 
 /// The number of the classes `series-0` and so on, each with a colour and its dashes.
@@ -65,6 +65,11 @@ impl Chart {
                 }
             </div>
         }
+    }
+
+    /// The number of characters in the longest name at the end of a line.
+    pub(super) fn longest_label(&self) -> usize {
+        self.plot.lines.iter().map(|line| line.label.chars().count()).max().unwrap_or(0)
     }
 
     /// Has the values of the step that begins at `chosen`.
@@ -137,13 +142,23 @@ impl Chart {
         let tick =
             |&tick: &f64| at("plot-tick", self.scale.percent(tick), &self.plot.unit.label(tick));
         let limit = self.plot.limit.as_ref().filter(|limit| limit.value <= self.scale.top);
-        let end = |line: &Series| {
-            let percent = self.scale.percent(*line.values.last_key_value()?.1);
-            Some(End { name: line.name.clone(), percent })
+        let end = |(place, line): (usize, &Series)| {
+            let (time, value) = line.values.last_key_value()?;
+            let is_cut_short = line.absence == Some(Absence::NoAnswer);
+            let left = if is_cut_short { self.axis.middle(*time) } else { 100.0 };
+            Some(End { place, left, percent: self.scale.percent(*value) })
+        };
+        let name = |End { place, left, percent }: &End| {
+            let line = &self.plot.lines[*place];
+            html! {
+                <span class={classes!("plot-name", series_class(*place))} title={line.name.clone()}
+                    style={format!("left:{left:.1}%;top:{percent:.1}%")}>{ &line.label }</span>
+            }
         };
         // The names of lines that are always zero would push the others away from their lines.
-        let lines = self.plot.lines.iter().filter(|line| size == Size::Large && line.most() > 0.0);
-        let mut ends: Vec<_> = lines.filter_map(end).collect();
+        let lines = self.plot.lines.iter().enumerate();
+        let named = lines.filter(|(_, line)| size == Size::Large && line.most() > 0.0);
+        let mut ends: Vec<_> = named.filter_map(end).collect();
         ends.sort_by(|one, other| one.percent.total_cmp(&other.percent));
         separate(&mut ends);
         html! {
@@ -152,15 +167,18 @@ impl Chart {
                 if let Some(limit) = limit {
                     { at("plot-limit-name", self.scale.percent(limit.value), &limit.label) }
                 }
-                <>{ for ends.iter().map(|end| at("plot-name", end.percent, &end.name)) }</>
+                <>{ for ends.iter().map(name) }</>
             </>
         }
     }
 }
 
-/// The name at the end of a line, and its distance from the upper edge.
+/// Where the name of a line stands, in percent from the left and from the upper edge.
+#[derive(Default)]
 struct End {
-    name: String,
+    /// The index of the line.
+    place: usize,
+    left: f64,
     percent: f64,
 }
 
@@ -211,7 +229,7 @@ mod tests {
 
     #[test]
     fn the_names_of_lines_that_end_together_are_apart() {
-        let mut ends = [5.0, 99.0, 100.0].map(|percent| End { name: String::new(), percent });
+        let mut ends = [5.0, 99.0, 100.0].map(|percent| End { percent, ..End::default() });
         separate(&mut ends);
         assert_eq!(ends.map(|end| end.percent), [5.0, 100.0 - NAME_PERCENT, 100.0]);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use coracle_api::console::{Part, Sample, Timeline, Timing};
 
 use super::name;
+use super::names::shortened;
 use super::scale::Unit;
 use crate::place::Tab;
 use crate::words::charts as text;
@@ -14,6 +15,10 @@ type Member = Part<Timeline>;
 
 /// Five members have ten links, which one chart cannot tell apart.
 const LINKS_MAX: usize = 5;
+
+/// The characters of a member's name at the end of its own line, and of a link's line.
+const NAME_MAX: usize = 12;
+const LINK_END_MAX: usize = 6;
 
 /// What a chart shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +62,14 @@ pub(crate) struct Plot {
     pub(crate) lines: Vec<Series>,
     pub(crate) limit: Option<Limit>,
     /// The members that are missing from lines which combine all members.
-    pub(crate) without: Vec<String>,
+    pub(crate) without: Vec<Missing>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Missing {
+    pub(crate) name: String,
+    /// The time up to which the member is included. Without it, any part of the sum may lack it.
+    pub(crate) since_ms: Option<u64>,
 }
 
 pub(crate) struct Limit {
@@ -68,6 +80,8 @@ pub(crate) struct Limit {
 #[derive(Default)]
 pub(crate) struct Series {
     pub(crate) name: String,
+    /// The name at the end of the line, which has little room.
+    pub(crate) label: String,
     /// By the beginning of their step. A step in which nothing was measured has none.
     pub(crate) values: BTreeMap<u64, f64>,
     /// Why a member can have no values.
@@ -90,12 +104,10 @@ impl Series {
 pub(crate) fn plot(measure: Measure, members: &[Member], quota: Option<u64>) -> Plot {
     let plain = |unit, lines| Plot { unit, lines, limit: None, without: Vec::new() };
     let each = |unit, value: fn(&Sample) -> Option<f64>| {
-        plain(unit, members.iter().map(|member| line(measure, member, value)).collect())
+        let lines = members.iter().zip(labels(members, NAME_MAX));
+        plain(unit, lines.map(|(member, label)| line(measure, member, label, value)).collect())
     };
-    let combined = |unit, lines| {
-        let without = members.iter().filter(|it| it.answer.is_none()).map(name).collect();
-        Plot { without, ..plain(unit, lines) }
-    };
+    let combined = |unit, lines| Plot { without: missing(members), ..plain(unit, lines) };
     let quota = quota.map(|bytes| Limit { value: bytes as f64, label: text::QUOTA.to_owned() });
     match measure {
         Measure::Requests => each(Unit::PerSecond, request_rate),
@@ -132,7 +144,28 @@ pub(crate) fn plot(measure: Measure, members: &[Member], quota: Option<u64>) -> 
     }
 }
 
-fn line(measure: Measure, member: &Member, value: fn(&Sample) -> Option<f64>) -> Series {
+fn labels(members: &[Member], most: usize) -> Vec<String> {
+    shortened(&members.iter().map(name).collect::<Vec<_>>(), most)
+}
+
+fn missing(members: &[Member]) -> Vec<Missing> {
+    let start = |member: &Member| samples(member).next().map(|it| it.at_ms);
+    let first = members.iter().filter_map(start).min().unwrap_or(0);
+    let one = |member: &Member| {
+        let step_ms = member.answer.as_ref().map_or(0, |it| it.step_ms);
+        let is_whole = start(member).is_some_and(|start| start <= first + step_ms);
+        let end_ms = samples(member).last().map(|it| it.at_ms + it.millis.min(step_ms));
+        Missing { name: name(member), since_ms: end_ms.filter(|_| is_whole) }
+    };
+    members.iter().filter(|it| it.answer.is_none() || it.error.is_some()).map(one).collect()
+}
+
+fn line(
+    measure: Measure,
+    member: &Member,
+    label: String,
+    value: fn(&Sample) -> Option<f64>,
+) -> Series {
     let values: BTreeMap<_, _> =
         samples(member).filter_map(|it| Some((it.at_ms, value(it)?))).collect();
     let is_omitted = match measure {
@@ -141,11 +174,11 @@ fn line(measure: Measure, member: &Member, value: fn(&Sample) -> Option<f64>) ->
         _ => false,
     };
     let absence = match &member.answer {
-        None if member.error.is_some() => Some(Absence::NoAnswer),
+        _ if member.error.is_some() => Some(Absence::NoAnswer),
         None => Some(Absence::NotRecorded),
         Some(_) => (values.is_empty() && is_omitted).then_some(Absence::NotRecorded),
     };
-    Series { name: name(member), values, absence }
+    Series { name: name(member), label, values, absence }
 }
 
 /// Whether the sample is from 0.3.0, which counts requests without their durations.
@@ -192,7 +225,7 @@ fn rate(members: &[Member], name: &str, amount: fn(&Sample) -> u64) -> Series {
             *values.entry(sample.at_ms).or_default() += rate;
         }
     }
-    Series { name: name.to_owned(), values, absence: None }
+    Series { name: name.to_owned(), label: name.to_owned(), values, absence: None }
 }
 
 fn largest_size(members: &[Member]) -> Series {
@@ -207,8 +240,10 @@ fn largest_size(members: &[Member]) -> Series {
 /// In the order of the members, so that a link keeps its colour while the same links are shown.
 fn slowest_links(members: &[Member]) -> Vec<Series> {
     let mut links = Vec::new();
-    for (place, one) in members.iter().enumerate() {
-        links.extend(members[place + 1..].iter().map(|other| round_trip(one, other)));
+    let ends: Vec<_> = members.iter().zip(labels(members, LINK_END_MAX)).collect();
+    for (place, (one, from)) in ends.iter().enumerate() {
+        let link = |(other, to): &(&Member, String)| round_trip(one, other, format!("{from}–{to}"));
+        links.extend(ends[place + 1..].iter().map(link));
     }
     let mut ranked: Vec<_> = links.into_iter().enumerate().collect();
     ranked.sort_by(|(_, one), (_, other)| other.most().total_cmp(&one.most()));
@@ -218,7 +253,7 @@ fn slowest_links(members: &[Member]) -> Vec<Series> {
 }
 
 /// Both members measure their link, and the line has the shorter time.
-fn round_trip(one: &Member, other: &Member) -> Series {
+fn round_trip(one: &Member, other: &Member, label: String) -> Series {
     let mut values = BTreeMap::new();
     for (from, to) in [(one, other), (other, one)] {
         for sample in samples(from) {
@@ -229,7 +264,7 @@ fn round_trip(one: &Member, other: &Member) -> Series {
             }
         }
     }
-    Series { name: format!("{}–{}", name(one), name(other)), values, absence: None }
+    Series { name: format!("{}–{}", name(one), name(other)), label, values, absence: None }
 }
 
 #[cfg(test)]
@@ -272,8 +307,20 @@ mod tests {
             let line = find(measure, &members, name);
             assert_eq!((line.absence, line.values.len()), (absence, 0), "{measure:?}");
         }
-        assert_eq!(plot(Measure::AllRequests, &members, None).without, ["b"]);
+        assert_eq!(
+            plot(Measure::AllRequests, &members, None).without,
+            [Missing { name: "b".into(), since_ms: None }]
+        );
         assert!(plot(Measure::Requests, &members, None).without.is_empty());
+    }
+
+    #[test]
+    fn a_sum_includes_a_silent_member_for_as_long_as_its_past_was_kept() {
+        let mut kept = Part { error: Some("timed out".into()), ..member("b", "a", 1) };
+        kept.answer.as_mut().unwrap().step_ms = 5_000;
+        let sum = plot(Measure::AllRequests, &[member("a", "b", 1), kept], None);
+        assert_eq!(sum.lines[0].values, [(0, 4.0)].into());
+        assert_eq!(sum.without, [Missing { name: "b".into(), since_ms: Some(5_000) }]);
     }
 
     #[test]

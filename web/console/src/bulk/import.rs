@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn other_files_are_refused_with_a_reason() {
         for (json, reason) in [
-            ("{}", "no list"),
+            ("{}", "no \"kvs\" list"),
             (r#"{"kvs":[{"key":"YQ=="}],"more":true,"count":2}"#, "--limit"),
             ("null", "expected an object"),
             (r#"{"kvs":[{"value":"YQ=="}]}"#, "entry 1 needs a key"),

@@ -7,9 +7,9 @@ use yew::prelude::*;
 use super::plan::{Effect, Plan, Source, Step};
 use super::writing::Writing;
 use crate::controls::{Details, tick};
-use crate::parts;
 use crate::values::{Difference, Side};
 use crate::words::bulk as text;
+use crate::{escapes, parts};
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -97,7 +97,8 @@ fn item(source: Source, step: &Step) -> Html {
         Source::Revision(revision) => Side::AtRevision(revision),
     };
     html! {
-        <Details summary={parts::key(&step.key)}>
+        // The user must see exactly which key is written, however long its name is.
+        <Details summary={html! { <span class="bytes">{ escapes::line(&step.key) }</span> }}>
             <Difference name={step.key.clone()} from={Side::Current} {to} />
         </Details>
     }

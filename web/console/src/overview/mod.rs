@@ -32,7 +32,7 @@ use self::findings::Findings;
 pub(crate) use self::trends::Lags;
 use self::trends::Past;
 use self::usage::Prefixes;
-use crate::activity::DAY;
+use crate::activity::{Archive, DAY};
 use crate::api::Error;
 use crate::parts;
 use crate::past::DeletedKeys;
@@ -50,16 +50,17 @@ pub(super) struct Props {
     pub(super) seen: Rc<Observation>,
     pub(super) health: Health,
     pub(super) lags: Rc<Lags>,
+    pub(super) archive: Archive,
     /// Whether the server has stopped answering.
     pub(super) is_old: bool,
     pub(super) session: Rc<Session>,
 }
 
 #[component]
-pub(super) fn Overview(Props { seen, health, lags, is_old, session }: &Props) -> Html {
+pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &Props) -> Html {
     let visitor = use_visitor();
     let slowest = figures::slowest(seen).map(|(member, _)| words::name(member));
-    let recorded = use_recorded(quota(seen), slowest);
+    let recorded = use_recorded(archive, quota(seen), slowest);
     use_popover();
     let content = {
         let seen = seen.clone();
@@ -114,7 +115,7 @@ impl PartialEq for Fetched {
 }
 
 #[hook]
-fn use_recorded(quota: Option<u64>, slowest: Option<String>) -> Rc<Recorded> {
+fn use_recorded(archive: &Archive, quota: Option<u64>, slowest: Option<String>) -> Rc<Recorded> {
     let last = |seconds| GetTimeline { seconds, until_ms: None };
     let hour = use_poll(last(trends::SECONDS), 0, |_, _| Some(HOUR_PAUSE_MS));
     let day =
@@ -122,8 +123,10 @@ fn use_recorded(quota: Option<u64>, slowest: Option<String>) -> Rc<Recorded> {
     let inputs = (Fetched(hour.value), Fetched(day.value), hour.error, quota, slowest);
     use_memo(inputs, |(Fetched(hour), Fetched(day), error, quota, slowest)| match hour {
         Some(hour) => {
-            let past = Past::new(hour, *quota, slowest.as_deref());
-            Recorded { past, events: recent::list(hour, day.as_deref()) }
+            let hour = archive.complete(&last(trends::SECONDS), hour);
+            let day = day.as_ref().map(|day| archive.complete(&last(DAY), day));
+            let past = Past::new(&hour, *quota, slowest.as_deref());
+            Recorded { past, events: recent::list(&hour, day.as_ref()) }
         }
         None => {
             let instead = error.as_ref().map_or_else(|| words::LOADING.to_owned(), Error::sentence);

@@ -22,7 +22,9 @@ pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) 
             <>
                 if member.process.is_some() { <NodeActions {node} /> }
                 <div class="inspect" data-testid="member-panel">
-                    if member.process.is_some() && can_write { <><TryWrite key={node} {node} /></> }
+                    if member.process.is_some() && can_write {
+                        <><TryWrite key={node} {node} name={words::name(member)} /></>
+                    }
                     <h2>{ words::name(member) }</h2>
                     { facts(member) }
                 </div>
@@ -37,7 +39,7 @@ pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) 
                 .collect();
             html! {
                 <div class="inspect" data-testid="link-panel">
-                    <h2>{ panels::link(a, b) }</h2>
+                    <h2>{ panels::link(&panels::both(&words::name(one), &words::name(other))) }</h2>
                     <p>if missing.is_empty() { { text::CONNECTED } }{ missing.join(" ") }</p>
                     if let Some(trip) = seen.round_trip(one, other) {
                         <p>{ text::round_trip(trip.median_ms) }</p>
@@ -72,6 +74,7 @@ fn facts(member: &Member) -> Html {
 #[derive(Properties, PartialEq)]
 struct TryWriteProps {
     node: NodeNumber,
+    name: String,
 }
 
 /// Writes a new key through one of the demo's members.
@@ -81,16 +84,16 @@ fn TryWrite(props: &TryWriteProps) -> Html {
     // The name of the outcome, for style sheets and tests, and its sentence.
     let outcome = use_state(|| ("none", String::new()));
     let onclick = {
-        let outcome = outcome.clone();
+        let (outcome, value) = (outcome.clone(), text::written_through(&props.name));
         Callback::from(move |_| {
             if outcome.0 == "waiting" {
                 return;
             }
             outcome.set(("waiting", text::WRITING.into()));
             let (api, outcome) = (api.clone(), outcome.setter());
+            let value = Some(Data(value.clone().into_bytes()));
             spawn_local(async move {
                 let (key, began) = (format!("/demo/{}", dom::random_seed()), dom::now());
-                let value = Some(Data(format!("through node {node}").into_bytes()));
                 let edit = Edit { key: key.as_bytes().into(), value, mod_revision: 0 };
                 let result = api.call_member(Some(node), &edit).await;
                 let took_ms = dom::now() - began;

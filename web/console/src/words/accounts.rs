@@ -10,20 +10,20 @@ use crate::parts;
 /// By the numbers of [`Grant::access`].
 pub(crate) const ACCESSES: [&str; 3] = ["read", "write", "read and write"];
 pub(crate) const OWN_RIGHTS: &str =
-    "These are your own rights. Only the role root sees and changes all.";
-pub(crate) const READ_ONLY: &str = "This console is read-only. --console-write permits changes.";
+    "These are your own permissions. Only the root role can see and change everyone's.";
+pub(crate) const READ_ONLY: &str =
+    "This console is read-only. Start it with --console-write to allow changes.";
 pub(crate) const HAS_MORE: &str = "Only the first 100 names are listed. Search to find others.";
 pub(crate) const USERS: &str = "Users";
 pub(crate) const ROLES: &str = "Roles";
-pub(crate) const AUTH_IS_OFF: &str = "Authentication is off, so every client may do everything. \
-                                      To turn it on, add the user root with the role root, and \
-                                      run: coracle ctl auth enable";
+pub(crate) const AUTH_IS_OFF: &str = "Authentication is disabled, so every client has full \
+    access. To enable it, add a root user with the root role and run: coracle ctl auth enable";
 pub(crate) const SEARCH: &str = "Search users and roles";
 pub(crate) const DELETE: &str = "Delete";
 pub(crate) const REVOKE: &str = "Revoke";
 pub(crate) const GRANT_ROLE: &str = "Grant a role";
 pub(crate) const CHANGE_PASSWORD: &str = "Change password";
-pub(crate) const NO_ROLE: &str = "has no role";
+pub(crate) const NO_ROLE: &str = "has no roles";
 pub(crate) const NAME: &str = "Name";
 pub(crate) const NO_PASSWORD: &str =
     "Without a password, this user needs a client certificate. Add it?";
@@ -32,11 +32,11 @@ pub(crate) const ROLE: &str = "Role";
 pub(crate) const GRANTED_ROLE: &str = "Granted the role.";
 pub(crate) const GRANT: &str = "Grant";
 pub(crate) const NEW_PASSWORD: &str = "New password";
-pub(crate) const PASSWORD_IS_SET: &str = "Set the password.";
+pub(crate) const PASSWORD_IS_SET: &str = "Password set.";
 pub(crate) const SET: &str = "Set";
 pub(crate) const GRANT_PERMISSION: &str = "Grant a permission";
-pub(crate) const EVERYTHING: &str = "may do everything";
-pub(crate) const NO_PERMISSION: &str = "has no permission";
+pub(crate) const EVERYTHING: &str = "has full access";
+pub(crate) const NO_PERMISSION: &str = "has no permissions";
 pub(crate) const ADD_ROLE: &str = "Add role";
 pub(crate) const THE_PREFIX: &str = "the prefix";
 pub(crate) const THE_KEY: &str = "the key";
@@ -75,7 +75,7 @@ pub(crate) fn revoked(what: &str) -> String {
 }
 
 pub(crate) fn right_of(role: &str, grant: &Grant) -> String {
-    visible(&format!("the right of {role} to {}", right(grant, parts::key_name).concat()))
+    visible(&format!("the permission of {role} to {}", right(grant, parts::key_name).concat()))
 }
 
 pub(crate) fn may(grant: &Grant) -> Html {
@@ -91,6 +91,12 @@ fn right<T: From<&'static str>>(grant: &Grant, name: fn(&[u8]) -> T) -> Vec<T> {
         [0] if matches!(key, [] | [0]) => vec![access, " all keys".into()],
         [0] => vec![access, " all keys from ".into(), name(key)],
         end if end == prefix_range(key).1 => vec![access, " the prefix ".into(), name(key)],
-        end => vec![access, " the keys from ".into(), name(key), " to before ".into(), name(end)],
+        end => vec![
+            access,
+            " the keys from ".into(),
+            name(key),
+            " up to, but excluding, ".into(),
+            name(end),
+        ],
     }
 }

@@ -13,7 +13,8 @@ pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const LEASE_ID: &str = "Lease ID";
 pub(crate) const COUNTED: &str = "What is counted";
 pub(crate) const ALL_CALLERS: &str = "All callers";
-pub(crate) const RESTRICTED: &str = " You see only your own requests; the role root sees all.";
+pub(crate) const RESTRICTED: &str =
+    " You see only your own requests; the root role sees everyone's.";
 pub(crate) const ESTIMATED: &str =
     " Estimated: small rows were combined, so the others may be too low.";
 pub(crate) const GROUPING: &str = "Grouping";
@@ -28,12 +29,12 @@ pub(crate) const KEYS: &str = "Keys";
 pub(crate) const ALL_KEYS: &str = "(all keys)";
 pub(crate) const SENT: &str = "Sent on its stream";
 pub(crate) const HOLDER: &str = "Holder";
-pub(crate) const WATCHES: &str = "Watches now";
+pub(crate) const WATCHES: &str = "Current watches";
 pub(crate) const RENEWED: &str = "Renewed";
-pub(crate) const LEASE: &str = "Lease, and a key of it";
-pub(crate) const LEASES: &str = "Leases now";
+pub(crate) const LEASE: &str = "Lease and one of its keys";
+pub(crate) const LEASES: &str = "Current leases";
 pub(crate) const INCOMPLETE: &str =
-    "This list is not complete. Choose a caller or a prefix to see others.";
+    "This list is incomplete. Choose a caller or a prefix to see others.";
 
 /// A rate or a count in a chart. Below 10 it has its tenths, if there are any.
 pub(crate) fn number(value: f64) -> String {
@@ -65,7 +66,11 @@ pub(crate) fn period(seconds: u64) -> String {
 }
 
 pub(crate) fn silent(member: &str) -> String {
-    format!("{member} does not answer, so its figures are missing.")
+    format!("{member} is not responding, so its figures are missing.")
+}
+
+pub(crate) fn kept(member: &str) -> String {
+    format!("{member} is not responding. Its past stays in the charts until you reload the page.")
 }
 
 pub(crate) fn records_nothing(member: &str) -> String {
@@ -78,7 +83,7 @@ pub(crate) fn only(who: &Who) -> String {
 
 pub(crate) fn counted_period(from_ms: u64, until_ms: u64) -> String {
     format!(
-        "Requests from {} to {}. A member's counts begin again when it restarts.",
+        "Requests from {} to {}. A member's counts reset when it restarts.",
         clock(from_ms),
         clock(until_ms)
     )
@@ -129,5 +134,5 @@ pub(crate) fn behind(seconds: u64) -> String {
 }
 
 pub(crate) fn through(port: u16, member: &str) -> String {
-    if port == 0 { format!("through {member}") } else { format!("port {port}, through {member}") }
+    if port == 0 { format!("via {member}") } else { format!("port {port}, via {member}") }
 }

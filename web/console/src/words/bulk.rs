@@ -4,23 +4,23 @@ use super::{count, counted, size};
 
 pub(crate) const READING: &str = "Reading the keys…";
 pub(crate) const TOO_LARGE: &str =
-    "The limit of a file is 256 MiB. Use longer prefixes, or a snapshot.";
+    "A file can hold at most 256 MiB. Use a longer prefix, or take a snapshot.";
 pub(crate) const HAS_SECRETS: &str = "The file contains all their values, including secrets.";
 pub(crate) const ONLY_KEYS: &str = "The file has no values. Was it made with --keys-only?";
-pub(crate) const NO_LIST: &str = "it has no list \"kvs\"";
-pub(crate) const IS_CUT: &str = "it lacks keys, because --limit has cut it (\"more\" is true)";
+pub(crate) const NO_LIST: &str = "it has no \"kvs\" list";
+pub(crate) const IS_CUT: &str = "it was truncated by --limit (\"more\" is true)";
 pub(crate) const NO_CHANGE: &str = "There is nothing to change.";
 pub(crate) const IMPORT: &str = "Import";
 pub(crate) const BRING_BACK: &str = "Bring back";
 pub(crate) const CANCEL: &str = "Cancel";
 pub(crate) const READ_ONLY: &str =
-    "This console is read-only. --console-write permits this change.";
+    "This console is read-only. Start it with --console-write to allow this change.";
 pub(crate) const CREATE: &str = "Create";
 pub(crate) const CHANGE: &str = "Change";
 pub(crate) const EMPTY: &str = "Empty";
 pub(crate) const DELETE: &str = "Delete";
 pub(crate) const WRITING: &str = "Writing…";
-pub(crate) const STAY: &str = "Leaving this view stops the work.";
+pub(crate) const STAY: &str = "Leaving this view cancels the operation.";
 pub(crate) const COMPARING: &str = "Comparing…";
 pub(crate) const TOO_MANY: &str =
     "Too many keys differ. Choose a longer prefix, or use coracle ctl undo.";
@@ -55,11 +55,11 @@ pub(crate) fn comparing_file(number: usize) -> String {
 }
 
 pub(crate) fn about_file(file: &str, all: usize, equal: usize) -> String {
-    format!("{file} has {}. Already equal: {equal}.", keys(all))
+    format!("{file} has {}. Unchanged: {equal}.", keys(all))
 }
 
 pub(crate) fn too_large(number: usize, most: u64) -> String {
-    format!("This leaves out {} above --max-request-bytes ({}):", keys(number), size(most))
+    format!("This skips {} larger than --max-request-bytes ({}):", keys(number), size(most))
 }
 
 pub(crate) fn lose_leases(number: usize) -> String {
@@ -76,8 +76,8 @@ pub(crate) fn effect(verb: &str, number: usize) -> String {
 
 /// Takes texts of [`effect`].
 pub(crate) fn would(effects: &[String]) -> String {
-    let all = if effects.is_empty() { "change no key".into() } else { effects.join(", ") };
-    format!("This would {}. Nothing is written yet.", all.to_ascii_lowercase())
+    let all = if effects.is_empty() { "change no keys".into() } else { effects.join(", ") };
+    format!("This would {}. Nothing has been written yet.", all.to_ascii_lowercase())
 }
 
 pub(crate) fn writing(done: usize, all: usize) -> String {
@@ -90,8 +90,8 @@ pub(crate) fn done(number: usize) -> String {
 
 pub(crate) fn stopped(number: usize) -> String {
     format!(
-        "Stopped after {}; some of the next keys may be written too. Start again to see what \
-         remains.",
+        "Stopped after {}; some of the next keys may have been written too. Run it again to see \
+         what remains.",
         keys(number)
     )
 }

@@ -6,14 +6,14 @@ use coracle_ctl::findings::words::{part_name, tenure, unanswered};
 
 use super::{caller, count, counted};
 
-pub(crate) const CONNECTED: &str = "What callers hold now";
+pub(crate) const CONNECTED: &str = "What callers currently hold";
 pub(crate) const FIGURES: [&str; 4] = ["Connections", "Watchers", "Leases", "Waiting calls"];
 pub(crate) const ACTION: &str = "Action";
 pub(crate) const DISCONNECT: &str = "Disconnect";
 pub(crate) const LOCKS: &str = "Locks and elections";
-pub(crate) const LOCK_COLUMNS: [&str; 3] = ["Name", "Holder", "Waiters, the next one first"];
-pub(crate) const LOCK_PREFIX: &str = "Beginning of a name";
-pub(crate) const MORE_LOCKS: &str = "There are more. Type the beginning of a name to see them.";
+pub(crate) const LOCK_COLUMNS: [&str; 3] = ["Name", "Holder", "Waiters, in order"];
+pub(crate) const LOCK_PREFIX: &str = "Name prefix";
+pub(crate) const MORE_LOCKS: &str = "There are more. Type a name prefix to see them.";
 pub(crate) const UNKNOWN_CALLER: &str = "unknown caller";
 
 /// How many connections a member has.
@@ -24,7 +24,7 @@ pub(crate) fn places(part: &Part<Callers>) -> String {
 }
 
 pub(crate) fn omitted(number: u64) -> String {
-    format!("Left out: {}. Choose a caller to see it.", counted(number, "smaller row"))
+    format!("Omitted: {}. Choose a caller to see its row.", counted(number, "smaller row"))
 }
 
 pub(crate) fn disconnect(who: &Who) -> String {
@@ -35,8 +35,8 @@ pub(crate) fn confirm_disconnect(who: &Who) -> String {
     // The names that a caller lacks match every caller.
     let all = if who.user.is_empty() { ", for all of its users" } else { "" };
     format!(
-        "End the connections and watches of {} at all members{all}? Its leases stay, and it may \
-         connect again.",
+        "Close the connections and watches of {} on all members{all}? It keeps its leases and can \
+         reconnect.",
         caller(who)
     )
 }

@@ -4,14 +4,15 @@ use coracle_api::console::{Deletion, Occurrence};
 use coracle_ctl::findings::words::list;
 
 use super::{caller, counted, visible};
-use crate::activity::series::{Absence, Measure, Series};
+use crate::activity::series::{Absence, Measure, Missing, Series};
+use crate::browser::local_minute;
 use crate::escapes;
 use crate::place::Tab;
 
 pub(crate) const CHARTS: &str = "Charts";
-pub(crate) const TABS: &str = "Groups of charts";
-pub(crate) const SLIDER: &str = "Time of the values";
-pub(crate) const HINT: &str = "Point at a chart to read the values of another moment.";
+pub(crate) const TABS: &str = "Chart groups";
+pub(crate) const SLIDER: &str = "Selected time";
+pub(crate) const HINT: &str = "Hover over a chart to see the values at that time.";
 pub(crate) const CLIENTS_THEN: &str = "Clients at this time";
 pub(crate) const CHANGES_THEN: &str = "Changes at this time";
 pub(crate) const ZOOM_IN: &str = "Zoom in";
@@ -27,12 +28,12 @@ pub(crate) const WRITTEN: &str = "written";
 pub(crate) const QUOTA: &str = "quota";
 pub(crate) const NOT_RECORDED: &str = "not recorded";
 pub(crate) const ALL_KINDS: &str = "all";
-pub(crate) const KINDS: &str = "Kinds of events";
+pub(crate) const KINDS: &str = "Event types";
 pub(crate) const NO_EVENTS: &str = "None in this period.";
 pub(crate) const EVENTS: &str = "Events";
-pub(crate) const BELOW: &str = " below ";
+pub(crate) const BELOW: &str = " under ";
 pub(crate) const SHOW_DELETED: &str = "Show them or bring them back";
-pub(crate) const NO_DELETIONS: &str = "Only the role root sees deletions here.";
+pub(crate) const NO_DELETIONS: &str = "Only the root role sees deletions here.";
 
 pub(crate) fn tab(tab: Tab) -> &'static str {
     match tab {
@@ -40,7 +41,7 @@ pub(crate) fn tab(tab: Tab) -> &'static str {
         Tab::Requests => "Requests",
         Tab::Disks => "Disks",
         Tab::Network => "Network",
-        Tab::Processor => "Processor and memory",
+        Tab::Processor => "CPU and memory",
         Tab::Store => "Store",
         Tab::Connections => "Connections",
     }
@@ -54,23 +55,23 @@ pub(crate) struct Heading {
 
 pub(crate) fn measure(measure: Measure) -> Heading {
     let (title, detail) = match measure {
-        Measure::Requests | Measure::AllRequests => ("Requests", "each second"),
-        Measure::RequestsByKind => ("Requests by kind", "all members"),
-        Measure::Traffic => ("Clients' traffic", "all members"),
+        Measure::Requests | Measure::AllRequests => ("Requests", "per second"),
+        Measure::RequestsByKind => ("Requests by type", "all members"),
+        Measure::Traffic => ("Client traffic", "all members"),
         Measure::Written => ("Bytes written", "by clients"),
-        Measure::P99 => ("Request time", "p99"),
-        Measure::WriteTime => ("Time of a write", "mean"),
-        Measure::ReadTime => ("Time of a read", "mean"),
+        Measure::P99 => ("Request latency", "p99"),
+        Measure::WriteTime => ("Write latency", "mean"),
+        Measure::ReadTime => ("Read latency", "mean"),
         Measure::Slowest => ("Slowest request", "read or write"),
         Measure::Sync => ("Disk sync", "mean"),
         Measure::RoundTrip => ("Round trip", "slowest links"),
         Measure::Lag => ("Lag", "in entries"),
-        Measure::Processor => ("Processor", "of one core"),
+        Measure::Processor => ("CPU", "of one core"),
         Measure::Memory => ("Memory", "resident"),
         Measure::Size | Measure::LargestSize => ("Database size", "with history"),
         Measure::Keys => ("Keys", "stored"),
         Measure::Watchers => ("Watchers", "open"),
-        Measure::Connections => ("Connections", "of clients"),
+        Measure::Connections => ("Connections", "from clients"),
         Measure::Leases => ("Leases", "granted"),
     };
     Heading { title: title.to_owned(), detail: detail.to_owned() }
@@ -87,7 +88,7 @@ pub(crate) fn warns_at(millis: f64) -> String {
 /// Stands in for the value of a line.
 pub(crate) fn absence(absence: Option<Absence>) -> &'static str {
     match absence {
-        Some(Absence::NoAnswer) => "no answer",
+        Some(Absence::NoAnswer) => "no response",
         Some(Absence::NotRecorded) => NOT_RECORDED,
         None => "–",
     }
@@ -101,12 +102,16 @@ pub(crate) fn no_values(lines: &[Series]) -> &'static str {
     }
 }
 
-pub(crate) fn without(members: &[String]) -> String {
-    format!("partial: without {}", list(members))
+pub(crate) fn without(members: &[Missing]) -> String {
+    let one = |Missing { name, since_ms }: &Missing| match since_ms {
+        Some(since_ms) => format!("{name} since {}", local_minute(*since_ms)),
+        None => name.clone(),
+    };
+    format!("partial: without {}", list(&members.iter().map(one).collect::<Vec<_>>()))
 }
 
 pub(crate) fn latest_events(number: usize) -> String {
-    format!("These are the latest {number}. Choose a kind or a period.")
+    format!("These are the latest {number}. Choose a type or a period to see others.")
 }
 
 /// Follows the number of the keys and their prefix.
@@ -122,7 +127,7 @@ pub(crate) fn headline(event: &Occurrence) -> Heading {
     if let Some(Deletion { keys, prefix, who, .. }) = &event.deletion {
         let detail = match prefix.is_empty() {
             true => format!("by {}", caller(who)),
-            false => format!("below {}", escapes::line(prefix)),
+            false => format!("under {}", escapes::line(prefix)),
         };
         return Heading { title: format!("{} deleted", counted(*keys, "key")), detail };
     }

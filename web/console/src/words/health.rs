@@ -6,8 +6,7 @@ use coracle_ctl::findings::observation::Observation;
 use coracle_ctl::findings::standing::{Standing, asker, no_answer, standing, voters};
 use coracle_lab::outlook::{Outlook, outlook};
 use coracle_lab::protocol::{Condition, Lab, NodeView};
-use coracle_web::words::node_first;
-use coracle_web::words::situation::{situation, split};
+use coracle_web::words::situation::{of_members, split};
 
 use super::{name, names};
 
@@ -32,7 +31,7 @@ impl Health {
     /// For a report after which the server has stopped answering.
     pub(crate) fn outdated(&self) -> Health {
         let reason = format!("The last report was: {}", self.text());
-        Health::new("The present state is unknown.", reason)
+        Health::new("The current state is unknown.", reason)
     }
 }
 
@@ -44,14 +43,16 @@ pub(crate) fn health(seen: &Observation, lab: &Lab) -> Health {
     let refusing = seen.reports().filter(|(_, report)| report.refuses_clients);
     let refusing: Vec<_> = refusing.map(|(member, _)| member).collect();
     if !refusing.is_empty() {
-        let verb = if refusing.len() == 1 { "refuses" } else { "refuse" };
+        let verb = if refusing.len() == 1 { "rejects" } else { "reject" };
         let reason = format!("{} {verb} reads and writes. ", names(&refusing));
-        return Health::new("The members have different data.", reason + &verdict(seen).text());
+        return Health::new("The members' data has diverged.", reason + &verdict(seen).text());
     }
     // The demo knows all processes and links, as the laboratory does.
     if seen.is_demo() && seen.cluster.members.iter().all(is_known) {
-        let cut_off = cut_off(lab);
-        let text = situation(lab) + &if cut_off.is_empty() { lagging(seen) } else { cut_off };
+        let names: Vec<String> = seen.cluster.members.iter().map(name).collect();
+        let cut_off = cut_off(lab, &names);
+        let text =
+            of_members(lab, &names) + &if cut_off.is_empty() { lagging(seen) } else { cut_off };
         let (verdict, reason) = split(&text);
         return Health::new(verdict, reason.trim_start());
     }
@@ -68,25 +69,22 @@ fn lagging(seen: &Observation) -> String {
     let late: Vec<_> = seen.members().filter_map(|(it, trend)| trend.lag.map(|_| it)).collect();
     match late.len() {
         0 => String::new(),
-        1 => format!(" {} lags: requests to it can time out.", names(&late)),
-        _ => format!(" {} lag: requests to them can time out.", names(&late)),
+        1 => format!(" {} is lagging: requests to it may time out.", names(&late)),
+        _ => format!(" {} are lagging: requests to them may time out.", names(&late)),
     }
 }
 
 /// Names the running nodes without any link, while the others have a majority.
-fn cut_off(lab: &Lab) -> String {
+fn cut_off(lab: &Lab, names: &[String]) -> String {
     if matches!(outlook(lab), Outlook::Blocked { .. }) {
         return String::new();
     }
-    let is_alone = |node: &&NodeView| {
+    let is_alone = |node: &NodeView| {
         let cuts = lab.links.iter().filter(|way| way.from == node.id && way.cut).count();
         node.condition == Condition::Up && cuts > 0 && cuts + 1 == lab.nodes.len()
     };
-    let sentence = |node: &NodeView| {
-        let node = node_first(node.id);
-        format!(" {node} is cut off and reaches no majority: writes through it fail.")
-    };
-    lab.nodes.iter().filter(is_alone).map(sentence).collect()
+    let isolated = lab.nodes.iter().zip(names).filter(|(node, _)| is_alone(node));
+    isolated.map(|(_, name)| format!(" {name} is isolated: writes through it fail.")).collect()
 }
 
 fn verdict(seen: &Observation) -> Health {
@@ -95,14 +93,14 @@ fn verdict(seen: &Observation) -> Health {
         Standing::Minority(reached) if seen.is_demo() => Health::new(
             MAY_FAIL,
             format!(
-                "Only {reached} of {count} voting members can be reached: that is no majority."
+                "Only {reached} of {count} voting members are reachable, which is not a quorum."
             ),
         ),
         Standing::Minority(reached) => Health::new(
-            format!("Writes through {} can fail.", asker(seen)),
+            format!("Writes through {} may fail.", asker(seen)),
             format!(
-                "It reaches no majority, only {reached} of {count} voting members, and cannot tell \
-                 whether the others still work."
+                "It reaches only {reached} of {count} voting members, which is not a quorum, and \
+                 cannot tell whether the others still work."
             ),
         ),
         Standing::Leaderless => {
@@ -130,13 +128,13 @@ fn led(seen: &Observation, leader: &Member, followers: usize) -> Health {
     let despite = |verdict, cause| Health::new(verdict, format!("{cause}. {leads}."));
     let reach = match count {
         _ if seen.has_alarm("CORRUPT") => {
-            return despite("Writes are refused.", "The alarm CORRUPT is raised");
+            return despite("Writes are rejected.", "The CORRUPT alarm is raised");
         }
         _ if seen.has_alarm("NOSPACE") => {
-            return despite("Puts are refused.", "The database is out of space (NOSPACE)");
+            return despite("Puts are rejected.", "The database is out of space (NOSPACE)");
         }
         _ if is_stalled(leader) || followers.saturating_sub(stalled) <= count / 2 => {
-            return despite(MAY_FAIL, "A disk does not finish its write");
+            return despite(MAY_FAIL, "A disk is stalled");
         }
         1 => "is the only voting member".into(),
         _ if followers == count => format!("reaches all {count} voting members"),

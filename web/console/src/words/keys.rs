@@ -8,22 +8,23 @@ pub(crate) const KEYS: &str = "Keys";
 pub(crate) const KEY: &str = "Key";
 pub(crate) const VALUE: &str = "Value";
 pub(crate) const PREFIX: &str = "Prefix";
-pub(crate) const PREFIX_HINT: &str = "Type the beginning of a key";
-pub(crate) const FOLDERS: &str = "Folders of the prefix";
+pub(crate) const PREFIX_HINT: &str = "Type a key prefix";
+pub(crate) const FOLDERS: &str = "Path of the prefix";
 pub(crate) const ALL: &str = "All keys";
-pub(crate) const NO_KEYS: &str = "No key that you may read begins like this.";
+pub(crate) const NO_KEYS: &str = "No keys that you can read have this prefix.";
 pub(crate) const PREVIOUS: &str = "Previous page";
 pub(crate) const NEXT: &str = "Next page";
 pub(crate) const FOLLOW: &str = "Follow changes";
 pub(crate) const PAST: &str = "Past changes";
 pub(crate) const DISCARD: &str = "Your edit is not saved. Discard it?";
 pub(crate) const CHOOSE: &str = "Choose a key to see its value and its history.";
-pub(crate) const READ_ONLY: &str = "This console is read-only. --console-write permits edits.";
+pub(crate) const READ_ONLY: &str =
+    "This console is read-only. Start it with --console-write to allow edits.";
 pub(crate) const BACK: &str = "Back to the list";
-pub(crate) const NO_KEY: &str = "This key does not exist now.";
+pub(crate) const NO_KEY: &str = "This key does not currently exist.";
 pub(crate) const ESCAPED: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
                                   a backslash.";
-pub(crate) const BAD_ESCAPE: &str = "A backslash must begin \\\\, \\r or \\xNN.";
+pub(crate) const BAD_ESCAPE: &str = "A backslash must start one of \\\\, \\r or \\xNN.";
 pub(crate) const NEEDS_KEY: &str = "The key must not be empty.";
 pub(crate) const NEW: &str = "New key";
 pub(crate) const EDIT: &str = "Edit";
@@ -32,8 +33,9 @@ pub(crate) const OVERWRITE: &str = "Replace it with my text";
 pub(crate) const CREATE_AGAIN: &str = "Create it again";
 pub(crate) const CANCEL: &str = "Cancel";
 pub(crate) const DELETE: &str = "Delete";
-pub(crate) const DELETED_MEANWHILE: &str = "Nothing was saved: the key was deleted meanwhile.";
-pub(crate) const NOT_DELETED: &str = "Nothing was deleted: the key has changed meanwhile.";
+pub(crate) const DELETED_MEANWHILE: &str =
+    "Nothing was saved: the key was deleted in the meantime.";
+pub(crate) const NOT_DELETED: &str = "Nothing was deleted: the key changed in the meantime.";
 pub(crate) const HISTORY: &str = "History";
 pub(crate) const HISTORY_COLUMNS: [&str; 3] = ["Revision", "From", "To"];
 pub(crate) const DELETED: &str = "deleted";
@@ -47,18 +49,18 @@ pub(crate) const PAUSE: &str = "Pause";
 pub(crate) const RESUME: &str = "Continue";
 pub(crate) const LEASES: &str = "Leases";
 pub(crate) const LEASE_COLUMNS: [&str; 3] = ["Lease", "Time left", "Keys"];
-pub(crate) const SEARCH_ALL: &str = "Search in names of keys";
-pub(crate) const SEARCH_PREFIX: &str = "Search in names with this prefix";
+pub(crate) const SEARCH_ALL: &str = "Search key names";
+pub(crate) const SEARCH_PREFIX: &str = "Search key names under this prefix";
 pub(crate) const SEARCH: &str = "Search names";
 pub(crate) const EXPORT: &str = "Export prefix";
 pub(crate) const IMPORT: &str = "Import";
 pub(crate) const GRANT_LEASE: &str = "Grant a lease";
-pub(crate) const TTL: &str = "Time to live in seconds";
+pub(crate) const TTL: &str = "TTL in seconds";
 pub(crate) const RENEW: &str = "Renew";
 pub(crate) const ATTACH_KEY: &str = "Attach a key";
 pub(crate) const REVOKE: &str = "Revoke";
 pub(crate) const ATTACH: &str = "Attach";
-pub(crate) const ATTACHED_KEY: &str = "Key to delete with it";
+pub(crate) const ATTACHED_KEY: &str = "Key to attach";
 
 pub(crate) fn keys(number: u64) -> String {
     counted(number, "key")
@@ -81,11 +83,11 @@ pub(crate) fn leases(number: u64) -> String {
 }
 
 pub(crate) fn granted(lease: &str) -> String {
-    format!("Granted the lease {lease}.")
+    format!("Granted lease {lease}.")
 }
 
 pub(crate) fn confirm_revocation(lease: &str, number: u64) -> String {
-    format!("Revoke the lease {lease}? This deletes its {}.", keys(number))
+    format!("Revoke lease {lease}? This deletes its {}.", keys(number))
 }
 
 pub(crate) fn between(from: i64, to: i64) -> String {
@@ -111,7 +113,7 @@ pub(crate) fn broken_json(reason: &str) -> String {
 }
 
 pub(crate) fn conflict(revision: i64) -> String {
-    format!("Nothing was saved: revision {revision} has given this key another value:")
+    format!("Nothing was saved: revision {revision} changed this key to:")
 }
 
 pub(crate) fn confirm_deletion(revision: i64) -> String {
@@ -119,7 +121,7 @@ pub(crate) fn confirm_deletion(revision: i64) -> String {
 }
 
 pub(crate) fn failed_edit(reason: &str, is_uncertain: bool) -> String {
-    let outcome = if is_uncertain { "was not confirmed" } else { "was refused" };
+    let outcome = if is_uncertain { "was not confirmed" } else { "was rejected" };
     format!("The change {outcome}: {reason}")
 }
 

@@ -39,16 +39,16 @@ pub(crate) const CLUSTER: &str = "Cluster ";
 pub(crate) const LOADING: &str = "Loading…";
 pub(crate) const MARK: &str = "progress mark";
 pub(crate) const NONE: &str = "None.";
-pub(crate) const NO_SERVER: &str = "The console's server does not answer.";
+pub(crate) const NO_SERVER: &str = "The console's server is not responding.";
 pub(crate) const RETRIES: &str = "The page keeps trying.";
 pub(crate) const LOG_IN: &str = "Log in";
 pub(crate) const LOG_OUT: &str = "Log out";
 pub(crate) const ABOUT_LOGIN: &str =
     "This cluster has authentication enabled. The console shows what your user may read.";
-pub(crate) const LOGIN_NEEDS_LEADER: &str = "A log-in needs a leader, as in etcd. Check that a \
-                                             majority of the members runs and is connected.";
-pub(crate) const MAY_BE_STALE: &str = "The member that answers has no leader. What you see may be \
-                                       outdated, and edits fail.";
+pub(crate) const LOGIN_NEEDS_LEADER: &str = "As in etcd, logging in requires a leader. Check that \
+    a majority of the members are running and connected.";
+pub(crate) const MAY_BE_STALE: &str =
+    "The responding member has no leader. What you see may be stale, and edits will fail.";
 pub(crate) const USER: &str = "User";
 pub(crate) const PASSWORD: &str = "Password";
 
@@ -71,12 +71,12 @@ pub(crate) fn counted(number: u64, noun: &str) -> String {
 }
 
 pub(crate) fn browser_failed(reason: &str) -> String {
-    format!("This has failed in the browser: {reason}")
+    format!("This failed in the browser: {reason}")
 }
 
 pub(crate) fn unexpected(status: u16) -> String {
     format!(
-        "This address does not answer like a console of this release (status {status}). Reload the \
+        "This address does not respond like this release's console (status {status}). Reload the \
          page, or open the address of `coracle demo` or of --listen-console-urls."
     )
 }
@@ -102,11 +102,11 @@ pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
         (Some(Process::Stopped(_)), _) => "stopped",
         (_, None) if member.error.is_none() => return ("no report".into(), false),
         (_, None) if member.name.is_empty() => "not started",
-        (_, None) => "no answer",
+        (_, None) => "no response",
         (_, Some(it)) if it.leader.is_none() && it.role == Role::Leader => "no majority",
         (_, Some(it)) if it.leader.is_none() && it.role != Role::Candidate => "no leader",
         (_, Some(it)) if it.disk.stalled_ms >= warnings::STALLED_MS => "disk stalled",
-        (_, Some(_)) if trend.lag.is_some() => "lags",
+        (_, Some(_)) if trend.lag.is_some() => "lagging",
         (_, Some(_)) if member.is_learner => return (role(Role::Learner).into(), false),
         (_, Some(it)) => return (role(it.role).into(), false),
     };

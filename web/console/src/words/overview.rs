@@ -14,15 +14,15 @@ pub(crate) const SEE_UNDO: &str = "Bring them back…";
 pub(crate) const IRREVERSIBLE: &str = "Irreversible";
 pub(crate) const COPY: &str = "Copy";
 pub(crate) const COPIED: &str = "Copied.";
-pub(crate) const NOT_COPIED: &str = "The browser does not permit copying. Select the text instead.";
-pub(crate) const REQUESTS: &str = "Requests a second";
-pub(crate) const REQUEST_TIME: &str = "Request time, p99";
+pub(crate) const NOT_COPIED: &str = "Your browser blocked copying. Select the text instead.";
+pub(crate) const REQUESTS: &str = "Requests per second";
+pub(crate) const REQUEST_TIME: &str = "Request latency, p99";
 pub(crate) const OTHERS: &str = "others";
 pub(crate) const SIZE: &str = "Database size";
 pub(crate) const BACKUP: &str = "Oldest write not backed up";
 pub(crate) const NOT_YET: &str = "Not measured yet";
 pub(crate) const NOT_RECORDED: &str = "Not recorded";
-pub(crate) const NO_REPORTS: &str = "No member reports";
+pub(crate) const NO_REPORTS: &str = "No member is reporting";
 pub(crate) const NO_REQUESTS: &str = "No requests in 10 s";
 pub(crate) const LAST_SECONDS: &str = "in the last 10 s";
 pub(crate) const NO_BACKUP: &str = "No backup";
@@ -30,7 +30,7 @@ pub(crate) const NO_KNOWN_BACKUP: &str = "No backup reported";
 pub(crate) const BACKUP_HINT: &str = "Members keep a continuous backup if they run with ";
 pub(crate) const ALLOWED: &str = "allowed";
 pub(crate) const PAGE_OPENED: &str = ", page opened";
-pub(crate) const NO_HISTORY: &str = "No member that answers keeps an activity history.";
+pub(crate) const NO_HISTORY: &str = "No responding member keeps an activity history.";
 pub(crate) const EVENTS: &str = "Recent events";
 pub(crate) const ALL_EVENTS: &str = "All";
 pub(crate) const NO_EVENTS: &str = "None in the last day.";
@@ -39,7 +39,7 @@ pub(crate) const MEMBERS: &str = "Members";
 pub(crate) const MEMBER_COLUMNS: [&str; 8] =
     ["Member", "Log", "Requests/s", "p99", "Disk sync", "Size", "Free disk", "Release"];
 pub(crate) const UP_TO_DATE: &str = "up to date";
-pub(crate) const DIFFERS: &str = "differs";
+pub(crate) const DIFFERS: &str = "diverged";
 pub(crate) const IDLE: &str = "idle";
 pub(crate) const UNKNOWN: &str = "unknown";
 pub(crate) const NO_FIGURES: &str = "Its figures are unknown.";
@@ -47,7 +47,7 @@ pub(crate) const KEY: &str = "key";
 pub(crate) const REVISION: &str = "Revision ";
 pub(crate) const LEASE: &str = "lease";
 pub(crate) const WATCHER: &str = "watcher";
-pub(crate) const LOGS: &str = "The ends of the logs";
+pub(crate) const LOGS: &str = "Latest log entries";
 pub(crate) const SELF_HEALING: &str = "Self-healing";
 pub(crate) const HEALING_COLUMNS: [&str; 2] = ["When", "What"];
 pub(crate) const SLOW_REQUESTS: &str = "Slow requests";
@@ -58,16 +58,16 @@ pub(crate) const LARGEST_PREFIXES: &str = "Largest prefixes";
 pub(crate) const MOST_BYTES: &str = "Most bytes";
 pub(crate) const MOST_WRITES: &str = "Most writes";
 pub(crate) const NO_PREFIX: &str = "(no prefix)";
-pub(crate) const NO_KEYS: &str = "There are no keys that you may read.";
+pub(crate) const NO_KEYS: &str = "There are no keys that you can read.";
 pub(crate) const COUNT_EXACTLY: &str = "Count exactly";
 pub(crate) const COUNTED: &str = "This exact count is not updated.";
-pub(crate) const FOLLOW_AGAIN: &str = "Update again";
-pub(crate) const HEAL_HINT: &str = "Repairs all links, and continues and starts all members";
+pub(crate) const FOLLOW_AGAIN: &str = "Resume updates";
+pub(crate) const HEAL_HINT: &str = "Repairs all links, and resumes or restarts all members";
 pub(crate) const DEMO_HINT: &str =
     "Three real processes on this machine. Click a member or a link to break it.";
 pub(crate) const TRY_WRITE: &str = "Try a write here";
-pub(crate) const WRITING: &str = "The write is waiting…";
-pub(crate) const EXISTS: &str = "its random key exists already";
+pub(crate) const WRITING: &str = "Writing…";
+pub(crate) const EXISTS: &str = "its random key already exists";
 pub(crate) const CONNECTED: &str = "Neither member reports a missing connection.";
 pub(crate) const ID: &str = "ID";
 pub(crate) const PROCESS: &str = "process";
@@ -127,7 +127,7 @@ pub(crate) fn failed(requests: u64) -> String {
 }
 
 pub(crate) fn slowest(member: &str) -> String {
-    format!("at {member}, the slowest")
+    format!("on {member}, the slowest")
 }
 
 /// The age of the oldest write that is not backed up.
@@ -166,7 +166,7 @@ pub(crate) fn sync(disk: &Disk, trend: Trend) -> (String, &'static str) {
         }
         _ if trend.syncs > 0 => (millis(trend.sync_ms), "last 10 s"),
         0 => ("–".into(), "no sync yet"),
-        syncs => (millis(disk.sync_seconds * 1e3 / syncs as f64), "since its start"),
+        syncs => (millis(disk.sync_seconds * 1e3 / syncs as f64), "since it started"),
     }
 }
 
@@ -183,7 +183,7 @@ pub(crate) fn expiry(seconds: Option<i64>) -> String {
     match seconds {
         None => "No certificates".into(),
         Some(..=0) => "A certificate has expired".into(),
-        Some(seconds) => format!("Certificates last {}", duration(seconds as u64)),
+        Some(seconds) => format!("Certificates expire in {}", duration(seconds as u64)),
     }
 }
 
@@ -194,9 +194,9 @@ pub(crate) fn ago(millis: u64) -> String {
 pub(crate) fn about_usage(usage: &Usage) -> String {
     let bytes = if usage.is_estimate { "Bytes are estimated from a sample, and" } else { "Bytes" };
     let writes = match usage.revisions.unsigned_abs() {
-        0 => "Writes count from the last compaction".to_owned(),
-        1 => "Writes are those of the last revision".to_owned(),
-        revisions => format!("Writes are those of the last {} revisions", count(revisions)),
+        0 => "Writes are counted since the last compaction".to_owned(),
+        1 => "Writes cover the last revision".to_owned(),
+        revisions => format!("Writes cover the last {} revisions", count(revisions)),
     };
     format!("{bytes} include the history. {writes}.")
 }
@@ -218,6 +218,11 @@ pub(crate) fn round_trip(took_ms: f64) -> String {
 
 pub(crate) fn no_connection(from: &str, to: &str) -> String {
     format!("{from} cannot reach {to}.")
+}
+
+/// The value of a trial write.
+pub(crate) fn written_through(member: &str) -> String {
+    format!("through {member}")
 }
 
 pub(crate) fn written(key: &str, revision: i64, took_ms: f64) -> String {

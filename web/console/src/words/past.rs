@@ -12,9 +12,9 @@ pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const ALL_KEYS: &str = "all keys";
 pub(crate) const OR_REVISION: &str = "or revision";
 pub(crate) const SHOW: &str = "Show";
-pub(crate) const COMPACTED: &str = "That moment is compacted. If the cluster has a backup, run: \
-                                    coracle ctl undo --prefix PREFIX --time=TIME \
-                                    --from-backup=FOLDER";
+pub(crate) const COMPACTED: &str = "That point in time has been compacted. If the cluster has a \
+                                    backup, run: coracle ctl undo --prefix PREFIX --time=TIME \
+                                    --from-backup=DIRECTORY";
 pub(crate) const CHANGES: &str = "Changes";
 pub(crate) const EARLIER_KEYS: &str = "Keys as they were";
 pub(crate) const BRING_BACK: &str = "Bring back…";
@@ -23,13 +23,14 @@ pub(crate) const CHOOSE: &str = "Choose the time or the revision to go back to."
 pub(crate) const EXPORT: &str = "Export";
 pub(crate) const UNDO_VALUE: &str = "Bring back this value…";
 pub(crate) const LATER: &str = "Later changes";
-pub(crate) const NO_CHANGES: &str = "The history has no change of such keys that you may read.";
+pub(crate) const NO_CHANGES: &str =
+    "The history has no changes to matching keys that you can read.";
 pub(crate) const EARLIER: &str = "Earlier changes";
 pub(crate) const WITH_PREFIX: &str = " with the prefix ";
 pub(crate) const OPEN_KEY: &str = "Open the key";
-pub(crate) const UNDO_KEY: &str = "Bring back its state before…";
-pub(crate) const KEYS_BEFORE: &str = "Show the keys before";
-pub(crate) const UNDO_KEYS: &str = "Bring back the state before…";
+pub(crate) const UNDO_KEY: &str = "Bring back its previous state…";
+pub(crate) const KEYS_BEFORE: &str = "Show the previous keys";
+pub(crate) const UNDO_KEYS: &str = "Bring back the previous state…";
 pub(crate) const DELETED_KEYS: &str = "Deleted keys";
 pub(crate) const SHOW_THEM: &str = "Show them";
 
@@ -38,18 +39,18 @@ pub(crate) fn time_in(zone: &str) -> String {
 }
 
 pub(crate) fn not_yet(asked: i64, newest: i64) -> String {
-    format!("This member has no revision {asked} yet. Its newest is {newest}.")
+    format!("This member has not reached revision {asked} yet. Its latest is {newest}.")
 }
 
 pub(crate) fn moment(Past { revision, time, .. }: &Past) -> String {
     match time {
-        Some(time) => format!("revision {revision} of {}", local_time(*time)),
+        Some(time) => format!("revision {revision} ({})", local_time(*time)),
         None => format!("revision {revision}"),
     }
 }
 
 pub(crate) fn chosen(moment: &str) -> String {
-    format!("Chosen: {moment}")
+    format!("Selected: {moment}")
 }
 
 pub(crate) fn keys_at(moment: &str) -> String {

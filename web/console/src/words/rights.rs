@@ -6,38 +6,39 @@ use coracle_api::console::{
 };
 
 pub(crate) const SLOW_REQUESTS: &str =
-    "Only the role root sees the keys and callers of slow requests.";
-pub(crate) const FINDINGS: &str = "Without the role root, you see no findings about other callers, \
-                                   no deletions, and only the keys that you may read.";
+    "Only the root role sees the keys and callers of slow requests.";
+pub(crate) const FINDINGS: &str = "Without the root role, you see no findings about other \
+                                   callers, no deletions, and only the keys that you can read.";
 
 /// Stands in for etcd's "permission denied" in the answer to a route.
 pub(crate) fn denied(route: &str) -> &'static str {
     match route {
         GetKey::NAME | GetHistory::NAME => {
-            "You may not see this key: none of your roles may read it. “Users” lists your rights."
+            "You cannot see this key: none of your roles can read it. “Users” lists your \
+             permissions."
         }
         ListKeys::NAME | Search::NAME | Export::NAME | CompareKeys::NAME | PlanUndo::NAME => {
-            "You may not see these keys: your roles may not read all of them. “Users” lists your \
-             rights."
+            "You cannot see these keys: your roles cannot read all of them. “Users” lists your \
+             permissions."
         }
         GetChanges::NAME => {
-            "You may not see these changes: your roles may not read their keys. “Users” lists your \
-             rights."
+            "You cannot see these changes: your roles cannot read their keys. “Users” lists your \
+             permissions."
         }
         ListLeases::NAME => {
-            "You may not see the list of leases, because a lease has a key that none of your roles \
-             may read. “Clients” lists your own leases."
+            "You cannot list the leases, because one of them has a key that none of your roles \
+             can read. “Clients” lists your own leases."
         }
         Edit::NAME | EditKeys::NAME | Undo::NAME => {
-            "You may not make this change: your roles may not both read and write its keys. \
-             “Users” lists your rights."
+            "You cannot make this change: it requires both read and write permission on its keys. \
+             “Users” lists your permissions."
         }
         Manage::NAME => {
-            "You may not make this change. Users and roles need the role root, and a lease needs \
-             the right to write all its keys."
+            "You cannot make this change. Managing users and roles requires the root role, and \
+             managing a lease requires write permission on all its keys."
         }
-        ListAccounts::NAME => "Only the role root may see other users and their roles.",
-        Disconnect::NAME => "Only the role root may disconnect a caller.",
-        _ => "Your roles may not see this. “Users” lists your rights.",
+        ListAccounts::NAME => "Only the root role can see other users and their roles.",
+        Disconnect::NAME => "Only the root role can disconnect a caller.",
+        _ => "Your roles do not allow you to see this. “Users” lists your permissions.",
     }
 }

@@ -1,0 +1,140 @@
+//! Keeps the samples and events that the page has fetched, because a member that stops responding
+//! can no longer serve its own history.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use coracle_api::console::{Gathered, GetTimeline, Occurrence, Sample, Timeline};
+
+use super::{DAY, answers};
+
+/// Clones share their content.
+#[derive(Clone, Default)]
+pub(crate) struct Archive(Rc<RefCell<BTreeMap<String, Past>>>);
+
+impl PartialEq for Archive {
+    fn eq(&self, other: &Archive) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// The last day of one member, as far as it was fetched.
+#[derive(Default)]
+struct Past {
+    /// By the length of their steps, and then by their beginnings.
+    samples: BTreeMap<u64, BTreeMap<u64, Sample>>,
+    events: Vec<Occurrence>,
+}
+
+impl Archive {
+    /// Stores what the members have sent, and fills in the past of those that did not respond. They
+    /// keep their `error`.
+    pub(crate) fn complete(
+        &self,
+        request: &GetTimeline,
+        response: &Gathered<Timeline>,
+    ) -> Gathered<Timeline> {
+        let mut all = response.clone();
+        let Some(step_ms) = answers(response).map(|it| it.step_ms).max().filter(|it| *it > 0)
+        else {
+            return all;
+        };
+        let until = request.until_ms.unwrap_or(all.now_ms).min(all.now_ms);
+        let from = until.saturating_sub(request.seconds * 1_000);
+        let mut members = self.0.borrow_mut();
+        members.retain(|id, _| all.members.iter().any(|member| member.id == *id));
+        for member in &mut all.members {
+            let past = members.entry(member.id.clone()).or_default();
+            match &member.answer {
+                Some(timeline) => past.keep(timeline, all.now_ms.saturating_sub(DAY * 1_000)),
+                None if member.error.is_some() => {
+                    member.answer = past.timeline(from, until, step_ms)
+                }
+                None => {}
+            }
+        }
+        all
+    }
+}
+
+impl Past {
+    fn keep(&mut self, timeline: &Timeline, oldest_ms: u64) {
+        let samples = self.samples.entry(timeline.step_ms.max(1)).or_default();
+        samples.extend(timeline.samples.iter().map(|sample| (sample.at_ms, sample.clone())));
+        for samples in self.samples.values_mut() {
+            *samples = samples.split_off(&oldest_ms);
+        }
+        self.events.retain(|it| it.at_ms >= oldest_ms && !timeline.events.contains(it));
+        self.events.extend(timeline.events.iter().cloned());
+    }
+
+    /// `None` if nothing was kept of this period.
+    fn timeline(&self, from_ms: u64, until_ms: u64, step_ms: u64) -> Option<Timeline> {
+        let starts = (from_ms / step_ms * step_ms..=until_ms).step_by(step_ms as usize);
+        let samples: Vec<_> = starts.filter_map(|at_ms| self.sample(at_ms, step_ms)).collect();
+        let events = self.events.iter().filter(|it| (from_ms..=until_ms).contains(&it.at_ms));
+        (!samples.is_empty()).then(|| Timeline {
+            step_ms,
+            samples,
+            events: events.cloned().collect(),
+        })
+    }
+
+    /// One step, from the finest samples that were kept for it.
+    fn sample(&self, at_ms: u64, step_ms: u64) -> Option<Sample> {
+        let end_ms = at_ms + step_ms;
+        self.samples.iter().find_map(|(length_ms, samples)| {
+            // A longer sample stands in for each step in which the member was still measuring.
+            let earlier = samples.range(..at_ms).next_back().filter(|_| *length_ms > step_ms);
+            let covering = earlier.filter(|(start, it)| *start + it.millis.min(*length_ms) > at_ms);
+            let mut parts = samples.range(at_ms..end_ms).chain(covering).map(|(_, sample)| sample);
+            let mut sum = Sample { at_ms, ..parts.next()?.clone() };
+            parts.for_each(|part| sum.add(part));
+            Some(sum)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::Part;
+
+    use super::*;
+
+    /// Member `a` always responds. Member `b` responds if it is given samples, of 5 s each.
+    fn fetch(archive: &Archive, step_ms: u64, of_b: Option<&[u64]>) -> Part<Timeline> {
+        let timeline = |starts: &[u64]| {
+            let sample =
+                |&at_ms: &u64| Sample { at_ms, millis: 5_000, others: 1, ..Sample::default() };
+            Timeline { step_ms, samples: starts.iter().map(sample).collect(), events: Vec::new() }
+        };
+        let part = |id: &str, starts: Option<&[u64]>| Part {
+            id: id.into(),
+            answer: starts.map(timeline),
+            error: starts.is_none().then(|| "timed out".into()),
+            ..Part::default()
+        };
+        let members = vec![part("a", Some(&[])), part("b", of_b)];
+        let response = Gathered { now_ms: 60_000, is_restricted: false, members };
+        archive.complete(&GetTimeline { seconds: 60, until_ms: None }, &response).members.remove(1)
+    }
+
+    fn counts(member: Part<Timeline>) -> Vec<(u64, u64)> {
+        member.answer.unwrap().samples.iter().map(|it| (it.at_ms, it.others)).collect()
+    }
+
+    #[test]
+    fn a_silent_member_keeps_its_past_in_periods_with_any_step() {
+        let archive = Archive::default();
+        assert_eq!(fetch(&archive, 5_000, None).answer, None, "nothing was fetched yet");
+        fetch(&archive, 5_000, Some(&[0, 5_000]));
+        fetch(&archive, 5_000, Some(&[5_000, 10_000]));
+        let silent = fetch(&archive, 5_000, None);
+        assert!(silent.error.is_some());
+        assert_eq!(counts(silent), [(0, 1), (5_000, 1), (10_000, 1)]);
+        assert_eq!(counts(fetch(&archive, 10_000, None)), [(0, 2), (10_000, 1)]);
+        let finer = counts(fetch(&archive, 2_500, None));
+        assert_eq!((finer.len(), finer.last()), (6, Some(&(12_500, 1))));
+    }
+}
