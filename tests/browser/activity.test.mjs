@@ -42,13 +42,13 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   await ctl(["txn"], `\n${puts.join("")}\n\n`);
   await ctl(["del", "--prefix", prefix]);
   const page = await open(t, url, { viewport: { width: 360, height: 740 }, colorScheme: "dark" });
-  await shows(page, "recent", `12 keys deleted below ${prefix}`);
+  await shows(page, "recent", `12 keys deleted under ${prefix}`);
   await page.getByTestId("more-findings").press("Enter");
   await shows(page, "note-deletion", `The client at 127.0.0.1 deleted 12 keys below ${prefix}`);
   await page.getByTestId("note-deletion").getByRole("link").press("Enter");
   await shows(page, "plan", "create 12 keys");
   await page.evaluate(() => location.assign("#charts&seconds=3600"));
-  await shows(page, "events", `12 keys below ${prefix} were deleted in revision 3 by 127.0.0.1`);
+  await shows(page, "events", `12 keys under ${prefix} were deleted in revision 3 by 127.0.0.1`);
   await shows(page, "marker", "12 keys deleted");
   await page.getByRole("link", { name: "Store" }).press("Enter");
   await shows(page, "chart", /^Database size.*ada \d.* [kM]B0\d.* [kM]Bada$/);
@@ -87,9 +87,9 @@ test("a lock leads to its holder, which the operator disconnects", async (t) => 
   await shows(page, "locks", /boss127\.0\.0\.1: pod-2for \d+ .*pod-1/);
   await isUsable(page);
   await page.getByTestId("locks").getByRole("link", { name: "127.0.0.1" }).first().click();
-  await shows(page, "held", /127\.0\.0\.1through ada\d+120/);
+  await shows(page, "held", /127\.0\.0\.1via ada\d+120/);
   await isUsable(page);
-  assert.match(await answer(true, "disconnect"), /127\.0\.0\.1 at all members/);
+  assert.match(await answer(true, "disconnect"), /127\.0\.0\.1 on all members/);
   await shows(page, "status", "ended 1 watcher");
   await ended;
   await go("charts&tab=processor");
@@ -141,5 +141,5 @@ test("the console and the command name six troubles, and none before", LONG, asy
   await shows(page, "legend", /alder–cedar \d{3} ms/);
   await isUsable(page);
   cedar.child.kill("SIGKILL");
-  await shows(page, "missing", "cedar does not answer");
+  await shows(page, "missing", "cedar is not responding");
 });

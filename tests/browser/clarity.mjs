@@ -37,6 +37,9 @@ function unclear(css) {
       labels.push({ text, box, node: walker.currentNode });
       if (element.closest(css.RING) && box.right - box.left < right - left - 1)
         problems.add(`“${text}” reaches beyond the picture`);
+      const cell = element.closest(css.LOG_ENTRY)?.getBoundingClientRect();
+      if (cell && Math.max(cell.left - box.left, box.right - cell.right, cell.top - box.top, box.bottom - cell.bottom) > 1)
+        problems.add(`“${text}” overflows its log entry`);
       if (size < SMALLEST_PX - 0.05) problems.add(`“${text}” has ${size.toFixed(1)} px`);
     }
   }

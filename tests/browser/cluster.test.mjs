@@ -349,7 +349,7 @@ test("every action of act does what is written of it", async (t) => {
   await coracle.act({ delay_message: [numbers[0], 5000], drop_message: numbers[1] });
   await advance(page, 1000);
   assert.ok(await page.locator(css.message(numbers[0])).count());
-  await assert.rejects(coracle.act({ drop_message: numbers[1] }), /is not under way/);
+  await assert.rejects(coracle.act({ drop_message: numbers[1] }), /is not in flight/);
   assert.deepEqual((await coracle.state()).violations, []);
 });
 
@@ -378,7 +378,7 @@ test("a second tab runs in memory, and can take the disks over", async (t) => {
   await lab(second).take_over();
   await lab(second).run(EFFECT_MS);
   assert.equal(await ok(lab(second), "get where"), "where\nfirst\n");
-  await assert.rejects(lab(first).state(), /Another tab now uses the data/);
+  await assert.rejects(lab(first).state(), /Another tab is now using the data/);
 });
 
 test("a new cluster in the workers of the last one takes the same course", async (t) => {

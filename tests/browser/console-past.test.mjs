@@ -77,9 +77,9 @@ test("the console shows the changes around a moment, and brings one key back", a
   assert.deepEqual(await stored(), { a: "size: 11", ab: "other" });
   await ctl(["compact", "50"]);
   await page.reload();
-  await shows("past", "That moment is compacted");
+  await shows("past", "That point in time has been compacted");
   await go("history&key=a&revision=9000&show=undo");
-  await shows("past", /has no revision 9000 yet\. Its newest is \d+\.$/);
+  await shows("past", /has not reached revision 9000 yet\. Its latest is \d+\.$/);
   await go("history&time=1000");
   await shows("past", /oldest changes.*revision 51 /);
 });

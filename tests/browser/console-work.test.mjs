@@ -107,10 +107,10 @@ test("the console searches, exports and imports any keys", async (t) => {
   await choose(await ctl(["get", "--prefix", "/b/", "--keys-only", "-w", "json"]));
   await shows("plan", /This would empty 1 key.*The file has no values/);
   await choose(await ctl(["get", "--prefix", "/", "--limit=2", "-w", "json"]));
-  await shows("problem", "--limit has cut it");
+  await shows("problem", "truncated by --limit");
   const kvs = [{ key: btoa("huge"), value: btoa("x".repeat(1_600_000)) }, { key: btoa("next") }];
   await choose(JSON.stringify({ kvs }));
-  await shows("plan", /would create 1 key.*leaves out 1 key above --max-request-bytes.*huge/);
+  await shows("plan", /would create 1 key.*skips 1 key larger than --max-request-bytes.*huge/);
   await choose('{"kvs":[{"key":"L2IvaXRlbQ==","value":"MQ=="}]}');
   await shows("plan", "This would change 1 key");
 });
@@ -140,7 +140,7 @@ test("the console manages leases, users and roles with the caller's rights", asy
   for (const [opener, id, texts, result] of [
     ["", "add-user", ["eve", "old"], "Added eve"],
     ["", "add-role", ["app"], "Added app"],
-    ["Change password", "set-password", ["e"], "Set the password"],
+    ["Change password", "set-password", ["e"], "Password set"],
     ["Grant a role", "grant-role", ["app"], "Granted the role"],
     ["Grant a permission", "grant-permission", ["/app/"], "Granted the permission"],
   ]) {
@@ -167,7 +167,7 @@ test("the console manages leases, users and roles with the caller's rights", asy
   await answer(true, "log-out");
   await logIn("root", "r");
   await click("to-users");
-  for (const name of ["the right of app", "the role app of eve", "the role app", "the user eve"]) {
+  for (const name of ["the permission of app", "the role app of eve", "the role app", "the user eve"]) {
     const button = page.getByRole("button", { name });
     await answer(true, () => button.click());
     await button.waitFor({ state: "detached" });

@@ -77,12 +77,12 @@ test("in the console, a click kills the leader's process, and another one leads"
   await click(page, "action-crash");
   await until("the process is gone", () => !exists(id));
   await page.locator(`${LEADER}:not([data-node="${first}"])`).first().waitFor();
-  await shows(page, "situation", /^Writes work.*reaches 2 of 3 nodes, a majority\./);
+  await shows(page, "situation", /^Writes work.*reaches 2 of 3 members, a majority\./);
   await shows(page, "warning-down", "was killed");
   assert.deepEqual(await layoutFaults(page), []);
   await isAccessible(page);
   await click(page, "heal");
-  await shows(page, "situation", /^Writes work\. .*reaches all 3 nodes\./);
+  await shows(page, "situation", /^Writes work\. .*reaches all 3 members\./);
   assert.deepEqual([page.workers(), await page.evaluate(() => "coracle" in window)], [[], false]);
 });
 
@@ -92,7 +92,7 @@ test("in the console, a write fails in the minority, and the caption says why", 
   const alone = await leader(page);
   await select(page, alone);
   await click(page, "action-isolate");
-  await shows(page, "situation", `Node ${alone} is cut off and reaches no majority`);
+  await shows(page, "situation", `node${alone} is isolated: writes through it fail`);
   const [outcome, sentence] = await tryWrite(page, alone);
   assert.equal(outcome, "failed");
   assert.match(sentence, /etcdserver: /);
@@ -151,8 +151,8 @@ test("a member's console says only what it knows, and recovers from its own cras
   await click(page, "popover-close");
 
   await Promise.all([second.child.end(), third.child.end()]);
-  await shows(page, "situation", /^Writes through ada can fail.* cannot tell .* answer ada\.$/);
-  await shows(page, "member-2", "no answer");
+  await shows(page, "situation", /^Writes through ada may fail.* cannot tell .* answer ada\.$/);
+  await shows(page, "member-2", "no response");
   await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob and cy/);
   await shows(page, "totals", "0 watchers on 1 of 3 members");
   // Both critical findings are visible without a click, and the members stay on the screen.
@@ -161,11 +161,11 @@ test("a member's console says only what it knows, and recovers from its own cras
   assert.deepEqual(await layoutFaults(page), []);
   await isAccessible(page);
   await click(page, "to-charts");
-  await shows(page, "legend", /^Requests.*ada \S+\/sbob no answercy no answer$/);
+  await shows(page, "legend", /^Requests.*ada \S+\/sbob no responsecy no response$/);
   await click(page, "to-overview");
   await own.child.end();
-  await shows(page, "outage", /does not answer.*What you see is from/);
-  await shows(page, "situation", "The present state is unknown.");
+  await shows(page, "outage", /is not responding.*What you see is from/);
+  await shows(page, "situation", "The current state is unknown.");
   own.start();
   second.start();
   await shows(page, "situation", /^Writes work\. .* a majority\. cy does not answer ada\.$/);
@@ -287,10 +287,10 @@ test("in the console, a user without rights learns no key's name", async (t) => 
   await shows(page, "problem", "authentication failed");
   await isAccessible(page);
   await logIn("eve", "e");
-  await shows(page, "usage", "no keys that you may read");
+  await shows(page, "usage", "no keys that you can read");
   await page.getByTestId("slow").waitFor();
-  await shows(page, "slow-requests", "Only the role root sees the keys and callers");
-  await shows(page, "recent", "Only the role root sees deletions");
+  await shows(page, "slow-requests", "Only the root role sees the keys and callers");
+  await shows(page, "recent", "Only the root role sees deletions");
   for (const route of ["keys", "changes", "leases"]) {
     await click(page, `to-${route}`);
     const answers = () => bodies.filter(([name]) => name === route).length;
@@ -300,10 +300,10 @@ test("in the console, a user without rights learns no key's name", async (t) => 
     const before = answers();
     await until("an answer after the put", () => answers() > before + 1);
   }
-  await shows(page, "withheld", "You may not see the list of leases");
+  await shows(page, "withheld", "You cannot list the leases");
   assert.doesNotMatch(await page.locator(css.MAIN).textContent(), /permission denied/);
   await page.evaluate(() => location.assign("#keys&key=other"));
-  await shows(page, "withheld", "You may not see this key");
+  await shows(page, "withheld", "You cannot see this key");
   assert.doesNotMatch(await page.locator(css.MAIN).textContent(), /permission denied/);
   await click(page, "to-leases");
   assert.deepEqual(leaks(), []);

@@ -74,6 +74,7 @@ async function play(page, lesson, step) {
   await prepared(page, step.id);
   await solve(page, step);
   assert.equal(await state(page, "done").count(), 1, "its solution does not complete the step");
+  if (step.task.predict) assert.deepEqual(await hidden(page, [[css.testId("outcome")]]), []);
   assert.deepEqual(await violations(page, [css.CLASSROOM, css.STAGE]), []);
   assert.deepEqual(await inEachWindow(page, await visibilityChecks(page, step)), []);
 }

@@ -43,7 +43,7 @@ test("events are followed, long values cut, and data is deleted after a question
   assert.match(text, /… \(\d+ more characters\)/);
   await succeeds(page, "endpoint health --cluster");
   await toggleTopic(page, "log");
-  await sees(id(page, "feed").getByText("a client asks which alarms there are").first());
+  await sees(id(page, "feed").getByText("a client lists the alarms").first());
 
   await choose(page, "settings", "restart-new");
   await sees(id(page, "consent"));
@@ -86,7 +86,7 @@ test("disks that are lost stay lost, and a watch goes on at another node", async
   await sees(id(page, "situation").getByText("The disks of 2 of 3 voting nodes are lost."));
   await page.keyboard.press("Escape");
   await page.keyboard.press("h");
-  await sees(id(page, "notice").getByText("it can only start over"));
+  await sees(id(page, "notice").getByText("it has to start over"));
   await page.reload();
   await ready(page);
   await comes(id(page, "situation").getByText("The disks of 2 of 3"));

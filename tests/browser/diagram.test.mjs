@@ -101,7 +101,7 @@ test("the space-time diagram", async (t) => {
     await openMenu(page, "speed");
     await page.locator("[data-testid=message][data-kind=vote]").first().click();
     await id(page, "message-inspect").click();
-    await sees(id(page, "message-reason").getByText("voted for no other node"));
+    await sees(id(page, "message-reason").getByText("not voted for another node"));
     await press(page, "Escape");
     await id(page, "diagram-area").press("ArrowRight");
     await id(page, "diagram-about").getByText("RequestVote reply").waitFor();

@@ -67,7 +67,7 @@ test("a student watches a counterexample, repairs the code, and finds it again l
   await submit(page, "\nconst = 1;");
   await id(page, "exercise-verdict").getByText(/Line 2: .*SyntaxError/).waitFor();
   await submit(page, `${RIGHT}console.log("<b>text</b>");`);
-  assert.match(await verdict(page, "passed"), /all 35 runs.*no proof/s);
+  assert.match(await verdict(page, "passed"), /all 35 runs.*not a proof/s);
   await page.getByRole("option", { name: "ada logs: <b>text</b>" }).waitFor();
   assert.equal(await solved(page), "exercises/counter");
 

@@ -188,7 +188,7 @@ test("presets and sliders of the network", async (t) => {
   await openEvents(page);
   await inMenu(page, "network", async () => {
     await id(page, "network-loss").fill("20");
-    await comes(id(page, "feed").getByText("The network now has 20 % lost messages."));
+    await comes(id(page, "feed").getByText("The network now has 20 % message loss."));
     await id(page, "network-loss").fill("0");
   });
 

@@ -29,7 +29,12 @@ async function enter(page, label, text) {
 
 async function tick(page, place) {
   const box = page.locator(`[value="${place}"]`);
-  await page.locator("details", { has: box }).locator("summary").press("Enter");
+  await box.waitFor({ state: "attached" });
+  const folded = [
+    page.locator("details:not([open])", { has: box }).locator("summary"),
+    page.locator("li", { has: box }).locator("[aria-expanded=false]"),
+  ];
+  for (const opener of folded) if (await opener.count()) await opener.press("Enter");
   await box.press("Space");
 }
 
@@ -147,10 +152,12 @@ async function grade(page, link, students) {
   const requests = [];
   page.on("request", (request) => requests.push(request.url()));
   await drop(page, Object.fromEntries(students.slice(0, 2).map(({ name, text }) => [name, text])));
-  await page.getByText("Enter your link above").first().waitFor();
+  await page.getByText("2 files. 2 not graded without the link.").waitFor();
+  assert.deepEqual(await marks(page), { "Ada Lovelace": "", "Copies all": "" });
+  assert.ok(await button(page, "Export CSV").isDisabled());
   // The first replay waits for its worker, so there is something to cancel.
   await page.context().route("**/class-worker.js", () => {}, { times: 1 });
-  await enter(page, "The link that you gave", link);
+  await enter(page, "The link you gave", link);
   await button(page, "Cancel").press("Enter");
   await page.getByText("2 files. 10 answers not checked yet.").waitFor();
   assert.equal((await marks(page))["Ada Lovelace"], "ccccc");
@@ -190,12 +197,14 @@ test("thirty files of homework give the right table", async (t) => {
   await state(student, "ready").waitFor();
 
   const students = classOf(file);
-  await teacher.getByRole("navigation").getByText("Grade").click();
-  await teacher.getByText("Drop the students' files").waitFor();
+  await teacher.evaluate(() => (location.hash = "grade"));
+  await teacher.getByLabel("The link you gave").waitFor();
   await grade(teacher, link, students);
   assert.deepEqual(await marks(teacher), Object.fromEntries(students.map((it) => [it.name, it.marks])));
   assert.equal(await teacher.evaluate(() => localStorage.graded ?? localStorage["coracle-lessons"]), undefined);
-  assert.match(await row(teacher, "Ada Lovelace").innerText(), /2 moves.*predicted wrong.*3 moves.*equal code/s);
+  assert.match(await row(teacher, "Ada Lovelace").innerText(),
+    /Ran “put greeting hello”.*Crashed node \d \(the leader\).*predicted wrong.*3 moves.*same code/s);
+  assert.match(await cell(teacher, "Lacks a command", STEP).innerText(), /Ran “put .*Read it from a follower/s);
   assert.match(await row(teacher, "twice").innerText(), /same name/);
   assert.match(await row(teacher, "Other link").innerText(), /another link/);
   await cell(teacher, "Wrong code", EXERCISE).press("Enter");
@@ -203,12 +212,12 @@ test("thirty files of homework give the right table", async (t) => {
   assert.deepEqual(await violations(teacher), []);
   await teacher.keyboard.press("Escape");
 
-  const lines = (await saved(teacher, "Save as CSV")).trimEnd().split("\r\n");
+  const lines = (await saved(teacher, "Export CSV")).trimEnd().split("\r\n");
   const line = (start) => lines.find((it) => it.startsWith(`"${start}`));
   assert.equal(lines.length, 31);
   assert.match(line("Ada"), /"","5","checked","","2",.*"checked","wrong",.*"checked","","3",/);
   assert.match(line("'="), /^("'=HYPERLINK\(""#a"",""b""\)",){2}"","1"/);
-  assert.match(line("Loops"), /"failed".*without end/);
+  assert.match(line("Loops"), /"failed".*infinite loop/);
 
   // A click permits only the code that the table has at that moment.
   await drop(teacher, { late: students.find((it) => it.name === "Loops").text.replace("(;;)", "(;1;)") });
@@ -220,7 +229,6 @@ test("thirty files of homework give the right table", async (t) => {
   await teacher.getByText("Ada Lovelace: 5 of 5 solved").waitFor();
   assert.equal(await saved(teacher, "Save the file to hand in"), file);
   await teacher.getByRole("link", { name: "For the teacher" }).click();
-  await teacher.getByRole("link", { name: "Change this homework" }).click();
   assert.equal(await teacher.getByLabel("Link for students").inputValue(), link);
   await teacher.goto(link.slice(0, -15));
   await teacher.getByText("This link is incomplete").waitFor();
@@ -258,7 +266,7 @@ test("a task's page says for whom it records, or how to have the work recorded",
   // From here on, this is the browser of a classmate.
   await page.evaluate(() => localStorage.clear());
   await visit(withNumber(ada));
-  await says("not recorded as homework, because this address comes from another browser");
+  await says("not recorded as homework because this address comes from another browser");
   await visit(address);
   await says("not recorded for “Week 3”");
   const colour = () => id(page, "recording").evaluate((it) => getComputedStyle(it).backgroundColor);
@@ -308,12 +316,12 @@ test("a ZIP is graded with its paths, and code of an earlier release is tested a
   const zeros = packed(Buffer.alloc(2 ** 23 + 1));
   const bomb = (size) => zip(Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`${at}.json`, { ...zeros, size }])));
   await choose("honest.zip", bomb(zeros.size));
-  await refused("honest.zip was refused, because it is too large when it is unpacked");
+  await refused("honest.zip was rejected because it is too large when unpacked");
   await choose("lying.zip", bomb(1));
-  await refused("lying.zip was refused, because it is too large when it is unpacked");
+  await refused("lying.zip was rejected because it is too large when unpacked");
   const archive = zip(Object.fromEntries(Object.entries(texts).map(([path, text]) => [path, packed(text)])));
   await choose("cut.zip", archive.subarray(0, -30));
-  await refused("cut.zip is damaged");
+  await refused("cut.zip is corrupt");
 
   await choose("Week 3.ZIP", archive);
   await button(page, "Run the students' code").click();
@@ -321,8 +329,8 @@ test("a ZIP is graded with its paths, and code of an earlier release is tested a
   assert.deepEqual(await marks(page), { "Ada Lovelace": "+", Bea: "?", "cem/homework.json": "?" });
   assert.equal(await row(page, "Ada Lovelace").getByText(moodle).count(), 1);
   await page.getByText("503 files skipped").click();
-  assert.match(await id(page, "skipped").innerText(), /MACOSX.*cem\/all.zip: a ZIP inside.*package.json: no homework/s);
-  const csv = await saved(page, "Save as CSV");
+  assert.match(await id(page, "skipped").innerText(), /MACOSX.*cem\/all.zip: a ZIP inside.*package.json: not a homework/s);
+  const csv = await saved(page, "Export CSV");
   assert.ok(csv.includes(`"Ada Lovelace","${moodle}"`), csv);
   assert.match(csv, /"Bea","bea_LATE.*"not checkable".*An increment is lost.*not made with this version/);
 
@@ -350,10 +358,10 @@ test("a teacher's own lesson is loaded for a link, and never for a student's fil
   await page.getByText("The table is complete").waitFor();
   assert.deepEqual([await marks(page), requests], [{ own: "?" }, 0]);
 
-  await page.getByRole("link", { name: "Set homework" }).click();
+  await page.getByText("Add your own lesson").click();
   await enter(page, "Address of your own lesson", address);
   await tick(page, `${address}/first-key`);
-  await page.getByRole("link", { name: "Open as a student" }).click();
+  await page.getByRole("link", { name: "Preview" }).click();
   await enter(page, "Your name", "Ada");
   await doTask(page, `${address}/first-key`, () => solveAlone(page, stepAt(STEP)));
   await page.getByText("Ada: 1 of 1 solved").waitFor();

@@ -22,7 +22,7 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   const page = await openSite(t, "#lesson=outages&step=sixth&seed=7", { viewport: LAYOUTS.laptop });
   await prepared(page, "sixth");
   assert.equal(await id(page, "variant").innerText(), "Variant 7");
-  await comes(id(page, "application").getByText("gets errors"));
+  await comes(id(page, "application").getByText("getting errors"));
   const telling = [...["open-laboratory", "situation", "heal"].map(css.testId), css.NODE_BODY, ".log-table"].join();
   assert.equal(await page.locator(telling).count(), 0);
   await page.keyboard.press("h");

@@ -36,7 +36,7 @@ test("an attempt that misses gets a sentence, and another spelling passes", asyn
   const page = await openPage(t, "#course");
   await begin(page, "revisions", "the-past", { pause: false });
   await type(page, "put <b>k</b> 1");
-  await says(page, "You wrote <b>k</b> = 1. This goal is still open: The value before");
+  await says(page, "You wrote <b>k</b> = 1. Still to do: Read the value");
   await type(page, "get /config/limit");
   await says(page, /found \/config\/limit = 80\. This is not the value/);
   await type(page, "gte /config/limit");
@@ -47,14 +47,14 @@ test("an attempt that misses gets a sentence, and another spelling passes", asyn
   await begin(page, "elections", "old-leader", { pause: false });
   await tick(page);
   await lab(page).act({ crash: 2 });
-  await says(page, /Node 2 has crashed\. This goal needs node \d to be cut off/);
+  await says(page, /Node 2 has crashed\. This goal needs node \d to be isolated/);
 });
 
 test("a step that can no longer be solved says so, and leads back", async (t) => {
   const page = await openPage(t, "#course");
   await begin(page, "reads", "snapshot", { pause: false });
   await type(page, "compaction 3");
-  await says(page, "can no longer be solved. Revision 2 is compacted");
+  await says(page, "can no longer be solved. Revision 2 has been compacted");
   assert.deepEqual(await violations(page, [css.CLASSROOM]), []);
   await id(page, "go-back").click();
   await sees(id(page, "advice"), "detached");

@@ -369,7 +369,7 @@ test("a story and a challenge open in the laboratory, and an exercise does not",
   await id(page, "write").click();
   await id(page, "heal-network").click();
   await choose(page, "settings", "restart-new");
-  await sees(id(page, "notice").getByText("only its moves"));
+  await sees(id(page, "notice").getByText("only the listed moves"));
   await sees(id(page, "goal-bar").locator(".moves"));
   assert.equal(await lab(page).trace_hash(), hash);
   await node(page, 3).locator(css.NODE_BODY).click();

@@ -12,7 +12,7 @@ const { CORACLE_URL } = process.env;
 
 /// Opens a page whose workers run `script` first, which removes a feature.
 async function visit(t, { page: onPage, workers }) {
-  const page = await blankTab(t, {}, /SyntaxError|does not start/);
+  const page = await blankTab(t, {}, /SyntaxError|failed to start/);
   if (onPage) await page.addInitScript(onPage);
   if (workers) {
     await page.route("**/worker.js", async (route) => {
@@ -28,11 +28,11 @@ test("without WebAssembly there is a sentence", async (t) => {
   const page = await visit(t, { page: "delete window.WebAssembly" });
   const problem = page.locator("#problem");
   await problem.waitFor();
-  assert.match(await problem.innerText(), /needs WebAssembly.*documentation work without\./);
+  assert.match(await problem.innerText(), /needs WebAssembly.*documentation do not need it\./);
 });
 
 test("where the program is cut short there is a sentence", async (t) => {
-  const context = await browser(t, {}, /does not start/);
+  const context = await browser(t, {}, /failed to start/);
   await context.route("**/coracle.wasm", async (route) => {
     const response = await route.fetch();
     await route.fulfill({ response, body: (await response.body()).subarray(0, 1000) });
@@ -41,7 +41,7 @@ test("where the program is cut short there is a sentence", async (t) => {
   await page.goto(CORACLE_URL);
   const problem = page.locator("#problem");
   await problem.waitFor();
-  assert.match(await problem.innerText(), /The page does not start\..*CompileError/);
+  assert.match(await problem.innerText(), /The page failed to start\..*CompileError/);
 });
 
 test("a server that does not know the media type of wasm will do", async (t) => {
@@ -61,10 +61,10 @@ test("without workers there is a sentence, and the page stays", async (t) => {
   const page = await visit(t, { page: "delete window.Worker" });
   const fatal = id(page, "fatal");
   await fatal.waitFor();
-  assert.match(await fatal.innerText(), /does not start .*Web Workers of type module/s);
+  assert.match(await fatal.innerText(), /could not start .*module Web Workers/s);
   await page.keyboard.press("?");
   await id(page, "help").waitFor();
-  await assert.rejects(lab(page).state(), /does not start/);
+  await assert.rejects(lab(page).state(), /could not start/);
 });
 
 test("where workers cannot be modules there is a sentence", async (t) => {
@@ -72,7 +72,7 @@ test("where workers cannot be modules there is a sentence", async (t) => {
   const page = await visit(t, { workers: "this is no script" });
   const fatal = id(page, "fatal");
   await fatal.waitFor();
-  assert.match(await fatal.innerText(), /Web Workers of type module/);
+  assert.match(await fatal.innerText(), /module Web Workers/);
 });
 
 for (const [what, workers] of [
@@ -85,7 +85,7 @@ for (const [what, workers] of [
   test(`without ${what} the cluster runs in memory, and says so`, async (t) => {
     const page = await visit(t, { workers });
     const sentence = await inMenu(page, "unsaved", () => id(page, "unsaved-menu").innerText());
-    assert.match(sentence, /disks are in memory and end with this page\. Everything else works\./);
+    assert.match(sentence, /disks are in memory and are lost when you close it\. Everything else works\./);
     await ready(page);
     await elected(page);
     await page.keyboard.press("t");

@@ -173,13 +173,12 @@ async function problems(page, step, layout, names) {
     // A phone gives half of its height to the text, or a third above a terminal.
     const isUpright = innerHeight > innerWidth;
     const textHeight = innerHeight / (terminal.height ? 3 : 2);
-    const hasAnswer = document.querySelector(css.FEEDBACK);
     const scrolls = (it) =>
       it && (it.scrollHeight > it.clientHeight + 1 || it.scrollWidth > it.clientWidth + 1);
     return [
       share < (isUpright ? 1 / 3 : 1 / 2) &&
         `the picture has only ${picture.width} × ${picture.height}`,
-      isUpright && !hasAnswer && text.height < textHeight - 1 && `the text has only ${text.height} px`,
+      isUpright && text.height < textHeight - 1 && `the text has only ${text.height} px`,
       scrolls(document.documentElement) && "the page scrolls",
       scrolls(document.querySelector(css.IDEAS)) && "the picture scrolls",
     ].filter(Boolean);

@@ -34,7 +34,7 @@ test("a step is done after advice, and remembered", async (t) => {
     await advance(page, 500);
   };
   await type("get /services/api --prefix");
-  await comes(id(page, "advice").getByText("begins with"));
+  await comes(id(page, "advice").getByText("also starts with"));
   assert.equal(await state(page, "done").count(), 0);
   await type("get /services/api/ --prefix");
   await comes(state(page, "done"));
@@ -96,6 +96,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
         await page.locator(css.step(step)).waitFor();
       }
       await id(page, "next").click();
+      await id(page, "ending").getByRole("link", { name: "All lessons" }).click();
     },
     () => page.reload(),
   ];
@@ -114,7 +115,7 @@ test("a lesson from another site is opened by its address", async (t) => {
   const source = await readFile("www/lessons/en/01-keys.md", "utf8");
   const site = createServer((_, response) => {
     response.writeHead(200, { "access-control-allow-origin": "*" });
-    response.end(source.replace("One flat map of keys", "A teacher's own lesson"));
+    response.end(source.replace("Keys, prefixes and ranges", "A teacher's own lesson"));
   });
   await new Promise((listening) => site.listen(0, "127.0.0.1", listening));
   t.after(() => site.close());
@@ -156,7 +157,7 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
 
 test("the table of other stores opens the step that shows a difference", async (t) => {
   const page = await openSite(t, "#compare");
-  const link = id(page, "comparison").getByRole("link", { name: "a notice for the next change" });
+  const link = id(page, "comparison").getByRole("link", { name: "one-time watches" });
   await link.click();
   await page.locator("[data-testid=lesson][data-step=one-notice]").waitFor();
 });

@@ -271,7 +271,7 @@ test("a second tab says that it is one, and takes over by a click", async (t) =>
   await id(first, "fatal").waitFor();
   await storesIn(second, "browser");
   await eventually(second, "a leader", leader);
-  await assert.rejects(lab(first).state(), /Another tab now uses the data/);
+  await assert.rejects(lab(first).state(), /Another tab is now using the data/);
 });
 
 test("the list of keys opens and closes", async (t) => {

@@ -62,7 +62,7 @@ test("a snapshot stands for the entries that it replaced, and a finger explains 
   for (let put = 0; put < 45; put += 1) await coracle.exec(`put /a ${put}`);
   await advance(page, 1_000);
   await page.locator(".is-snapshot button").first().tap();
-  await comes(id(page, "log-about").getByText(/keeps a snapshot instead/));
+  await comes(id(page, "log-about").getByText(/keeps a snapshot of the resulting state instead/));
   assert.equal(await overflow(page), 0);
   assert.deepEqual(await violations(page), []);
 });
@@ -101,7 +101,7 @@ test("keys are compared between nodes, at any revision, with their leases and wa
   await sees(old.first(), "detached");
   await page.keyboard.press("Tab");
   await page.keyboard.press("ArrowDown");
-  await sees(id(page, "key-about").getByText(`belongs to lease ${lease.replace(/^0+/, "")}`));
+  await sees(id(page, "key-about").getByText(`is attached to lease ${lease.replace(/^0+/, "")}`));
   await coracle.act({ crash: first });
   await comes(id(page, "keys").getByText(`Node ${first} is not running`));
   assert.equal(await overflow(page), 0);
@@ -114,13 +114,13 @@ test("a command tells who answered it, and its way through the cluster can be fo
   await sees(id(page, "command-summary").getByText(new RegExp(`^node ${rest[0]} · \\d+ ms$`)));
   const panel = id(page, "command-panel");
   for (const step of [
-    `Node ${rest[0]} passes it on to the leader, node ${first}.`,
-    `Node ${first} adds it to its log, as entry`,
-    `Node ${first} has saved the entry to its disk.`,
-    `Node ${first} hears from node`,
-    `Node ${first} knows that the entry is committed`,
+    `Node ${rest[0]} forwards it to the leader, node ${first}.`,
+    `Node ${first} appends it to its log as entry`,
+    `Node ${first} syncs the entry to disk.`,
+    `Node ${first} receives an acknowledgement from node`,
+    `Node ${first} learns that the entry is committed`,
     `Node ${rest[0]} applies the entry`,
-    "The client has the answer.",
+    "The client receives the response.",
   ]) await comes(panel.getByText(step).first());
 
   // While a write waits, the panel shows the reason.
@@ -130,7 +130,7 @@ test("a command tells who answered it, and its way through the cluster can be fo
   await id(page, "terminal-input").press("Enter");
   await advance(page, 100);
   await id(page, "follow").nth(1).click();
-  await comes(id(page, "command-waits").getByText("No word has come from"));
+  await comes(id(page, "command-waits").getByText("Still waiting for"));
   assert.deepEqual(await violations(page), []);
 });
 
@@ -139,11 +139,11 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   const explanation = id(page, "explanation");
   const word = id(page, "situation").locator("[data-word=term]");
   await word.hover();
-  await sees(explanation.getByText("A term is the time of one leader"));
+  await sees(explanation.getByText("A term is a numbered period"));
   await page.mouse.move(640, 700);
   await sees(explanation, "hidden");
   await word.focus();
-  await sees(explanation.getByText("A term is the time of one leader"));
+  await sees(explanation.getByText("A term is a numbered period"));
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("Escape");
   await sees(explanation, "hidden");
@@ -163,7 +163,7 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   await lab(phone).until({ state: { nodes: [{ role: "leader" }] } });
   await settled(phone);
   await id(phone, "situation").locator("[data-word=term]").tap();
-  await sees(id(phone, "explanation").getByText("A term is the time of one leader"));
+  await sees(id(phone, "explanation").getByText("A term is a numbered period"));
   assert.equal(await overflow(phone), 0);
 });
 

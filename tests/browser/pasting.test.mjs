@@ -68,7 +68,7 @@ test("a runbook's variables, substitutions and pipes work", async (t) => {
     | egrep -o '"revision":[0-9]*' | egrep -o '[0-9].*')\netcdctl compact $rev`, "compacted revision");
   await runs(`V='a"; $(b)'; L=$(lease grant 600 | awk '{print $2}')`, "export L=");
   await runs(`put k "$V" --lease=$L && echo "is $(get k | tail -1)."`, 'is a"; $(b).');
-  await runs(`del "$(get nothing | grep x)" --prefix`, "is not run");
+  await runs(`del "$(get nothing | grep x)" --prefix`, "was not run");
   await runs("watch k | head -1 &\nput k 2", /head -1\s*PUT\s*$/);
   await runs("logs node1 | grep elected", /"level":"info".*"msg":"raft.node: \w+ elected leader/);
 });

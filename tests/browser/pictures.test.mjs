@@ -7,7 +7,7 @@ import { openPage } from "./tabs.mjs";
 import { advance, sees, settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
-const OUTDATED = "No node with the latest data runs. This is the last known state.";
+const OUTDATED = "No node with the latest data is running. This is the last known state.";
 
 /// A paused cluster with this view. `type` runs a command, and lets half a second pass.
 async function laboratory(t, view, options = {}) {
@@ -96,7 +96,7 @@ test("a node that is behind does not make the pictures contradict the cluster", 
   await id(page, "terminal-node").selectOption("1");
   await type("get k m --consistency=s");
   await shows(".picture-keys figcaption", [
-    "get k m has read revision 2. These are the present keys.",
+    "get k m read revision 2. These are the current keys.",
   ]);
   for (const crash of [3, 2]) await coracle.act({ crash });
   await coracle.run(500);
@@ -128,7 +128,7 @@ test("a lease counts down, and a watcher receives the deletion of its keys", asy
   await coracle.act({ crash: 11 });
   await coracle.run(5_000);
   await shows(".picture-leases figcaption", [
-    "The lease is not renewed. It ends in 4 s, with 1 key.",
+    "Nothing renews the lease. It expires in 4 s, deleting 1 key.",
   ]);
   // The watch goes on at another node, and remains one watcher.
   await coracle.act({ crash: 1 });
@@ -173,7 +173,7 @@ test("a lock is a queue with tokens, and Kubernetes lacks the pods that it wants
   ]);
   await coracle.act({ pause: 11 });
   await coracle.run(5_000);
-  await shows(".place :is(.problem, .large)", ["still believes that it is first", "token 3"]);
+  await shows(".place :is(.problem, .large)", ["still believes it is first", "token 3"]);
   assert.deepEqual(await violations(page), []);
   await showView(page, "kubernetes");
   await type("put /registry/deployments/shop/web replicas=3");

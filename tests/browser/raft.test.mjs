@@ -45,7 +45,7 @@ test("a challenge is solved with the keyboard, has a link, and fails with its ru
   const page = await openPage(t, "#lesson=challenges&step=stale-leader", QUICK);
   await is(page, "stale-leader");
   await press(page, "h");
-  await sees(id(page, "notice").getByText("only its moves"));
+  await sees(id(page, "notice").getByText("only the listed moves"));
   // Neither a script's action nor an undone move has an effect.
   await id(page, "move-mend-2-3").press("Enter");
   await id(page, "undo").press("Enter");
@@ -62,7 +62,7 @@ test("a challenge is solved with the keyboard, has a link, and fails with its ru
   assert.deepEqual(await violations(page), []);
   const [hash, link] = [await lab(page).trace_hash(), await id(page, "solution-link").getAttribute("href")];
   await id(page, "rule").press("Enter");
-  await id(page, "rule-why").getByText("refuses a candidate").waitFor();
+  await id(page, "rule-why").getByText("rejects a candidate").waitFor();
   await page.evaluate((link) => (location.hash = link), link);
   await is(page, "stale-leader", "done");
   assert.equal(await lab(page).trace_hash(), hash);

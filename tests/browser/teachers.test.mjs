@@ -120,7 +120,7 @@ test("a step without a goal shows its image, and explains each term once", async
   await id(page, "lesson").getByText("Press ? for the meanings").waitFor();
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("?");
-  await sees(page.getByRole("dialog").getByText("list of all changes"));
+  await sees(page.getByRole("dialog").getByText("ordered list of all changes"));
   await advance(page, 500);
   assert.equal(await stored(page), null);
   assert.deepEqual(requests, [["/own/images/bar.svg", undefined]]);

@@ -1,0 +1,35 @@
+// A lecture hall's projector has 1280 × 720 pixels, and its audience cannot scroll.
+import { test } from "node:test";
+import { clarity } from "./clarity.mjs";
+import { LONG, assert } from "./harness.mjs";
+import { hidden } from "./layouts.mjs";
+import { begin, course, solveAlone, state } from "./learner.mjs";
+import * as css from "./selectors.mjs";
+import { openSite } from "./tabs.mjs";
+import { comes } from "./time.mjs";
+
+const PROJECTOR = { reducedMotion: "reduce", viewport: { width: 1280, height: 720 } };
+
+test("each step shows its questions without scrolling", LONG, async (t) => {
+  const page = await openSite(t, "?projector#course", PROJECTOR);
+  const problems = [];
+  for (const { name, steps } of await course()) {
+    for (const step of steps.filter(({ task }) => task.predict)) {
+      await begin(page, name, step.id, { pause: false });
+      const missing = await hidden(page, [[css.HEADING], [`${css.PREDICTION} legend`]]);
+      problems.push(...missing.map((it) => `${name}/${step.id}: ${it}`));
+    }
+  }
+  assert.deepEqual(problems, []);
+});
+
+test("solved steps about logs keep their question, and their entries fit", LONG, async (t) => {
+  const page = await openSite(t, "?projector#course", PROJECTOR);
+  const { name, steps } = (await course()).find(({ name }) => name === "writes");
+  for (const step of steps) {
+    await begin(page, name, step.id);
+    await solveAlone(page, step);
+    await comes(state(page, "done"));
+    assert.deepEqual([...(await clarity(page, `solved-${step.id}`)), ...(await hidden(page, [[css.HEADING]]))], []);
+  }
+});
