@@ -89,7 +89,7 @@ const makeWorker = (script, [start, control]) => {
     const node = new Worker(script, { type: "module", name: "node" });
     node.onerror = (event) => {
       event.preventDefault();
-      control.postMessage(event.message ?? "its script does not run");
+      control.postMessage(event.message ?? "its script failed to run");
     };
     control.onmessage = () => node.terminate();
     node.postMessage(start, [start.host]);
@@ -118,7 +118,7 @@ const engine = (script) => {
     worker.onmessage = ({ data }) => early.push(data);
     // The event has no message if the script cannot be loaded, for example in browsers without
     // module workers.
-    worker.onerror = ({ message }) => early.push(message ?? "its script does not run");
+    worker.onerror = ({ message }) => early.push(message ?? "its script failed to run");
     if (!createsNodes) worker.postMessage({ spares: 3 });
     return { worker, early };
   } catch (error) {
@@ -184,8 +184,8 @@ const start = async () => {
   const [script, module] = await Promise.all([prepared, program("coracle.wasm")]);
   if (window.engine.worker) startConductor(window.engine.worker, script, module);
   // Starts another worker with this program (web/src/dom/jobs.rs).
-  window.startWorker = (name) => {
-    const worker = new Worker(script, { type: "module", name });
+  window.startJobWorker = () => {
+    const worker = new Worker(script, { type: "module", name: "jobs" });
     worker.postMessage({ module });
     return worker;
   };

@@ -73,6 +73,25 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   await isUsable(page);
 });
 
+test("lines have distinct labels, and a member's line outlives the member", LONG, async (t) => {
+  const names = ["a", "b", "c"].map((zone) => `etcd-production-eu-west-1${zone}-control-plane`);
+  const [own, , last] = await cluster(t, names);
+  const page = await open(t, `${own.url}/#charts&seconds=180&tab=store`);
+  const chart = page.getByTestId("chart").filter({ hasText: "Database size" });
+  const labels = async () => (await chart.locator(".plot-name").allInnerTexts()).sort();
+  await chart.locator(".plot-name").nth(2).waitFor();
+  const before = await labels();
+  assert.deepEqual(before.map((it) => /1[abc]/.exec(it)?.[0]), ["1a", "1b", "1c"]);
+  await last.child.end();
+  await shows(page, "missing", "Its past stays in the charts");
+  await page.getByTestId("to-overview").click();
+  await page.goBack();
+  await shows(page, "missing", "Its past stays in the charts");
+  assert.deepEqual(await labels(), before);
+  assert.match(await chart.locator(".plot > div .plot-line.series-2").getAttribute("d"), /^M/);
+  await isUsable(page);
+});
+
 test("a lock leads to its holder, which the operator disconnects", async (t) => {
   const phone = { viewport: { width: 360, height: 740 } };
   const { page, client, post, go, answer } = await operator(t, undefined, phone);

@@ -26,6 +26,9 @@ test("the console's first screen leads to a deleted prefix, and brings it back",
   await isUsable();
   await follow("Bring back…");
   await shows("plan", /create 3 keys, delete 1 key.*\/shop\/lock: its lease has ended/);
+  const lines = await page.getByTestId("plan").getByText("/shop/b").first().evaluate(
+    (key) => key.offsetHeight / Number.parseFloat(getComputedStyle(key).fontSize));
+  assert.ok(lines < 2, "the preview breaks a short key");
   await isUsable();
   await page.getByLabel("Delete 1 key").uncheck();
   await put("/shop/c", "newer");
@@ -59,12 +62,12 @@ test("the console shows the changes around a moment, and brings one key back", a
   await page.getByRole("button", { name: "Show", exact: true }).click();
   await shows(
     "past-changes",
-    new RegExp(`^Chosen: ${later.replace("T", " ")}${last} · revision 71`),
+    new RegExp(`^Selected: ${later.replace("T", " ")}${last} · revision 71`),
   );
 
   await page.getByTestId("past-revision").fill("30");
   await page.keyboard.press("Enter");
-  await shows("past-changes", /^[^r]*revision 40 .*revision 31 put aChosen.*revision 11 put a$/);
+  await shows("past-changes", /^[^r]*revision 40 .*revision 31 put aSelected.*revision 11 put a$/);
   await click("earlier");
   await shows("past-changes", /^[^r]*revision 10 .*revision 2 put a$/);
   await click("later");

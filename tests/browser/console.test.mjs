@@ -92,7 +92,7 @@ test("in the console, a write fails in the minority, and the caption says why", 
   const alone = await leader(page);
   await select(page, alone);
   await click(page, "action-isolate");
-  await shows(page, "situation", `node${alone} is isolated: writes through it fail`);
+  await shows(page, "situation", `member-${alone} is isolated: writes through it fail`);
   const [outcome, sentence] = await tryWrite(page, alone);
   assert.equal(outcome, "failed");
   assert.match(sentence, /etcdserver: /);
@@ -153,7 +153,7 @@ test("a member's console says only what it knows, and recovers from its own cras
   await Promise.all([second.child.end(), third.child.end()]);
   await shows(page, "situation", /^Writes through ada may fail.* cannot tell .* answer ada\.$/);
   await shows(page, "member-2", "no response");
-  await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob and cy/);
+  await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob.* and cy/);
   await shows(page, "totals", "0 watchers on 1 of 3 members");
   // Both critical findings are visible without a click, and the members stay on the screen.
   await shows(page, "warning-leader", /^ada reaches no majority.*endpoint status/);

@@ -59,5 +59,5 @@ test("the vote always splits without randomness, and seldom with much of it", LO
   await ready(page);
   await lab(page).run(1_000);
   const replayed = leader(await lab(page).state());
-  assert.deepEqual([replayed.id, replayed.term], [Number(winner), Number(term)]);
+  assert.deepEqual([replayed.id, replayed.term], [Number(winner), term]);
 });

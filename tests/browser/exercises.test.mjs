@@ -43,7 +43,7 @@ test("a student watches a counterexample, repairs the code, and finds it again l
   await page.getByRole("option", { name: "ada: get /counter (line 2)" }).click();
   await marked("etcd.get");
   await page.getByRole("button", { name: "Later" }).click();
-  await page.getByRole("option", { name: 'Answer to ada: get /counter → "0"', selected: true }).waitFor();
+  await page.getByRole("option", { name: 'Response to ada: get /counter → "0"', selected: true }).waitFor();
   await page.getByRole("listbox").press("Home");
   const { events } = await judge(exercises.counter, exercises.counter.code);
   for (const { text } of events) {

@@ -59,6 +59,6 @@ test("a repair that loses orders is named, and the backup is not downloaded", as
   for (const verb of ["stop", "wipe"]) await type(page, `${verb} node1 node2 node3`);
   await type(page, "etcdutl snapshot restore nightly.db");
   await type(page, "start node1 node2 node3", 10_000);
-  await comes(id(page, "advice").getByText("had confirmed are gone"));
+  await comes(id(page, "advice").getByText("orders have been lost"));
   assert.equal(await state(page, "done").count(), 0);
 });

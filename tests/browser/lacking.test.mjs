@@ -12,7 +12,7 @@ const { CORACLE_URL } = process.env;
 
 /// Opens a page whose workers run `script` first, which removes a feature.
 async function visit(t, { page: onPage, workers }) {
-  const page = await blankTab(t, {}, /SyntaxError|failed to start/);
+  const page = await blankTab(t, {}, /SyntaxError|(could not|failed to) start/);
   if (onPage) await page.addInitScript(onPage);
   if (workers) {
     await page.route("**/worker.js", async (route) => {

@@ -321,7 +321,7 @@ impl Engine {
             // The event has no message if the script cannot be loaded, for example in browsers
             // without module workers.
             let message = event.dyn_ref::<ErrorEvent>().map(ErrorEvent::message);
-            let message = message.unwrap_or_else(|| "its script does not run".into());
+            let message = message.unwrap_or_else(|| "its script failed to run".into());
             engine.hear(&message.into());
         });
         worker.set_onmessage(Some(on_message.as_ref().unchecked_ref()));

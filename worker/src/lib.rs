@@ -35,8 +35,8 @@ pub const CONDUCTOR: &str = "conductor";
 pub const CONDUCTOR_IN_MEMORY: &str = "conductor-in-memory";
 /// The same for a page that opens with a lesson, which starts a cluster of its own.
 pub const CONDUCTOR_FOR_LESSON: &str = "conductor-for-lesson";
-/// The name of a worker that runs the page's jobs.
-pub const JOBS: &str = "jobs";
+/// The name of a worker that runs the page's jobs (`www/boot.js`).
+const JOBS: &str = "jobs";
 
 /// The start of every worker. `work` runs one of the page's jobs.
 pub fn main(work: fn(&str) -> String) {

@@ -108,7 +108,7 @@ pub(crate) fn message(event: &Event) -> String {
         (Some(event), _) => event.message(),
         // From the page, which received the error event.
         (None, Some(event)) => event.data().as_string().unwrap_or_default(),
-        (None, None) => "its script does not run".to_owned(),
+        (None, None) => "its script failed to run".to_owned(),
     }
 }
 

@@ -16,8 +16,9 @@ interface Window {
   };
   /** The files that www/first-picture.js has loaded, by their addresses. */
   fetched: Record<string, string>;
+  /** Starts a worker that runs jobs for the page. */
+  startJobWorker: () => Worker;
   /** Reads a lesson that is written in Markdown. */
-  startWorker: (name: string) => Worker;
   readLesson: (markdown: string) => Promise<unknown>;
   callScript: (name: string, argument: string) => Promise<unknown>;
   /** Tells the page around this one that a step of a lesson was done. */

@@ -11,8 +11,8 @@ use crate::words::classroom as words;
 /// The classes that make a step need less room: a folded introduction, and smaller gaps.
 pub(super) const SAVINGS: [&str; 2] = ["is-folded", "is-dense"];
 
-/// A saving can remove the scroll bar, which widens the pane by at most this many pixels.
-const SCROLL_BAR_MAX: f64 = 24.0;
+/// A saving can remove the scroll bar, which widens the pane by at most this many `rem`.
+const SCROLL_BAR_MAX: f64 = 1.5;
 
 /// A button at the end of the pane, while more text follows. Phones hide their scroll bars.
 #[component]
@@ -48,14 +48,16 @@ pub(super) fn MoreBelow() -> Html {
     }
 }
 
-/// The width of the lesson's text. The component is rendered again when it changes.
+/// The width of the lesson's text in `rem`, so that it also changes for a projector. The component
+/// is rendered again when it changes.
 #[hook]
 pub(super) fn use_pane_width() -> f64 {
     let width = use_state_eq(|| 0.0);
     use_effect_with((), {
         let setter = width.setter();
         move |()| {
-            let watch = dom::SizeWatch::new(PANE, move |width, _| setter.set(width));
+            let watch =
+                dom::SizeWatch::new(PANE, move |width, _| setter.set(width / layout::rem()));
             move || drop(watch)
         }
     });

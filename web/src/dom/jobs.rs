@@ -10,8 +10,8 @@ use super::Listener;
 #[wasm_bindgen]
 extern "C" {
     /// See `www/boot.js`.
-    #[wasm_bindgen(catch, js_name = startWorker)]
-    fn start_worker(name: &str) -> Result<Worker, JsValue>;
+    #[wasm_bindgen(catch, js_name = startJobWorker)]
+    fn start_worker() -> Result<Worker, JsValue>;
 }
 
 /// Dropping it cancels the remaining jobs.
@@ -27,7 +27,7 @@ impl Jobs {
         on_result: impl Fn(String) + 'static,
     ) -> Result<Jobs, String> {
         let reason = |error: JsValue| format!("{error:?}");
-        let worker = start_worker(coracle_worker::JOBS).map_err(reason)?;
+        let worker = start_worker().map_err(reason)?;
         let on_result = Rc::new(on_result);
         let listeners = ["message", "error"].map(|name| {
             let on_result = on_result.clone();

@@ -154,7 +154,7 @@ fn what_needs_a_shell_is_refused_as_a_whole() {
         ("ETCDCTL_API=2 etcdctl ls", "old API"),
         ("ptu b 2", "ptu"),
         ("put a 'b", "close the quote"),
-        ("txn <<END\n\nput a 1", "last line END"),
+        ("txn <<END\n\nput a 1", "closing line END"),
         ("txn\nmod(\"a\") > \"0\"", "after its comparisons"),
         (&"get a\n".repeat(COMMANDS_MAX), "at most"),
     ] {

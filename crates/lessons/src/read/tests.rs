@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::condition::Condition;
+use crate::lesson::plain;
 use crate::script::{Command, Instruction};
 
 const LESSON: &str = r#"---
@@ -187,7 +188,7 @@ fn takeaways_and_their_sketches_are_optional() {
     let lesson = with("takeaways: [Keys are *flat*., Ranges.]\nsketches: [keys]").unwrap();
     let texts: Vec<_> = lesson.takeaways.iter().map(|it| plain(it)).collect();
     assert_eq!(texts, ["Keys are flat.", "Ranges."]);
-    assert_eq!(lesson.sketches, [crate::sketch::Sketch::Keys]);
+    assert_eq!(lesson.sketches, [Sketch::Keys]);
     assert!(with("sketches: [cat]").unwrap_err()[0].text.contains("`timer`, `majority`"));
 }
 

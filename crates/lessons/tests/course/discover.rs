@@ -61,7 +61,6 @@ mod long {
             all.iter().filter(|it| it.split_votes() > 0).count()
         };
         let counts = [0, 20, 40, 75, SPREAD_MAX_MS].map(with_split_votes);
-        println!("{counts:?}");
         assert!(counts.is_sorted_by(|more, fewer| more > fewer), "{counts:?}");
         assert_eq!(counts[0], TRIALS);
         assert!(counts[2] >= SPLIT_VOTES_GOAL && counts[3] < SPLIT_VOTES_GOAL, "{counts:?}");
