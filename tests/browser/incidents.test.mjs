@@ -22,7 +22,7 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   const page = await openSite(t, "#lesson=outages&step=sixth&seed=7", { viewport: LAYOUTS.laptop });
   await prepared(page, "sixth");
   assert.equal(await id(page, "variant").innerText(), "Variant 7");
-  await comes(id(page, "application").getByText("gets errors"));
+  await comes(id(page, "application").getByText("getting errors"));
   const telling = [...["open-laboratory", "situation", "heal"].map(css.testId), css.NODE_BODY, ".log-table"].join();
   assert.equal(await page.locator(telling).count(), 0);
   await page.keyboard.press("h");
@@ -59,6 +59,6 @@ test("a repair that loses orders is named, and the backup is not downloaded", as
   for (const verb of ["stop", "wipe"]) await type(page, `${verb} node1 node2 node3`);
   await type(page, "etcdutl snapshot restore nightly.db");
   await type(page, "start node1 node2 node3", 10_000);
-  await comes(id(page, "advice").getByText("had confirmed are gone"));
+  await comes(id(page, "advice").getByText("orders have been lost"));
   assert.equal(await state(page, "done").count(), 0);
 });

@@ -16,6 +16,8 @@ interface Window {
   };
   /** The files that www/first-picture.js has loaded, by their addresses. */
   fetched: Record<string, string>;
+  /** Starts a worker that runs jobs for the page. */
+  startJobWorker: () => Worker;
   /** Reads a lesson that is written in Markdown. */
   readLesson: (markdown: string) => Promise<unknown>;
   callScript: (name: string, argument: string) => Promise<unknown>;
