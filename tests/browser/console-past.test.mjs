@@ -74,7 +74,7 @@ test("the console shows the changes around a moment, and brings one key back", a
   await page.getByText("revision 12").click();
   await shows("past-changes", /size: 11\s+size: 12/);
   await isUsable();
-  await page.getByRole("link", { name: "Bring back its state before" }).click();
+  await page.getByRole("link", { name: "Bring back its previous state" }).click();
   await click("apply");
   await shows("status", "Done");
   assert.deepEqual(await stored(), { a: "size: 11", ab: "other" });

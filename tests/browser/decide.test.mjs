@@ -23,11 +23,11 @@ function byThePaper() {
     const commits = index > number("commitIndex") && termAt(index) === number("currentTerm");
     return `Up to ${commits ? index : field("commitIndex")}`;
   }
-  if (number("term") < number("currentTerm")) return "Refuse";
-  if (field("entries")) return termAt(field("prevLogIndex")) === number("prevLogTerm") ? "Accept" : "Refuse";
+  if (number("term") < number("currentTerm")) return "Reject";
+  if (field("entries")) return termAt(field("prevLogIndex")) === number("prevLogTerm") ? "Accept" : "Reject";
   const isFree = number("term") > number("currentTerm") || ["none", sender].includes(field("votedFor"));
   const lead = number("lastLogTerm") - termAt(last) || number("lastLogIndex") - last;
-  return isFree && lead >= 0 ? "Grant" : "Refuse";
+  return isFree && lead >= 0 ? "Grant" : "Reject";
 }
 
 const asked = (page) => page.locator("h3#decide-focus:focus").waitFor();
@@ -54,7 +54,7 @@ test("what the page shows is enough to answer as the real node does", async (t) 
 test("a wrong answer is corrected, and the laboratory shows the same moment", async (t) => {
   const page = await openClass(await blankTab(t), "#node=vote&seed=1");
   await asked(page);
-  await button(page, (await page.evaluate(byThePaper)) === "Grant" ? "Refuse" : "Grant").click();
+  await button(page, (await page.evaluate(byThePaper)) === "Grant" ? "Reject" : "Grant").click();
   assert.match(await page.locator(".node-answer").innerText(), /You chose.*RequestVote, receiver's rule/s);
   assert.equal(await id(page, "score").innerText(), "0 of 1 right");
   const [, from, to, term] = /from node (\d).*You: node (\d).*currentTerm\s+(\d+)/s

@@ -170,9 +170,9 @@ async function problems(page, step, layout, names) {
     const box = (selector) => document.querySelector(selector).getBoundingClientRect();
     const [picture, terminal, text] = [css.STAGE, css.TERMINAL, css.LESSON_PANE].map(box);
     const share = (picture.width * (picture.height + terminal.height)) / (innerWidth * innerHeight);
-    // A phone gives half of its height to the text, or a third above a terminal.
+    // A phone gives half of its height to the text, or a third above a terminal or an answer.
     const isUpright = innerHeight > innerWidth;
-    const textHeight = innerHeight / (terminal.height ? 3 : 2);
+    const textHeight = innerHeight / (terminal.height || document.querySelector(css.FEEDBACK) ? 3 : 2);
     const scrolls = (it) =>
       it && (it.scrollHeight > it.clientHeight + 1 || it.scrollWidth > it.clientWidth + 1);
     return [

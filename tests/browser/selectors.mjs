@@ -64,6 +64,8 @@ export const RUN_BUTTON = ".run-button";
 export const STEP_CONTROLS = ".step-controls";
 export const STEP_NAVIGATION = ".lesson-end button";
 export const CONCLUSION_TITLE = ".lesson-after h3";
+/// What a lesson shows in response to an attempt.
+export const FEEDBACK = ".advice, .time-waits";
 export const STORY_TEXT = ".story-text";
 export const STORY_NOTE = ".story-note";
 export const STORY_NAVIGATION = ".story nav";
@@ -74,5 +76,5 @@ export const step = (name, state) => `[data-step="${name}"]${state ? `[data-stat
 /// The selectors that functions in the page need, as an argument for `page.evaluate`.
 export const inPage = {
   STAGE, TERMINAL, RING, NODE, NODE_BODY, IDEAS, DIAGRAM_DRAWING, LESSON_PANE, LESSON_TITLE, PREDICTION,
-  NODE_ROLE, KEY_ROW, COMMAND, MESSAGE_LABEL, LOG_ENTRY,
+  FEEDBACK, NODE_ROLE, KEY_ROW, COMMAND, MESSAGE_LABEL, LOG_ENTRY,
 };

@@ -156,7 +156,7 @@ fn the_demo_names_a_member_that_is_cut_off() {
     cluster.links = [1, 2].map(|a| Link { a, b: 3, is_cut: true, delay_ms: 0 }).into();
     report(&mut cluster, 3).unreachable = vec![1, 2];
     let end = "m3 is isolated: writes through it fail.";
-    assert!(caption(&cluster).starts_with("Writes work through nodes 1 and 2."));
+    assert!(caption(&cluster).starts_with("Writes work through m1 and m2."));
     assert!(caption(&cluster).ends_with(end), "{}", caption(&cluster));
     assert_eq!(only_warning(&cluster).title, "m3 has no connection to m1 and m2");
 }
@@ -226,7 +226,7 @@ fn a_member_that_was_removed_from_the_demo_does_not_count() {
     let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
     cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
     (cluster.members[1].process, cluster.members[1].report) = (Some(Process::Removed), None);
-    assert!(caption(&cluster).contains("reaches all 2 nodes"), "{}", caption(&cluster));
+    assert!(caption(&cluster).contains("reaches all 2 members"), "{}", caption(&cluster));
     assert_eq!(warnings(&observe(&cluster)), []);
 }
 
@@ -297,7 +297,7 @@ fn a_figure_says_what_is_absent_or_partial() {
     record(&mut cluster, 2, Some(82_000));
     assert_eq!(figure(figures::request_time, &cluster), "82 ms | only 2 of 3 members");
     record(&mut cluster, 3, Some(5_000));
-    assert_eq!(figure(figures::request_time, &cluster), "82 ms | at m2, the slowest");
+    assert_eq!(figure(figures::request_time, &cluster), "82 ms | on m2, the slowest");
     assert_eq!(figure(figures::backup, &cluster), "no value | No backup");
     silence(&mut cluster, 3);
     assert_eq!(figure(figures::requests, &cluster), "20 | only 2 of 3 members");
