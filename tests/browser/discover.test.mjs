@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { clarity } from "./clarity.mjs";
 import { LONG, assert, lab, leader, ready, violations } from "./harness.mjs";
 import { state } from "./learner.mjs";
+import * as css from "./selectors.mjs";
 import { openPage, openSite } from "./tabs.mjs";
 import { sees } from "./time.mjs";
 import { id } from "./visitor.mjs";
@@ -12,6 +13,12 @@ const QUICK = { reducedMotion: "reduce", viewport: { width: 1280, height: 720 } 
 
 const shows = (page, name, hasText) => id(page, name).filter({ hasText }).waitFor();
 const progress = (page) => page.evaluate(() => localStorage.getItem("coracle-lessons"));
+
+async function isClear(page, name) {
+  // `clarity` takes text that has scrolled behind the heading for an overlap.
+  await page.locator(css.LESSON_PANE).evaluate((pane) => pane.scrollTo({ top: 0, behavior: "instant" }));
+  assert.deepEqual([...(await clarity(page, name)), ...(await violations(page))], []);
+}
 
 test("two groups must overlap from three nodes on, of five and of four", LONG, async (t) => {
   const page = await openPage(t, "#lesson=elections&step=two-majorities", QUICK);
@@ -29,7 +36,7 @@ test("two groups must overlap from three nodes on, of five and of four", LONG, a
   await sees(state(page, "done"), "detached");
   await press("claim", "size-3", "claim");
   await sees(state(page, "done"));
-  assert.deepEqual([...(await clarity(page, "two-majorities")), ...(await violations(page))], []);
+  await isClear(page, "two-majorities");
   assert.equal(await progress(page), null);
 });
 
@@ -51,7 +58,7 @@ test("the vote always splits without randomness, and seldom with much of it", LO
 
   await id(page, "plot").press("Home");
   await shows(page, "election", "No split vote");
-  assert.deepEqual([...(await clarity(page, "discover")), ...(await violations(page))], []);
+  await isClear(page, "discover");
   const [, term, winner] = /Term (\d+)\s+Node (\d) times out first/.exec(await id(page, "election").innerText());
   const address = await id(page, "replay").evaluate((link) => link.href);
   await page.goto("about:blank");
