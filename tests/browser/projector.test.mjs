@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { clarity } from "./clarity.mjs";
 import { LONG, assert } from "./harness.mjs";
 import { hidden } from "./layouts.mjs";
-import { begin, course, solveAlone, state } from "./learner.mjs";
+import { begin, course, solve, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
 import { openSite } from "./tabs.mjs";
 import { comes } from "./time.mjs";
@@ -28,7 +28,7 @@ test("solved steps about logs keep their question, and their entries fit", LONG,
   const { name, steps } = (await course()).find(({ name }) => name === "writes");
   for (const step of steps) {
     await begin(page, name, step.id);
-    await solveAlone(page, step);
+    await solve(page, step);
     await comes(state(page, "done"));
     // The text has scrolled behind the heading, which `clarity` takes for an overlap.
     const overflows = (await clarity(page, `solved-${step.id}`)).filter((it) => it.endsWith("its log entry"));

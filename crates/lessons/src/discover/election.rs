@@ -190,7 +190,11 @@ impl Election {
         }
         let at_ms = (at - crash.time) as f64 / MILLISECOND as f64;
         match *event {
-            Event::Role { role: Role::Leader, .. } => self.winner = Some(Winner { node, at_ms }),
+            Event::Role { role: Role::Leader, term, .. } => {
+                self.winner = Some(Winner { node, at_ms });
+                // A voter can time out while the deciding votes are still in flight.
+                self.rounds.retain(|round| round.term <= term);
+            }
             Event::Voted { term, candidate, committed: false } => {
                 let Some(candidate) = crash.nodes.iter().find(|it| it.member == candidate) else {
                     return;
