@@ -161,14 +161,21 @@ async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() ->
     }
     let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
     ensure!(put().await?.text().contains("delete some, and compact"), "the store is not full");
-    // The store has no room for tombstones beside its history.
-    let one = json!({ "key": shape.key(0) }).to_string();
-    let refused = store.client().post("/v3/kv/deleterange", &one).await?.text();
+    // The store has no room for all tombstones beside its history.
+    let part = |first| json!({ "key": shape.key(first), "range_end": shape.key(first + PART) });
+    let mut parts = (0..KEYS).step_by(PART).peekable();
+    let refused = loop {
+        let range = part(*parts.peek().context("no deletion was refused")?).to_string();
+        let answer = store.client().post("/v3/kv/deleterange", &range).await?;
+        if !answer.status.is_success() {
+            break answer.text();
+        }
+        parts.next();
+    };
     let (_, advice) = refused.split_once("compact to revision ").context(refused.clone())?;
     call(&store, 1, "kv/compaction", json!({ "revision": advice.split(',').next() })).await?;
-    for first in (0..KEYS).step_by(PART) {
-        let range = json!({ "key": shape.key(first), "range_end": shape.key(first + PART) });
-        let deleted = call(&store, 1, "kv/deleterange", range).await?;
+    for first in parts {
+        let deleted = call(&store, 1, "kv/deleterange", part(first)).await?;
         assert_eq!(deleted["deleted"], PART.to_string());
         let compaction = json!({ "revision": deleted["header"]["revision"], "physical": true });
         call(&store, 1, "kv/compaction", compaction).await?;
