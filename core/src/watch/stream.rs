@@ -60,8 +60,8 @@ pub struct WatchStream {
     in_pieces: bool,
     /// Replies to requests, and cancellations.
     replies: VecDeque<WatchResponse>,
-    /// Cancellations of new watchers below the compact revision. As in etcd, they follow the replies
-    /// to the requests that have arrived together.
+    /// Cancellations of new watchers below the compact revision. As in etcd, they follow the
+    /// replies to the requests that have arrived together.
     rejections: VecDeque<WatchResponse>,
     /// Unanswered progress requests, each with the revision that it must reach.
     progress_requests: VecDeque<i64>,

@@ -111,9 +111,7 @@ impl Conductor {
             Action::SelfHealing(is_on) => self.self_healing = is_on,
             Action::FillDisk(node, full) => self.change_disk(node, |disk| disk.full = full),
             Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
-            Action::SlowBackend(node, millis) => {
-                self.change_disk(node, |disk| disk.backend_latency_ms = millis);
-            }
+            Action::SlowBackend(node, millis) => self.slow_backend(node, millis),
             Action::SlowWatchers(node, millis) => self.input(node, Input::SlowWatchers { millis }),
             Action::SlowDisk(node, millis) => {
                 self.change_disk(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
@@ -302,6 +300,10 @@ impl Conductor {
         change(&mut self.node(node).disk);
         let faults = self.node(node).disk;
         self.input(node, Input::Disk(faults));
+    }
+
+    fn slow_backend(&mut self, node: NodeNumber, millis: u16) {
+        self.change_disk(node, |disk| disk.backend_latency_ms = millis);
     }
 
     fn set_clock(&mut self, node: NodeNumber, permille: u32) {

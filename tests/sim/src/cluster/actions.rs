@@ -75,10 +75,7 @@ impl Cluster {
             Kind::Damage => vec![Action::Fault(node, damage(amount))],
             Kind::DamageLog => vec![Action::CorruptLog(node)],
             Kind::TearLog => vec![Action::TearLog(node)],
-            Kind::HungDisk => {
-                let hung = HungFiles { log: amount % 4 != 1, state: amount % 4 != 2 };
-                vec![Action::HangDisk(node, hung)]
-            }
+            Kind::HungDisk => vec![Action::HangDisk(node, hung_files(amount))],
             Kind::AddVoter => vec![Action::AddVoter(true)],
             Kind::CopyDisks | Kind::RollBack | Kind::Wipe | Kind::AlterValue | Kind::LateDamage => {
                 vec![loss(fault, node)]
@@ -117,6 +114,10 @@ fn partition(node: NodeNumber, others: &[NodeNumber], sides: u32) -> Vec<Action>
 fn disconnect(node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
     let both_ends = |other| [Action::Disconnect(node, other), Action::Disconnect(other, node)];
     others.iter().copied().flat_map(both_ends).collect()
+}
+
+fn hung_files(amount: u32) -> HungFiles {
+    HungFiles { log: amount % 4 != 1, state: amount % 4 != 2 }
 }
 
 fn damage(amount: u32) -> DiskFault {
