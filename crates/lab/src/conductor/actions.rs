@@ -113,9 +113,7 @@ impl Conductor {
             Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
             Action::SlowBackend(node, millis) => self.slow_backend(node, millis),
             Action::SlowWatchers(node, millis) => self.input(node, Input::SlowWatchers { millis }),
-            Action::SlowDisk(node, millis) => {
-                self.change_disk(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
-            }
+            Action::SlowDisk(node, millis) => self.slow_disk(node, millis),
             Action::SkewClock(node, rate) => self.set_clock(node, (rate * 1000.0).round() as u32),
             Action::Elect(node) => self.input(node, Input::Elect),
             Action::Transfer(to) => {
@@ -300,6 +298,10 @@ impl Conductor {
         change(&mut self.node(node).disk);
         let faults = self.node(node).disk;
         self.input(node, Input::Disk(faults));
+    }
+
+    fn slow_disk(&mut self, node: NodeNumber, millis: f64) {
+        self.change_disk(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
     }
 
     fn slow_backend(&mut self, node: NodeNumber, millis: u16) {
