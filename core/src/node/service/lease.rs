@@ -218,10 +218,11 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// Fails if a backlog delays the revocation of the expired lease `id`.
+    /// Fails if a backlog delays the revocation of the expired lease `id`. The wait is bounded,
+    /// because a forwarded renewal occupies a slot of the follower's connection.
     async fn await_revocation(&self, id: i64) -> Result<(), Error> {
-        let mut settled = pin!(self.state.lessor.settled(id));
-        loop {
+        let (begun, mut settled) = (self.clock.now(), pin!(self.state.lessor.settled(id)));
+        while self.clock.since(begun) < self.request_timeout() {
             let (applied, has_backlog) = (self.shared.applied.get(), self.backlog() > 0);
             if R::timeout(APPLY_LIMIT, settled.as_mut()).await.is_ok() {
                 return Ok(());
@@ -230,6 +231,7 @@ impl<R: AsyncRuntime> Node<R> {
                 return Err(Error::TimeoutWaitAppliedIndex);
             }
         }
+        Err(Error::Timeout)
     }
 
     /// The commit suffices, because the next leader applies the entry before it starts its clock.

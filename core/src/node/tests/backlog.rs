@@ -11,7 +11,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
-use crate::auth::Caller;
+use crate::auth::{Caller, Identity};
 use crate::error::Error;
 use crate::node::{KeepAliveStep, NodeConfig, NodeWatch};
 use crate::platform::step::{StepRuntime, Tag};
@@ -211,6 +211,22 @@ fn lease_09_an_unknown_lease_behind_a_backlog_does_not_end_the_stream_of_others(
         }
         assert_eq!(answers, [(60, true), (60, true), (0, false)]);
     }
+}
+
+#[test]
+fn lease_05_a_forwarded_renewal_of_an_expired_lease_does_not_wait_for_a_whole_backlog() {
+    let cluster = Cluster::with(1, slow_deletions);
+    let node = cluster.nodes[&1].clone();
+    grant(&cluster, TTL);
+    cluster.slow_down(1, "backend", seconds(1) / 20);
+    for _ in 0..1_000 {
+        let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
+        let node = node.clone();
+        drop(cluster.spawn_on(CLIENT, async move { node.delete_range(BY, delete).await }));
+    }
+    cluster.run(seconds(TTL as u64 + 1));
+    let renewal = node.handle_lease_keep_alive(&Identity::Internal, LEASE).on(&cluster);
+    assert_eq!(renewal, Err(Error::Timeout));
 }
 
 #[test]
