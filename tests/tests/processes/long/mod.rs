@@ -6,3 +6,4 @@ mod largest_requests;
 mod lasting_faults;
 mod network;
 mod rust_clients;
+mod slow_watcher;
