@@ -37,7 +37,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 pub(crate) struct Stream {
     /// Whether it only waits for the client or for a write.
     pub(crate) is_idle: bool,
-    pub(crate) watch: Option<NodeWatch<StepRuntime>>,
+    pub(crate) watch: Option<NodeWatch>,
 }
 
 pub(crate) type SharedStream = Arc<Mutex<Stream>>;
@@ -150,7 +150,7 @@ async fn watch(
         watch.resume(decode::<SavedWatch>(saved.clone().into())?);
     }
     stream.lock().watch = Some(watch);
-    let with = |work: &mut dyn FnMut(&mut NodeWatch<StepRuntime>)| {
+    let with = |work: &mut dyn FnMut(&mut NodeWatch)| {
         stream.lock().watch.iter_mut().for_each(work);
     };
     let (mut half_closed, mut is_silent) = (false, false);

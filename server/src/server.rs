@@ -605,7 +605,7 @@ fn run_node(
                 former_peers::expect_none(&listeners, own, wait).await?;
             }
             let member = tokio::select! {
-                member = Node::start(config.node, Arc::new(native)) => member?,
+                member = Node::start::<TurnRuntime>(config.node, Arc::new(native)) => member?,
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
             node = Some(member.clone());

@@ -23,12 +23,11 @@ use crate::limits::{
 };
 use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader};
 use crate::platform::yield_now;
-use crate::raft::types::AsyncRuntime;
 
 /// Values that every member must read count this many times.
 const EVERYWHERE: usize = 4;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Reserves the memory for what `request` reads; `None` if that is certainly little.
     pub(super) async fn admit(
         &self,
@@ -78,7 +77,7 @@ impl<R: AsyncRuntime> Node<R> {
                 if self.clock.since(begun) > RESPONSE_BUDGET_WAIT {
                     return Err(budget_exhausted());
                 }
-                R::sleep(BUDGET_RETRY).await;
+                self.runtime.sleep(BUDGET_RETRY).await;
             }
             // The keys may have grown during the wait.
             taken = bytes;

@@ -14,7 +14,6 @@ use crate::auth::{Caller, Identity};
 use crate::error::{Code, Error};
 use crate::platform::on_worker;
 use crate::raft::storage::snapshot::view_position;
-use crate::raft::types::AsyncRuntime;
 use crate::snapshot::Export;
 
 /// The bytes of one read from the log, which is locked while it finds the entries.
@@ -22,7 +21,7 @@ const READ_BYTES: usize = 256 << 10;
 /// How often the end of a backup is proposed. It fails if the writer's next mark comes first.
 const END_ATTEMPTS: usize = 8;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// The last applied command that a backup contains.
     pub fn position(&self) -> Option<Position> {
         self.state.timeline.position()

@@ -15,8 +15,8 @@ use crate::cluster::{
     own_member,
 };
 use crate::error::Fatal;
+use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, parse_peer_url};
-use crate::raft::types::AsyncRuntime;
 
 /// `--name` of a member that is started without the flag.
 pub const DEFAULT_NAME: &str = "default";
@@ -61,7 +61,8 @@ impl Bootstrap {
 
 /// Finds this member's identity and seeds the member table. As in etcd, flags about the initial
 /// cluster count only for a new data directory.
-pub(super) async fn bootstrap<R: AsyncRuntime>(
+pub(super) async fn bootstrap(
+    runtime: Runtime,
     config: &NodeConfig,
     platform: &dyn Platform,
     clock: &Clock,
@@ -92,7 +93,7 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
             }
         }
         (None, InitialClusterState::Existing) => {
-            (join::<R>(config, platform, clock, members).await?, BTreeSet::new())
+            (join(runtime, config, platform, clock, members).await?, BTreeSet::new())
         }
     };
     let has_run = members.get(identity.member_id).is_some_and(|own| !own.client_ur_ls.is_empty());

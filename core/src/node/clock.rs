@@ -16,7 +16,6 @@ use super::Node;
 use crate::api::coraclepb::Command;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
 /// The difference to the median up to which a member uses its own clock, in milliseconds.
@@ -92,7 +91,7 @@ impl Jumps {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     pub(super) fn note_clock(&self, peer: u64, unix_millis: u64) {
         self.peer_clocks.readings.lock().insert(peer, (self.clock.now(), unix_millis));
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Node;
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
 /// A peer is silent after this many probes without any answer in between. One probe also fails
@@ -58,7 +57,7 @@ impl Contacts {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// `None` until the first probe of `peer` has ended.
     pub fn contact(&self, peer: u64) -> Option<Contact> {
         self.contacts.0.lock().get(&peer).map(|heard| Contact {

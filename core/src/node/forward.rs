@@ -16,7 +16,6 @@ use crate::api::coraclepb::{Propose, Status};
 use crate::error::Error;
 use crate::notify::Notify;
 use crate::platform::TransportError;
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
 /// Commands share a message up to this size, in bytes. Larger messages would save little work.
@@ -58,7 +57,7 @@ impl Unanswered {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Forwards the command to the leader and waits until it is applied on *this* member, so that
     /// the client can read its own write here. The outcome is this member's own.
     pub(super) async fn forward(&self, leader: u64, id: u64, command: Bytes) -> Attempt {
@@ -87,7 +86,7 @@ impl<R: AsyncRuntime> Node<R> {
         while last.is_some_and(|at| self.clock.since(at) < limit * 2)
             && self.clock.since(begun) + quiet <= limit
         {
-            R::sleep(quiet).await;
+            self.runtime.sleep(quiet).await;
             last = received_at().filter(|at| Some(*at) != last);
         }
     }
@@ -117,7 +116,7 @@ impl<R: AsyncRuntime> Node<R> {
                 };
                 // `Node::spawn` takes time for each task that is running, and these are many.
                 let node = self.clone();
-                drop(R::spawn(async move { node.forward_batch(leader, batch, slot).await }));
+                self.runtime.spawn(async move { node.forward_batch(leader, batch, slot).await });
             }
         }
     }
@@ -131,7 +130,7 @@ impl<R: AsyncRuntime> Node<R> {
         let silent = pin!(async {
             self.wait_for_successor(term).await;
             // After a transfer, the former leader's refusal may still be on its way.
-            R::sleep(self.config.election_timeout).await;
+            self.runtime.sleep(self.config.election_timeout).await;
             Err(TransportError::Timeout(self.config.election_timeout))
         });
         let answer = select(call, silent).await.factor_first().0;
@@ -186,12 +185,12 @@ fn leaders_error(answer: &Result<Response, TransportError>, place: usize) -> Opt
 }
 
 /// Unregisters a forwarded proposal when its caller gives up waiting.
-struct ForgetOnDrop<'a, R: AsyncRuntime> {
-    node: &'a Node<R>,
+struct ForgetOnDrop<'a> {
+    node: &'a Node,
     id: u64,
 }
 
-impl<R: AsyncRuntime> Drop for ForgetOnDrop<'_, R> {
+impl Drop for ForgetOnDrop<'_> {
     fn drop(&mut self) {
         self.node.shared.forwarded.forget(self.id);
     }

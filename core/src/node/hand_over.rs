@@ -3,24 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-
 use super::leadership::Leadership;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
 use crate::platform::Clock;
-use crate::raft::Consensus;
-use crate::raft::types::AsyncRuntime;
+use crate::platform::Runtime;
+use crate::raft::RaftGroup;
 
-pub(super) struct HandOver<R: AsyncRuntime> {
+pub(super) struct HandOver {
     pub own_id: u64,
-    pub consensus: Arc<Consensus<R>>,
+    pub consensus: Arc<dyn RaftGroup>,
     pub leadership: Arc<Leadership>,
     pub clock: Clock,
     pub election_timeout: Duration,
+    pub runtime: Runtime,
 }
 
-impl<R: AsyncRuntime> HandOver<R> {
+impl HandOver {
     /// If this member leads, transfers the leadership to any other voter that can take it.
     pub(super) async fn to_any_voter(&self) {
         let status = self.consensus.status();
@@ -37,7 +36,7 @@ impl<R: AsyncRuntime> HandOver<R> {
     pub(super) async fn to_one_of(&self, successors: &[u64], limit: Duration) -> Result<(), Error> {
         let begun = self.clock.now();
         let moved = async {
-            self.consensus.transfer_leadership(successors.to_vec()).boxed().await;
+            self.consensus.transfer_leadership(successors.to_vec()).await;
             loop {
                 let changed = self.leadership.changed();
                 match self.leadership.role().leader {
@@ -47,7 +46,7 @@ impl<R: AsyncRuntime> HandOver<R> {
             }
         };
         let local_member_id = format!("{:x}", self.own_id);
-        let leader = R::timeout(limit, moved).await.ok();
+        let leader = self.runtime.timeout(limit, moved).await.ok();
         let Some(leader) = leader.filter(|leader| successors.contains(leader)) else {
             let asked: Vec<String> = successors.iter().map(|id| format!("{id:x}")).collect();
             let error = format!("{} did not answer, catch up and win in time", asked.join(", "));

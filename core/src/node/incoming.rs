@@ -17,7 +17,6 @@ use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::meters::PeerMeters;
 use crate::platform::on_worker;
 use crate::raft::PeerError;
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
 /// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
@@ -87,7 +86,7 @@ struct Work<'a> {
     begun: Duration,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Takes one chunk. After the last one the received state replaces this member's own.
     pub(super) async fn receive_snapshot(
         &self,

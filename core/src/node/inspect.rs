@@ -15,10 +15,9 @@ use crate::error::Error;
 use crate::key_range::{Interval, KeyRange};
 use crate::mvcc::{LatestEvents, PastScan, Revision, Sought, Summary, Usage, UsageScan};
 use crate::platform::{TransportError, yield_now};
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Change;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// The caller's rights on keys; `None` if it may do everything.
     pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
         let rights = self.state.auth.current_rights(&self.identify_for_status(by).await?)?;

@@ -16,9 +16,9 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::Member;
 use crate::cluster::{MemberIdentity, Members, Version};
+use crate::platform::Runtime;
 use crate::platform::{Clock, PeerTarget, Platform};
 use crate::protocol;
-use crate::raft::types::AsyncRuntime;
 
 /// How long a joining member waits for the first answer, and for the answers of a majority.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -29,7 +29,8 @@ const JOIN_PAUSE: Duration = Duration::from_millis(100);
 const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Returns this member's identity and seeds the member table.
-pub(super) async fn join<R: AsyncRuntime>(
+pub(super) async fn join(
+    runtime: Runtime,
     config: &NodeConfig,
     platform: &dyn Platform,
     clock: &Clock,
@@ -39,7 +40,7 @@ pub(super) async fn join<R: AsyncRuntime>(
     let mut answers = Answers::default();
     let config = &mut config.clone();
     loop {
-        answers.collect::<R>(config, platform).await;
+        answers.collect(runtime, config, platform).await;
         let waited = clock.since(begin);
         if answers.find_own(config).is_err()
             && let Some(urls) = answers.other_names(config, platform).await
@@ -65,7 +66,7 @@ pub(super) async fn join<R: AsyncRuntime>(
             Err(refused) if waited > JOIN_PATIENCE => return Err(refused),
             Err(_) => {}
         }
-        R::sleep(JOIN_PAUSE).await;
+        runtime.sleep(JOIN_PAUSE).await;
     }
 }
 
@@ -99,7 +100,7 @@ struct Answers {
 
 impl Answers {
     /// Asks the members of `--initial-cluster`, and those that earlier answers have named.
-    async fn collect<R: AsyncRuntime>(&mut self, config: &NodeConfig, platform: &dyn Platform) {
+    async fn collect(&mut self, runtime: Runtime, config: &NodeConfig, platform: &dyn Platform) {
         let given = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
         let named = self.tables.values().flat_map(|table| &table.members);
         let named = named.flat_map(|member| &member.peer_ur_ls);
@@ -111,7 +112,7 @@ impl Answers {
             .collect();
         self.failures.clear();
         let mut patience = JOIN_TIMEOUT + STRAGGLER_PATIENCE;
-        while let Ok(Some((answer, url))) = R::timeout(patience, asked.next()).await {
+        while let Ok(Some((answer, url))) = runtime.timeout(patience, asked.next()).await {
             match answer {
                 Ok(table) if table.refuses_clients => {
                     self.tables.remove(&url);

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use super::{Node, NodeConfig};
 use crate::backend::{Backend, Bucket, own};
 use crate::error::Fatal;
-use crate::raft::types::AsyncRuntime;
 
 /// Makes the promise durable before it is given. Returns how long the member must wait after this
 /// start; `None` if it never had the flag.
@@ -35,13 +34,13 @@ fn put(backend: &Backend, promise: Duration) {
     backend.put(Bucket::Meta, Bytes::from_static(own::LEASE_PROMISE), record);
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Replaces a longer promise when it has ended, so that the next start waits less.
     pub(super) fn shorten_promise(self: &Arc<Self>, former: Option<Duration>) {
         let current = self.config.election_timeout;
         let Some(former) = former.filter(|former| *former > current) else { return };
         self.spawn(|node| async move {
-            R::sleep(former).await;
+            node.runtime.sleep(former).await;
             // The worker also installs snapshots, which replace the backend's content.
             let backend = node.state.backend.clone();
             node.shared.worker.submit(Box::new(move || put(&backend, current)));

@@ -20,7 +20,6 @@ use crate::limits::RANGE_STEP_BYTES;
 use crate::mvcc::encoded::{
     EncodedKvs, EncodedPart, KVS_FIELD, begin_field, begin_key_value, field_length,
 };
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
 /// The numbers of `responses` in `TxnResponse`, and of `prev_kvs` in `DeleteRangeResponse`.
@@ -32,16 +31,16 @@ const DELETE_FIELD: u32 = 3;
 const TXN_FIELD: u32 = 4;
 
 /// The answer to a request.
-pub enum Response<T, R: AsyncRuntime> {
+pub enum Response<T> {
     Whole(T),
-    Long(Box<LongResponse<R>>),
+    Long(Box<LongResponse>),
 }
 
 /// A range that is read: a response, and key-values that follow those in it.
 pub(super) type Ranged = (RangeResponse, Option<(EncodedKvs, BackendView)>);
 
-pub struct LongResponse<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub struct LongResponse {
+    node: Arc<Node>,
     /// `None` if the response was ended to free its memory.
     unsent: Arc<Mutex<Option<Encoder>>>,
     length: usize,
@@ -211,8 +210,8 @@ impl Encoder {
     }
 }
 
-impl<R: AsyncRuntime> LongResponse<R> {
-    pub(super) fn new(node: Arc<Node<R>>, encoder: Encoder, reservation: Reservation) -> Self {
+impl LongResponse {
+    pub(super) fn new(node: Arc<Node>, encoder: Encoder, reservation: Reservation) -> Self {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();

@@ -8,9 +8,8 @@ use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::Event;
 use crate::error::{Code, Error};
 use crate::lease::LeaseView;
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Reads keys of this member's store. Also returns the revision of the last compaction, or 0 if
     /// there was none.
     pub fn look_at_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {

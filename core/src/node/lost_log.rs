@@ -10,9 +10,8 @@ use super::Node;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::raft::PeerError;
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Has Raft answer a leader's message, and stops this member if the message proves that its log
     /// lacks entries.
     ///

@@ -34,7 +34,6 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
-use crate::raft::types::AsyncRuntime;
 use crate::raft::{Awaited, Evidence, ProposeError, RaftStatus};
 use crate::sync::Mutex;
 
@@ -93,7 +92,7 @@ impl MemberChanges {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Proposes a command on the leader. `change` is what it does to the members; such a command is
     /// always awaited until it is applied.
     pub(super) async fn submit(

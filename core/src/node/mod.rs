@@ -86,15 +86,14 @@ use crate::cluster::MemberIdentity;
 use crate::error::Error;
 use crate::lease::GrantThrottle;
 use crate::meters::{Histogram, Meters};
+use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, Transport};
 use crate::raft::storage::log::LogMetrics;
-use crate::raft::types::AsyncRuntime;
-use crate::raft::{Consensus, LogStore, StateMachineShared};
+use crate::raft::{LogStore, RaftGroup, StateMachineShared};
 use crate::trace::Trace;
 
-/// A running member. `R` provides its tasks, timers and channels: tokio in the server, and the step
-/// executor in all other hosts.
-pub struct Node<R: AsyncRuntime> {
+/// A running member.
+pub struct Node {
     platform: Arc<dyn Platform>,
     clock: Clock,
     /// Compares the members' data with each request.
@@ -104,11 +103,11 @@ pub struct Node<R: AsyncRuntime> {
     state: Arc<Applier>,
 
     // Raft.
-    consensus: Arc<Consensus<R>>,
-    log: LogStore<R>,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
     shared: Arc<StateMachineShared>,
     leadership: Arc<Leadership>,
-    hand_over: Arc<HandOver<R>>,
+    hand_over: Arc<HandOver>,
     peer_clocks: clock::PeerClocks,
     contacts: contacts::Contacts,
     lost_cluster: LostCluster,
@@ -136,6 +135,7 @@ pub struct Node<R: AsyncRuntime> {
     meters: Arc<Meters>,
     /// When the node was started, by `clock`.
     started: Duration,
+    runtime: Runtime,
 }
 
 /// What remains of the former cluster after `--force-new-cluster`.
@@ -159,7 +159,7 @@ struct Counters {
     proposals_failed: AtomicU64,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// A reply's header, with the term of this moment.
     fn header(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
@@ -291,7 +291,7 @@ impl<R: AsyncRuntime> Node<R> {
     pub async fn leader_lost(&self) {
         let mut loss = LeaderLoss::default();
         while !loss.look(self.has_leader()) {
-            R::sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
+            self.runtime.sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
         }
     }
 

@@ -18,10 +18,9 @@ use crate::cluster::Version;
 use crate::error::{Code, Error};
 use crate::platform::{Mismatch, TransportError};
 use crate::raft::PeerError;
-use crate::raft::types::AsyncRuntime;
 use crate::raft::well_formed::check_request;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Answers a request of member `from` (0 for a process that has not joined yet).
     pub async fn handle_peer(&self, from: u64, request: pb::PeerRequest) -> pb::PeerResponse {
         let pb::PeerRequest { request, asker, past } = request;
@@ -107,13 +106,13 @@ impl<R: AsyncRuntime> Node<R> {
             // A member that stops because it has lost entries must not elect a leader without them.
             Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
             Request::Vote(message) => {
-                Box::pin(self.consensus.vote(message)).await.map_or_else(raft, Response::Vote)
+                self.consensus.vote(message).await.map_or_else(raft, Response::Vote)
             }
-            Request::PreVote(message) => Box::pin(self.consensus.pre_vote(message))
-                .await
-                .map_or_else(raft, Response::PreVote),
+            Request::PreVote(message) => {
+                self.consensus.pre_vote(message).await.map_or_else(raft, Response::PreVote)
+            }
             Request::TransferLeader(message) => {
-                let taken = Box::pin(self.consensus.take_over(message)).await;
+                let taken = self.consensus.take_over(message).await;
                 taken.map_or_else(raft, |()| Response::TransferLeader(pb::Empty {}))
             }
             Request::Snapshot(chunk) => {
@@ -148,7 +147,7 @@ impl<R: AsyncRuntime> Node<R> {
             }
             Request::Ping(_) => Response::Ping(pb::Empty {}),
             Request::MeasureLinks(message) => {
-                let times = Box::pin(self.consensus.measure_links(from, message)).await;
+                let times = self.consensus.measure_links(from, message).await;
                 times.map_or_else(raft, Response::MeasureLinks)
             }
             Request::FetchValues(message) => reply(

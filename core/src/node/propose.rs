@@ -5,7 +5,6 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::raft::types::AsyncRuntime;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
@@ -47,7 +46,7 @@ pub(super) trait Proposer: Sync {
     fn has_leader(&self) -> bool;
 }
 
-impl<R: AsyncRuntime> Proposer for Node<R> {
+impl Proposer for Node {
     fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
         Box::pin(self.propose(&Identity::Internal, request))
     }
@@ -74,7 +73,7 @@ impl<R: AsyncRuntime> Proposer for Node<R> {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Replicates and applies `request` for `who`; returns the result of applying it on this
     /// member.
     ///
@@ -196,7 +195,7 @@ impl<R: AsyncRuntime> Node<R> {
         proposed: impl Future<Output = Outcome> + Send,
     ) -> Outcome {
         let _pending = Pending::count(&self.counters.proposals_pending);
-        let outcome = R::timeout(self.request_timeout(), proposed).await;
+        let outcome = self.runtime.timeout(self.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
             self.counters.proposals_failed.fetch_add(1, Ordering::Relaxed);
             Err(Error::Timeout)
@@ -241,7 +240,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// member has stopped.
     pub(super) async fn pause_for_leader(&self) -> Result<(), Error> {
         // Whether it timed out does not matter: the caller tries again.
-        let _ = R::timeout(RETRY_PAUSE, self.leadership.changed()).await;
+        let _ = self.runtime.timeout(RETRY_PAUSE, self.leadership.changed()).await;
         match self.stop.reason() {
             Some(_) => Err(Error::Stopped),
             None => Ok(()),

@@ -19,7 +19,6 @@ use crate::humanize::humanize_duration;
 use crate::limits::MAX_PIPELINED;
 use crate::notify::Notify;
 use crate::raft::ask::ask_until_answered;
-use crate::raft::types::AsyncRuntime;
 use crate::raft::{Evidence, ProposeError, spacing};
 use crate::sync::Mutex;
 use crate::trace::{Event, Note};
@@ -93,7 +92,7 @@ impl Drop for CloseOnDrop<'_> {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Waits until everything that was committed before this call is applied here.
     pub(super) async fn linearize(&self) -> Result<(), Error> {
         let applied = self.shared.applied.get();
@@ -102,7 +101,7 @@ impl<R: AsyncRuntime> Node<R> {
             false => self.confirmed(true).await?,
         };
         // The confirmation may have shown a difference.
-        self.comparison.admit::<R>().await?;
+        self.comparison.admit().await?;
         self.trace.emit(|| Event::Note(Note::Confirmed { index }));
         Ok(())
     }
@@ -115,7 +114,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn confirmed(&self, applied: bool) -> Confirmed {
         let confirmed = self.read_index.push(applied);
-        match R::timeout(self.request_timeout(), confirmed).await {
+        match self.runtime.timeout(self.request_timeout(), confirmed).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(Error::Stopped),
             Err(_) => Err(Error::Timeout),
@@ -141,7 +140,7 @@ impl<R: AsyncRuntime> Node<R> {
             // Further reads join the batch during this pause, which ends with the last answer.
             let pause = spacing(under_way.len()).saturating_sub(self.clock.since(last_begun));
             if !pause.is_zero() {
-                let _ = R::timeout(pause, under_way.by_ref().count()).await;
+                let _ = self.runtime.timeout(pause, under_way.by_ref().count()).await;
             }
             let batch = self.read_index.take();
             if !batch.is_empty() {
@@ -153,7 +152,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn confirm_batch(self: &Arc<Self>, batch: Vec<Waiter>) {
         let start = self.clock.now();
-        let confirm = R::timeout(self.request_timeout(), self.confirm_read_index());
+        let confirm = self.runtime.timeout(self.request_timeout(), self.confirm_read_index());
         let result = confirm.await.unwrap_or(Err(Error::Timeout));
         if self.clock.since(start) > SLOW_READ_INDEX {
             self.meters.read_indexes_slow.add(1);
@@ -193,14 +192,14 @@ impl<R: AsyncRuntime> Node<R> {
         self.spawn(|node| async move {
             // Without a limit, these tasks would pile up on a member that applies nothing.
             let applied = node.shared.applied.wait(index);
-            let applied = R::timeout(node.request_timeout(), applied).await;
+            let applied = node.runtime.timeout(node.request_timeout(), applied).await;
             tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
         });
     }
 
     async fn confirm_read_index(&self) -> Confirmed {
         loop {
-            self.comparison.admit::<R>().await?;
+            self.comparison.admit().await?;
             let role = self.leadership.role();
             let index = match role.leader {
                 _ if role.is_leader => self
@@ -238,8 +237,12 @@ impl<R: AsyncRuntime> Node<R> {
             let question = PeerMessage::ReadIndex(ReadIndex { term });
             Box::pin(self.call_peer(leader, question, self.request_timeout()))
         };
-        let answer =
-            Box::pin(ask_until_answered::<R, _>(SLOW_READ_INDEX, self.request_timeout(), ask));
+        let answer = Box::pin(ask_until_answered(
+            self.runtime,
+            SLOW_READ_INDEX,
+            self.request_timeout(),
+            ask,
+        ));
         match select(answer, Box::pin(self.leadership.changed())).await {
             Either::Left((Ok(PeerAnswer::ReadIndex(answer)), _)) => Some(answer.index),
             _ => None,

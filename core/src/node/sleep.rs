@@ -13,9 +13,8 @@ use crate::key_range::KeyRange;
 use crate::lease::Lessor;
 use crate::mvcc::Weight;
 use crate::platform::on_worker;
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     pub fn lessor(&self) -> &Lessor {
         &self.state.lessor
     }

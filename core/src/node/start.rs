@@ -26,6 +26,7 @@ use crate::error::Fatal;
 use crate::lease::GrantThrottle;
 use crate::limits::CATCHUP_LOG_BYTES;
 use crate::mvcc::{Loaded, Store};
+use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
@@ -35,37 +36,40 @@ use crate::raft::{
     Consensus, ConsensusHost, ConsensusOptions, LogStore, SlowApplies, StateMachine,
     StateMachineShared, force_single_voter,
 };
+use crate::raft::{RaftGroup, runtime};
 use crate::trace::Event;
 use crate::watch::WatchOptions;
 
 /// A member's files, once they are known to belong together.
-struct Opened<R: AsyncRuntime> {
+struct Opened {
     start: Bootstrap,
     state: Arc<Applier>,
-    log: LogStore<R>,
+    log: LogStore,
     shared: Arc<StateMachineShared>,
     healing: Arc<Healing>,
     stop: Arc<StopSignal>,
     former_promise: Option<Duration>,
+    runtime: Runtime,
 }
 
-impl<R: AsyncRuntime> Node<R> {
-    /// Opens the member's data, or makes it, and starts its Raft group and tasks.
-    pub async fn start(
+impl Node {
+    /// Opens the member's data, or makes it, and starts its Raft group and tasks. `R` is tokio in
+    /// the server, and the step executor in all other hosts.
+    pub async fn start<R: AsyncRuntime>(
         config: NodeConfig,
         platform: Arc<dyn Platform>,
-    ) -> Result<Arc<Node<R>>, StartError> {
+    ) -> Result<Arc<Node>, StartError> {
         let disk = platform.disk();
         let is_empty = disk.list().is_ok_and(|names| names.is_empty());
-        let opened = open(&config, &platform).await;
+        let opened = open::<R>(&config, &platform).await;
         if opened.is_err() && is_empty && !crate::wal::is_on(&*disk)? {
             Backend::remove_first(&*disk)?;
         }
-        let opened: Opened<R> = opened?;
-        let Opened { start, state, log, shared, healing, stop, former_promise } = &opened;
+        let opened: Opened = opened?;
+        let Opened { start, state, log, shared, healing, stop, former_promise, .. } = &opened;
         let members = &state.members;
         let forced =
-            config.force_new_cluster && force_new_cluster(log, start, &state.backend).await?;
+            config.force_new_cluster && force_new_cluster::<R>(log, start, &state.backend).await?;
         let comparison = Arc::new(opened.comparison(&config, &platform, forced));
         let seeds = if forced { seed_alone(&config, start.identity, members) } else { Vec::new() };
         let below = platform.transport();
@@ -89,7 +93,7 @@ impl<R: AsyncRuntime> Node<R> {
         let machine =
             StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
         let options = consensus_options(&config, *former_promise);
-        let consensus = Consensus::start(host, options, log.clone(), machine).await?;
+        let consensus = Consensus::<R>::start(host, options, log.clone(), machine).await?;
         if !start.form.is_empty() {
             consensus.initialize(start.form.clone()).await?;
         }
@@ -118,8 +122,8 @@ impl<R: AsyncRuntime> Node<R> {
 }
 
 /// What a start makes after it has opened the files.
-struct Parts<R: AsyncRuntime> {
-    consensus: Arc<Consensus<R>>,
+struct Parts {
+    consensus: Arc<dyn RaftGroup>,
     comparison: Arc<Comparison>,
     transport: Arc<dyn Transport>,
     lost_cluster: LostCluster,
@@ -128,13 +132,14 @@ struct Parts<R: AsyncRuntime> {
 async fn open<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
-) -> Result<Opened<R>, StartError> {
+) -> Result<Opened, StartError> {
     let disk = platform.disk();
-    let clock = Clock::of(platform);
+    let (clock, runtime) = (Clock::of(platform), runtime::<R>());
     let stop = Arc::new(StopSignal::default());
     let backend = open_backend(config, platform)?;
     let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
-    let start = bootstrap::bootstrap::<R>(config, &**platform, &clock, &backend, &members).await?;
+    let start =
+        bootstrap::bootstrap(runtime, config, &**platform, &clock, &backend, &members).await?;
     let file = || MemberFile::of(start.identity, &backend, &members);
     // A member that still has its log can apply it again.
     if start.directory == Directory::Wiped && !crate::wal::is_on(&*disk)? {
@@ -153,7 +158,7 @@ async fn open<R: AsyncRuntime>(
     }
     let state = Arc::new(open_applier(config, &**platform, &backend, &members)?);
     let shared = Arc::new(shared(config, platform, &healing));
-    let log = open_log(config, platform, &shared, &start, &state).await?;
+    let log = open_log::<R>(config, platform, &shared, &start, &state).await?;
 
     let former_promise = start.store(config, &backend)?;
     if is_to_be_replaced {
@@ -166,10 +171,10 @@ async fn open<R: AsyncRuntime>(
     }
     backend.remove_older()?;
     log.enter_first_term(&backend).await?;
-    Ok(Opened { start, state, log, shared, healing, stop, former_promise })
+    Ok(Opened { start, state, log, shared, healing, stop, former_promise, runtime })
 }
 
-impl<R: AsyncRuntime> Opened<R> {
+impl Opened {
     fn comparison(
         &self,
         config: &NodeConfig,
@@ -181,6 +186,7 @@ impl<R: AsyncRuntime> Opened<R> {
         let lost: BTreeSet<u64> = listed.filter(|id| *id != own.member_id).collect();
         let is_new = self.start.directory == Directory::Empty && self.log.is_new();
         Comparison::new(ComparisonHost {
+            runtime: self.runtime,
             own,
             members: self.state.members.clone(),
             lineage: self.state.lineage.clone(),
@@ -195,12 +201,13 @@ impl<R: AsyncRuntime> Opened<R> {
         self,
         config: Arc<NodeConfig>,
         platform: Arc<dyn Platform>,
-        Parts { consensus, comparison, transport, lost_cluster }: Parts<R>,
-    ) -> Node<R> {
+        Parts { consensus, comparison, transport, lost_cluster }: Parts,
+    ) -> Node {
         let leadership = Arc::new(Leadership::default());
         let space = self.space_keeper(&config, &platform, &leadership, &transport);
-        let Opened { start, state, log, shared, healing, stop, .. } = self;
+        let Opened { start, state, log, shared, healing, stop, runtime, .. } = self;
         let hand_over = HandOver {
+            runtime,
             own_id: start.identity.member_id,
             consensus: consensus.clone(),
             leadership: leadership.clone(),
@@ -216,6 +223,7 @@ impl<R: AsyncRuntime> Opened<R> {
             transfers: Arc::default(),
         };
         Node {
+            runtime,
             identity: start.identity,
             started: shared.clock.now(),
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
@@ -267,6 +275,7 @@ impl<R: AsyncRuntime> Opened<R> {
             state: Default::default(),
         };
         let defragmenter = Defragmenter {
+            runtime: self.runtime,
             retention: Arc::new(retention),
             requests: Arc::default(),
             backend: self.state.backend.clone(),
@@ -278,6 +287,7 @@ impl<R: AsyncRuntime> Opened<R> {
             clock: self.shared.clock.clone(),
         };
         SpaceKeeper {
+            runtime: self.runtime,
             own_id: self.start.identity.member_id,
             defragmenter,
             quota: self.state.quota.clone(),
@@ -366,7 +376,7 @@ async fn open_log<R: AsyncRuntime>(
     shared: &StateMachineShared,
     start: &Bootstrap,
     Applier { backend, members, .. }: &Applier,
-) -> Result<LogStore<R>, StartError> {
+) -> Result<LogStore, StartError> {
     let host = LogHost {
         disk: platform.disk(),
         worker: platform.worker("wal"),
@@ -396,20 +406,20 @@ async fn open_log<R: AsyncRuntime>(
             "older files were copied over the data directory; the member continues with its newest \
              database"
         );
-        force_new_cluster(&log, start, backend).await?;
+        force_new_cluster::<R>(&log, start, backend).await?;
     }
     Ok(log)
 }
 
 /// Makes this member the only voter. Returns false if there is no log and no state to do that with.
 async fn force_new_cluster<R: AsyncRuntime>(
-    log: &LogStore<R>,
+    log: &LogStore,
     start: &Bootstrap,
     backend: &Backend,
 ) -> Result<bool, StartError> {
     let member_id = start.identity.member_id;
     let (applied, _) = load_applied(backend)?;
-    let forced = force_single_voter(&mut log.clone(), member_id, applied)
+    let forced = force_single_voter::<R>(log, member_id, applied)
         .await
         .map_err(|source| Fatal::Io { action: "append to", file: "the log".to_owned(), source })?;
     if forced {

@@ -11,7 +11,6 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::error::Fatal;
 use crate::platform::{Mismatch, TransportError};
 use crate::raft::storage::snapshot::load_applied;
-use crate::raft::types::AsyncRuntime;
 
 /// What an operator can do about members with different cluster IDs.
 pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, move the data directory of \
@@ -19,7 +18,7 @@ pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, move the da
     release and flags, or remove the member and add it again; otherwise check --data-dir, \
     --initial-cluster, --initial-cluster-state and --initial-cluster-token";
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Stops this member once another cluster answers in place of a majority of the voters. Hosts
     /// whose members are restored one by one run this as a task.
     pub async fn stop_if_superseded(&self) {
@@ -33,7 +32,7 @@ impl<R: AsyncRuntime> Node<R> {
                     self.identity.cluster_id
                 )));
             }
-            R::sleep(self.config.election_timeout).await;
+            self.runtime.sleep(self.config.election_timeout).await;
             has_leader = self.has_leader();
         }
     }

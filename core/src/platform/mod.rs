@@ -9,6 +9,7 @@ mod disk;
 mod faulty_disk;
 mod memory_disk;
 mod password_hash;
+mod runtime;
 
 pub use blocking::{in_steps, on_worker, yield_now};
 pub use clock::Clock;
@@ -16,6 +17,7 @@ pub use disk::{DAMAGED_PREFIX, Disk, File};
 pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, survivors};
 pub use memory_disk::MemoryDisk;
 pub use password_hash::{hash_password, is_password};
+pub use runtime::{Runtime, Sleep};
 
 mod host;
 pub use host::{

@@ -19,7 +19,7 @@ use super::election::write_gate::WriteGate;
 use super::error::{ConsensusError, ProposeError};
 use super::network::NetworkFactory;
 use super::options::{ConsensusOptions, config};
-use super::storage::log::LogStore;
+use super::storage::log::{LogStore, RaftLog};
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
 use super::workarounds::keep_elections_of_seeds;
@@ -36,7 +36,7 @@ pub enum Awaited {
 }
 
 /// A proposal's log index and outcome.
-type Proposed = Result<(u64, Outcome), ProposeError>;
+pub(super) type Proposed = Result<(u64, Outcome), ProposeError>;
 type Responder<R> = ProgressResponder<TypeConfig<R>, ClientWriteResult<TypeConfig<R>>>;
 
 /// The Raft group of one member.
@@ -56,7 +56,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub async fn start(
         host: ConsensusHost,
         options: ConsensusOptions,
-        log: LogStore<R>,
+        log: LogStore,
         state_machine: StateMachine,
     ) -> Result<Consensus<R>, ConsensusError> {
         let own_id = host.own.member_id;
@@ -65,7 +65,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         let config = Arc::new(config(&options, &context.timeouts));
         let apply_progress = Box::new(state_machine.progress());
         let heartbeat_millis = config.heartbeat_interval;
-        let raft = Raft::new(own_id, config, NetworkFactory(context.clone()), log, state_machine);
+        let (network, log) = (NetworkFactory(context.clone()), RaftLog::<R>::new(log));
+        let raft = Raft::new(own_id, config, network, log, state_machine);
         let raft = raft.await.map_err(ConsensusError::openraft)?;
         keep_elections_of_seeds::<R>(heartbeat_millis);
         let metrics = context.metrics.get_or_init(|| raft.metrics()).clone();

@@ -61,7 +61,7 @@ pub(super) struct Context<R: AsyncRuntime> {
     pub host: ConsensusHost,
     pub options: ConsensusOptions,
     pub timeouts: Timeouts,
-    pub log: LogStore<R>,
+    pub log: LogStore,
     /// Set when openraft has started.
     pub metrics: OnceLock<Metrics<R>>,
     /// Changes when a voter has told the end of its log.
@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> Context<R> {
     pub(super) fn new(
         host: ConsensusHost,
         options: ConsensusOptions,
-        log: LogStore<R>,
+        log: LogStore,
     ) -> Result<Context<R>, ConsensusError> {
         let mut timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
         if let Some(spread) = options.election_spread {

@@ -52,7 +52,7 @@ pub struct Progress {
 }
 
 /// Waits for changes of role or membership, and not for entries, commits or heartbeats.
-pub struct RoleWatch<R: AsyncRuntime> {
+pub(super) struct RoleWatch<R: AsyncRuntime> {
     receiver: WatchReceiverOf<TypeConfig<R>, RaftServerMetrics<TypeConfig<R>>>,
     /// The metrics that [`RoleWatch::changed`] compares with.
     seen: RaftServerMetrics<TypeConfig<R>>,
@@ -61,7 +61,7 @@ pub struct RoleWatch<R: AsyncRuntime> {
 
 impl<R: AsyncRuntime> RoleWatch<R> {
     /// The current role. A later [`RoleWatch::changed`] waits for a newer one.
-    pub fn role(&mut self) -> Role {
+    pub(super) fn role(&mut self) -> Role {
         self.metrics();
         let metrics = &self.seen;
         let term = metrics.vote.leader_id.term;
@@ -88,7 +88,7 @@ impl<R: AsyncRuntime> RoleWatch<R> {
     }
 
     /// Waits for a change; returns false if Raft has stopped.
-    pub async fn changed(&mut self) -> bool {
+    pub(super) async fn changed(&mut self) -> bool {
         while self.receiver.changed().await.is_ok() {
             let current = self.receiver.borrow_and_update();
             // On a follower, this time changes with each message of the leader.
@@ -182,8 +182,21 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.context.state().followers.cannot_commit = is_stalled;
     }
 
+    pub fn role(&self) -> Role {
+        self.watch_role().role()
+    }
+
+    /// Calls `on_role` now and after each change of role or membership, until Raft has stopped.
+    pub async fn follow_role(&self, on_role: &(dyn Fn(Role) + Sync)) {
+        let mut watch = self.watch_role();
+        on_role(watch.role());
+        while watch.changed().await {
+            on_role(watch.role());
+        }
+    }
+
     /// Watches role and membership.
-    pub fn watch_role(&self) -> RoleWatch<R> {
+    pub(super) fn watch_role(&self) -> RoleWatch<R> {
         let mut receiver = self.raft.server_metrics();
         let seen = receiver.borrow_and_update().clone();
         RoleWatch { receiver, seen, context: self.context.clone() }

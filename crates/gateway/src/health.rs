@@ -8,7 +8,6 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::{AlarmMember, AlarmType, RangeRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::{Node, NodeInfo};
-use coracle_core::raft::types::AsyncRuntime;
 use http::{Method, Response, StatusCode};
 use tracing::{debug, warn};
 
@@ -35,8 +34,8 @@ fn log_refusal(path: &str) {
 }
 
 /// Answers the health check `path`.
-pub async fn page<R: AsyncRuntime>(
-    node: &Node<R>,
+pub async fn page(
+    node: &Node,
     counters: &HealthCounters,
     method: &Method,
     path: &str,
@@ -127,7 +126,7 @@ impl HealthCounters {
     }
 
     /// Runs every check once, so that the metrics have results before the first request.
-    pub async fn fill<R: AsyncRuntime>(&self, node: &Node<R>) {
+    pub async fn fill(&self, node: &Node) {
         for probe in [Probe::Livez, Probe::Readyz] {
             for check in probe.checks() {
                 let good = check.run(node).await.is_ok();
@@ -138,7 +137,7 @@ impl HealthCounters {
 }
 
 /// `/health`: alarms, then the leader, then a read.
-async fn health<R: AsyncRuntime>(node: &Node<R>, query: &Query<'_>) -> Response<Bytes> {
+async fn health(node: &Node, query: &Query<'_>) -> Response<Bytes> {
     let serializable = query.all("serializable").next().as_deref() == Some("true");
     let excluded: Vec<_> = query.all("exclude").collect();
     let excluded: Vec<_> = excluded.iter().map(AsRef::as_ref).collect();
@@ -202,7 +201,7 @@ fn alarm_name(alarm: &AlarmMember) -> &'static str {
 
 /// The cheapest possible read, which still goes through the whole cluster unless it is
 /// serializable.
-async fn read<R: AsyncRuntime>(node: &Node<R>, serializable: bool) -> Result<(), String> {
+async fn read(node: &Node, serializable: bool) -> Result<(), String> {
     let key = Bytes::from_static(b"a");
     let request = RangeRequest { key, limit: 1, serializable, ..RangeRequest::default() };
     let result = node.range(&Caller::Internal, request).await;
@@ -260,7 +259,7 @@ impl Check {
         }
     }
 
-    async fn run<R: AsyncRuntime>(self, node: &Node<R>) -> Result<(), String> {
+    async fn run(self, node: &Node) -> Result<(), String> {
         match self {
             DataCorruption => {
                 let corrupt = |alarm: &AlarmMember| alarm.alarm() == AlarmType::Corrupt;

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use coracle_core::cluster::Version;
 use coracle_core::node::{ETCD_VERSION, Node};
-use coracle_core::raft::types::AsyncRuntime;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, Method, Response, StatusCode};
 
@@ -46,7 +45,7 @@ pub fn method_not_allowed() -> Response<Bytes> {
 }
 
 /// The content of the page `/version` for `node`.
-pub fn version_of<R: AsyncRuntime>(node: &Node<R>) -> String {
+pub fn version_of(node: &Node) -> String {
     version(node.cluster_version(), &node.storage_version())
 }
 

@@ -19,7 +19,7 @@ use coracle_core::platform::Platform;
 use coracle_core::platform::step::StepRuntime;
 use futures_util::future::BoxFuture;
 
-pub type StepNode = Node<StepRuntime>;
+pub type StepNode = Node;
 
 /// See [`Node::start`].
 #[inline(never)]
@@ -27,7 +27,7 @@ pub fn start(
     config: NodeConfig,
     platform: Arc<dyn Platform>,
 ) -> BoxFuture<'static, Result<Arc<StepNode>, StartError>> {
-    Box::pin(Node::start(config, platform))
+    Box::pin(Node::start::<StepRuntime>(config, platform))
 }
 
 /// See [`Node::handle_peer`].

@@ -280,7 +280,7 @@ impl Call {
     }
 
     /// Sends `answer` as fast as the client reads it.
-    async fn answer_in_pieces(self, mut answer: Box<LongResponse<TurnRuntime>>) {
+    async fn answer_in_pieces(self, mut answer: Box<LongResponse>) {
         let size = answer.encoded_len();
         if size > LONGEST_RESPONSE {
             let text = format!(

@@ -41,7 +41,7 @@ use crate::traces::Traces;
 pub(crate) use watch::WatchSends;
 
 /// The node type of this server.
-pub(crate) type Member = Node<TurnRuntime>;
+pub(crate) type Member = Node;
 
 /// One RPC.
 pub(crate) struct Method {

@@ -67,7 +67,7 @@ struct Stream {
     has_lost_piece: bool,
     /// Set while the connection has no room for the stream.
     draining: Option<Draining>,
-    watch: NodeWatch<TurnRuntime>,
+    watch: NodeWatch,
     sends: Arc<WatchSends>,
     holder: Option<WatchHolder>,
     watchers: Watchers,

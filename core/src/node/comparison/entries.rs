@@ -8,12 +8,11 @@ use crate::api::coraclepb::LogId;
 use crate::api::coraclepb::peer_request::Request;
 use crate::lineage::Lineage;
 use crate::raft::LogStore;
-use crate::raft::types::AsyncRuntime;
 
 /// The index of a committed entry of this member that the sender of `request` lacks.
-pub(in crate::node) fn contradiction<R: AsyncRuntime>(
+pub(in crate::node) fn contradiction(
     request: &Request,
-    log: &LogStore<R>,
+    log: &LogStore,
     lineage: &Lineage,
 ) -> Option<u64> {
     let (vote, first, entries) = match request {

@@ -12,8 +12,8 @@ use crate::mvcc::{HashKvSteps, Store};
 use crate::node::healing::Healing;
 use crate::node::leadership::Leadership;
 use crate::node::propose::Proposer;
+use crate::platform::Runtime;
 use crate::platform::{Worker, in_steps};
-use crate::raft::types::AsyncRuntime;
 
 /// The shortest pause between two marks of one leader, in election timeouts.
 const PAUSE_TIMEOUTS: u32 = 5;
@@ -27,6 +27,7 @@ pub(in crate::node) struct Marks {
     pub election_timeout: Duration,
     /// `--compare-interval`
     pub interval: Duration,
+    pub runtime: Runtime,
 }
 
 /// The leader's lineage at one moment.
@@ -40,11 +41,11 @@ struct Own {
 
 impl Marks {
     /// On the leader: proposes a mark whenever one is needed.
-    pub(in crate::node) async fn propose<R: AsyncRuntime>(&self, proposer: &dyn Proposer) {
+    pub(in crate::node) async fn propose(&self, proposer: &dyn Proposer) {
         let mut earlier = self.own();
         let mut has_led = false;
         loop {
-            R::sleep(self.election_timeout).await;
+            self.runtime.sleep(self.election_timeout).await;
             let own = self.own();
             // A member that has not reached the entry that changed these does not lack them.
             let is_steady =
@@ -61,7 +62,7 @@ impl Marks {
                 assert!(own.origin == 0 || mark.origin == own.origin, "a known origin stays");
                 // After a failure, a later round proposes it again.
                 let _ = proposer.propose_mark(role.term, mark).await;
-                R::sleep(self.election_timeout * PAUSE_TIMEOUTS).await;
+                self.runtime.sleep(self.election_timeout * PAUSE_TIMEOUTS).await;
             }
         }
     }

@@ -41,8 +41,8 @@ use crate::limits::MAX_UNLISTED_PEERS;
 use crate::lineage::Lineage;
 use crate::lineage::compare::{Agreement, compare};
 use crate::notify::Notify;
+use crate::platform::Runtime;
 use crate::platform::{Clock, Platform};
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
 /// A member that finds this file sets its data aside, and fetches the cluster's state.
@@ -74,6 +74,7 @@ pub(super) struct Comparison {
     pub(super) postpones_marks: AtomicBool,
     /// Notified when the ledger has changed.
     changed: Notify,
+    runtime: Runtime,
 }
 
 struct State {
@@ -137,6 +138,7 @@ pub(super) struct ComparisonHost {
     /// With `--force-new-cluster`: the other members in the table.
     pub lost: Option<BTreeSet<u64>>,
     pub newness: Newness,
+    pub runtime: Runtime,
 }
 
 /// Whether `request` also passes between members that differ, because it changes nothing.
@@ -152,8 +154,16 @@ pub(super) fn refusal() -> Error {
 
 impl Comparison {
     pub(super) fn new(host: ComparisonHost) -> Comparison {
-        let ComparisonHost { own, members, lineage, platform, election_timeout, lost, newness } =
-            host;
+        let ComparisonHost {
+            own,
+            members,
+            lineage,
+            platform,
+            election_timeout,
+            lost,
+            newness,
+            runtime,
+        } = host;
         let mut ledger = Ledger::load(&*platform.disk(), own.member_id);
         // With `--force-new-cluster`, the operator has chosen this member's data.
         let is_unsaved = lost.is_some() && !std::mem::take(&mut ledger.differences).is_empty();
@@ -169,6 +179,7 @@ impl Comparison {
         };
         let clock = Clock::of(&platform);
         Comparison {
+            runtime,
             own,
             members,
             lineage,
@@ -196,12 +207,12 @@ impl Comparison {
 
     /// Fails if this member refuses clients. Just after a difference was found, it first waits for
     /// the other members' answers, so that the majority's clients notice nothing.
-    pub(super) async fn admit<R: AsyncRuntime>(&self) -> Result<(), Error> {
+    pub(super) async fn admit(&self) -> Result<(), Error> {
         while self.is_refusing() {
             if self.has_stopped_serving() {
                 return Err(refusal());
             }
-            Box::pin(R::sleep(VERDICT_POLL)).await;
+            self.runtime.sleep(VERDICT_POLL).await;
         }
         Ok(())
     }

@@ -13,8 +13,8 @@ use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::node::StopReason;
 use crate::node::stop::StopSignal;
+use crate::platform::Runtime;
 use crate::platform::{Transport, Worker};
-use crate::raft::types::AsyncRuntime;
 use crate::raft::{LogStore, PeerError};
 use crate::watch::Hub;
 
@@ -25,15 +25,16 @@ const UNLISTED_REMEDY: &str = "run `coracle ctl diagnose`; this member's table l
     differing peers. Start the members that are down. If this is the only member, and those peers \
     are left from a former cluster, stop them, and start it once with --force-new-cluster";
 
-pub(in crate::node) struct Survey<R: AsyncRuntime> {
+pub(in crate::node) struct Survey {
     pub comparison: Arc<Comparison>,
     pub transport: Arc<dyn Transport>,
     pub backend: Arc<Backend>,
     pub worker: Arc<dyn Worker>,
-    pub log: LogStore<R>,
+    pub log: LogStore,
     pub hub: Arc<Hub>,
     pub stop: Arc<StopSignal>,
     pub election_timeout: Duration,
+    pub runtime: Runtime,
 }
 
 /// What was last logged.
@@ -43,7 +44,7 @@ struct Logged {
     is_refusing: bool,
 }
 
-impl<R: AsyncRuntime> Survey<R> {
+impl Survey {
     /// Returns only if this member turns out to be wiped, with the error that stops it.
     pub(in crate::node) async fn run(&self) -> Fatal {
         let comparison = &self.comparison;
@@ -73,8 +74,11 @@ impl<R: AsyncRuntime> Survey<R> {
                 self.use_disk(has_job.clone());
             }
             // Each answer may change the ledger, which must not lead to questions without a pause.
-            R::sleep(self.election_timeout / 20).await;
-            let _ = R::timeout(self.election_timeout / 5, comparison.changed.notified()).await;
+            self.runtime.sleep(self.election_timeout / 20).await;
+            let _ = self
+                .runtime
+                .timeout(self.election_timeout / 5, comparison.changed.notified())
+                .await;
         }
     }
 
@@ -97,13 +101,13 @@ impl<R: AsyncRuntime> Survey<R> {
             let call = self.transport.call(members.target(member), ping, self.election_timeout * 2);
             let stop = self.stop.clone();
             // Raft sends nothing to a member that differs, so it would never get this answer.
-            drop(R::spawn(async move {
+            self.runtime.spawn(async move {
                 if let Ok(PeerResponse { response: Some(Response::Error(status)), .. }) = call.await
                     && PeerError::from_wire(&status) == PeerError::Removed
                 {
                     stop.stop(StopReason::Removed);
                 }
-            }));
+            });
         }
     }
 

@@ -12,7 +12,6 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{LogId, Past, PeerResponse, Vote, VoteRequest};
 use crate::lineage::LineageState;
 use crate::lineage::compare::compare;
-use crate::raft::types::AsyncRuntime;
 
 /// How often a member asks for a second member's confirmation, which may lag.
 const CONFIRMATION_ROUNDS: u32 = 8;
@@ -89,7 +88,7 @@ impl Offer<'_> {
 }
 
 /// Whether another member than `source` has the entries of `offer`. `own_id` asks.
-pub(super) async fn is_confirmed<R: AsyncRuntime>(
+pub(super) async fn is_confirmed(
     peers: &Peers,
     own_id: u64,
     source: u64,
@@ -107,7 +106,7 @@ pub(super) async fn is_confirmed<R: AsyncRuntime>(
                 return true;
             }
         }
-        R::sleep(peers.patience / CONFIRMATION_ROUNDS).await;
+        peers.runtime.sleep(peers.patience / CONFIRMATION_ROUNDS).await;
     }
     false
 }

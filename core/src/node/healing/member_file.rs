@@ -12,9 +12,9 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::error::{Damage, Explanation, Fatal};
 use crate::lineage::LineageState;
 use crate::node::NodeConfig;
+use crate::platform::Runtime;
 use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
 use crate::raft::storage::log::{LogOwner, StoppedLog};
-use crate::raft::types::AsyncRuntime;
 use crate::record_file;
 
 /// The file's name.
@@ -110,7 +110,12 @@ impl MemberFile {
         StoppedLog { disk, options: config.wal.clone(), owner: self.owner }
     }
 
-    pub(super) fn peers(&self, config: &NodeConfig, platform: &Arc<dyn Platform>) -> Peers {
+    pub(super) fn peers(
+        &self,
+        config: &NodeConfig,
+        platform: &Arc<dyn Platform>,
+        runtime: Runtime,
+    ) -> Peers {
         let target = |it: &Member| PeerTarget {
             id: it.id,
             urls: it.peer_ur_ls.clone(),
@@ -122,6 +127,7 @@ impl MemberFile {
             targets,
             patience: config.election_timeout * 2,
             past: None,
+            runtime,
         }
     }
 
@@ -148,6 +154,7 @@ pub(in crate::node) struct MemberFileKeeper {
     pub worker: Arc<dyn Worker>,
     pub healing: Arc<Healing>,
     pub interval: Duration,
+    pub runtime: Runtime,
 }
 
 impl MemberFileKeeper {
@@ -156,12 +163,12 @@ impl MemberFileKeeper {
     }
 
     /// Writes the file again when it is outdated or damaged.
-    pub(in crate::node) async fn run<R: AsyncRuntime>(&self) {
+    pub(in crate::node) async fn run(&self) {
         let platform = &self.healing.platform;
         loop {
             *self.healing.worker_seen.lock() = Some(self.healing.clock.now());
             let changed = self.members.changed.notified();
-            let _ = R::timeout(self.interval, changed).await;
+            let _ = self.runtime.timeout(self.interval, changed).await;
             let (file, disk) = (self.current(), platform.disk());
             let members = self.members.clone();
             let store = move || file?.store(&members, &*disk);

@@ -13,26 +13,27 @@ use crate::journal::{self, Action};
 use crate::node::NodeConfig;
 use crate::node::hand_over::HandOver;
 use crate::node::space::{Defragmenter, HeldHistory};
+use crate::platform::Runtime;
 use crate::raft::LogStore;
-use crate::raft::types::AsyncRuntime;
 
 /// How often it asks for damaged values, before it stops to fetch a whole state.
 const VALUE_ATTEMPTS: u32 = 3;
 /// For how many election timeouts it waits until the entries of a damaged log are applied.
 const LOG_TIMEOUTS: u32 = 10;
 
-pub(in crate::node) struct Healer<R: AsyncRuntime> {
+pub(in crate::node) struct Healer {
     pub healing: Arc<Healing>,
     pub member_file: MemberFileKeeper,
     /// Also has the backend and its worker.
     pub defragmenter: Defragmenter,
     /// Also has Raft.
-    pub hand_over: Arc<HandOver<R>>,
-    pub log: LogStore<R>,
+    pub hand_over: Arc<HandOver>,
+    pub log: LogStore,
     pub config: Arc<NodeConfig>,
+    pub runtime: Runtime,
 }
 
-impl<R: AsyncRuntime> Healer<R> {
+impl Healer {
     /// Acts on the damage that reads and scrubs report.
     pub(in crate::node) async fn run(&self) {
         loop {
@@ -55,12 +56,16 @@ impl<R: AsyncRuntime> Healer<R> {
 
     async fn fetch_values(&self, mut fatal: Fatal) -> Result<(), Fatal> {
         for attempt in 0..VALUE_ATTEMPTS {
-            let peers = self.member_file.current()?.peers(&self.config, &self.healing.platform);
+            let peers = self.member_file.current()?.peers(
+                &self.config,
+                &self.healing.platform,
+                self.runtime,
+            );
             if peers.targets.is_empty() || fatal.damage() != Some(Damage::Values) {
                 break;
             }
-            R::sleep(self.config.election_timeout * attempt).await;
-            match values::repair::<R>(&self.defragmenter.backend, &self.defragmenter.worker, &peers)
+            self.runtime.sleep(self.config.election_timeout * attempt).await;
+            match values::repair(&self.defragmenter.backend, &self.defragmenter.worker, &peers)
                 .await
             {
                 Ok(()) => return Ok(()),
@@ -97,7 +102,7 @@ impl<R: AsyncRuntime> Healer<R> {
         let Some(damaged) = self.log.rotate().await else { return false };
         while self.healing.clock.now() < deadline {
             self.hand_over.consensus.purge_applied().await;
-            R::sleep(self.config.heartbeat_interval).await;
+            self.runtime.sleep(self.config.heartbeat_interval).await;
             if self.log.segments().oldest() > Some(damaged) {
                 return true;
             }
@@ -108,7 +113,7 @@ impl<R: AsyncRuntime> Healer<R> {
     /// Succeeds if the damaged pages are unused or cached. The copy checks all that it reads.
     async fn copy_database(&self) -> bool {
         let (backend, damaged) = (&self.defragmenter.backend, self.defragmenter.backend.number());
-        self.defragmenter.run::<R>(backend.same_format(), HeldHistory::Copy).await.is_ok()
+        self.defragmenter.run(backend.same_format(), HeldHistory::Copy).await.is_ok()
             && backend.number() > damaged
     }
 }

@@ -13,10 +13,10 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{Past, PeerRequest, PeerResponse};
 use crate::error::{Code, Error};
 use crate::node::propose::status;
+use crate::platform::Runtime;
 use crate::platform::{PeerTarget, Platform, TransportError};
 use crate::raft::PeerError;
 use crate::raft::ask::ask_until_answered;
-use crate::raft::types::AsyncRuntime;
 
 pub(super) struct Peers {
     pub platform: Arc<dyn Platform>,
@@ -25,6 +25,7 @@ pub(super) struct Peers {
     pub patience: Duration,
     /// Sent with each request, so that the answer has the peer's past.
     pub past: Option<Box<Past>>,
+    pub runtime: Runtime,
 }
 
 pub(super) struct Answer {
@@ -80,20 +81,20 @@ impl Peers {
     }
 
     /// Repeats `request` until `target` answers, or no longer answers pings.
-    pub(super) async fn ask<R: AsyncRuntime>(
+    pub(super) async fn ask(
         &self,
         target: &PeerTarget,
         request: Request,
     ) -> Result<Answer, Refusal> {
-        let answer = ask_until_answered::<R, _>(self.patience, ANSWER_TIME, || {
+        let answer = ask_until_answered(self.runtime, self.patience, ANSWER_TIME, || {
             self.call(target, request.clone(), ANSWER_TIME)
         });
         let silence = async {
             loop {
-                R::sleep(self.patience).await;
+                self.runtime.sleep(self.patience).await;
                 let ping =
                     || self.call(target, Request::Ping(Default::default()), self.patience * 4);
-                ask_until_answered::<R, _>(self.patience / 2, self.patience, ping).await?;
+                ask_until_answered(self.runtime, self.patience / 2, self.patience, ping).await?;
             }
         };
         let answer = select(answer.boxed(), silence.boxed()).await.factor_first().0;

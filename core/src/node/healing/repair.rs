@@ -24,6 +24,7 @@ use crate::node::propose::status;
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{Clock, Disk, PeerTarget, Platform, Worker};
 use crate::raft::PeerError;
+use crate::raft::runtime;
 use crate::raft::storage::log::{IntactLog, StoppedLog};
 use crate::raft::types::AsyncRuntime;
 use crate::set_aside::SetAside;
@@ -122,7 +123,7 @@ struct Fetched {
 
 impl Repair {
     /// `None` if the member cannot repair what `error` reports.
-    pub fn after(
+    pub fn after<R: AsyncRuntime>(
         error: &StartError,
         config: NodeConfig,
         platform: Arc<dyn Platform>,
@@ -160,7 +161,7 @@ impl Repair {
         let gives_up = !matches!(cause, Cause::Damage(_));
         let new_ledger = gives_up.then(|| Ledger::new(member.owner.member_id, platform.random()));
         let mut repair = Repair {
-            peers: member.peers(&config, &platform),
+            peers: member.peers(&config, &platform, runtime::<R>()),
             clock: Clock::of(&platform),
             worker: platform.worker("backend"),
             config,
@@ -237,15 +238,15 @@ impl Repair {
 
     /// Returns whether the member can be started again. If not, the reason is logged, and the
     /// start's error holds.
-    pub async fn run<R: AsyncRuntime>(&self) -> bool {
-        let repaired = self.try_peers::<R>().await;
+    pub async fn run(&self) -> bool {
+        let repaired = self.try_peers().await;
         self.close();
         repaired
             .inspect_err(|error| crate::log!(error, %error, "the member cannot repair itself"))
             .is_ok()
     }
 
-    async fn try_peers<R: AsyncRuntime>(&self) -> Result<(), Fatal> {
+    async fn try_peers(&self) -> Result<(), Fatal> {
         let log = match self.cause {
             Cause::Damage(_) => self.log().intact()?,
             Cause::Wiped | Cause::Requested => None,
@@ -261,14 +262,14 @@ impl Repair {
             && !refusals.values().any(|why| *why == Refusal::Peer(PeerError::Removed))
         {
             if let Some(backend) = &self.backend {
-                match values::repair::<R>(backend, &self.worker, &self.peers).await {
+                match values::repair(backend, &self.worker, &self.peers).await {
                     Err(fatal) if fatal.damage().is_some() => {}
                     repaired => return repaired,
                 }
             }
             let mut reachable = self.peers.reachable();
             while let Some(peer) = reachable.next().await {
-                match self.fetch_state::<R>(&peer, &own, oldest, &mut progress_at).await? {
+                match self.fetch_state(&peer, &own, oldest, &mut progress_at).await? {
                     Ok(it) if oldest.is_some() && !self.log().fit(it.applied)? => oldest = None,
                     Ok(fetched) => return self.install(fetched, oldest.is_some(), peer.id),
                     Err(why) => {
@@ -281,7 +282,7 @@ impl Repair {
                     }
                 }
             }
-            R::sleep(self.config.election_timeout / 2).await;
+            self.peers.runtime.sleep(self.config.election_timeout / 2).await;
         }
         let refusals: Vec<_> =
             refusals.iter().map(|(id, why)| format!("member {id:x}: {why}")).collect();
@@ -290,7 +291,7 @@ impl Repair {
 
     /// Writes a peer's state into an unfinished database. The inner error is why this peer's state
     /// cannot be used.
-    async fn fetch_state<R: AsyncRuntime>(
+    async fn fetch_state(
         &self,
         peer: &PeerTarget,
         own: &OwnPast,
@@ -300,7 +301,7 @@ impl Repair {
         let mut request = FetchState { transfer: self.peers.platform.random(), chunk: 0, oldest };
         let mut begun = None;
         loop {
-            let answer = match self.peers.ask::<R>(peer, Request::FetchState(request)).await {
+            let answer = match self.peers.ask(peer, Request::FetchState(request)).await {
                 Ok(answer) => answer,
                 Err(why) => return Ok(Err(why)),
             };
@@ -314,7 +315,7 @@ impl Repair {
                 None => {
                     let keeps_log = oldest.is_some();
                     let offer = Offer { applied, past: past.as_deref(), keeps_log };
-                    match self.judge::<R>(own, peer.id, offer).await {
+                    match self.judge(own, peer.id, offer).await {
                         Ok(continuity) => self.begin_database(applied, continuity)?,
                         Err(why) => return Ok(Err(why)),
                     }
@@ -329,7 +330,7 @@ impl Repair {
         }
     }
 
-    async fn judge<R: AsyncRuntime>(
+    async fn judge(
         &self,
         own: &OwnPast,
         source: u64,
@@ -351,7 +352,7 @@ impl Repair {
         }
         if continuity == Continuity::Continues
             || is_learner
-            || is_confirmed::<R>(&self.peers, own_id, source, offer).await
+            || is_confirmed(&self.peers, own_id, source, offer).await
         {
             return Ok(continuity);
         }

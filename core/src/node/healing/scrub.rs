@@ -12,22 +12,23 @@ use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_RATE;
 use crate::node::NodeConfig;
+use crate::platform::Runtime;
 use crate::platform::{Worker, on_worker};
 use crate::raft::LogStore;
-use crate::raft::types::AsyncRuntime;
 
 /// Checks some bytes, and returns their number; 0 at the end.
 type Step = Box<dyn FnMut() -> Result<usize, Fatal> + Send>;
 
-pub(in crate::node) struct Scrubber<R: AsyncRuntime> {
+pub(in crate::node) struct Scrubber {
     pub healing: Arc<Healing>,
     pub backend: Arc<Backend>,
-    pub log: LogStore<R>,
+    pub log: LogStore,
     pub worker: Arc<dyn Worker>,
     pub config: Arc<NodeConfig>,
+    pub runtime: Runtime,
 }
 
-impl<R: AsyncRuntime> Scrubber<R> {
+impl Scrubber {
     pub(in crate::node) async fn run(&self) {
         let platform = &*self.healing.platform;
         let interval = self.config.scrub_interval;
@@ -37,9 +38,9 @@ impl<R: AsyncRuntime> Scrubber<R> {
         // The start has just read everything. Members that started together scrub at other times.
         let mut pause = interval / 2_000 * (1_000 + (platform.random() % 1_000) as u32);
         loop {
-            R::sleep(pause).await;
+            self.runtime.sleep(pause).await;
             while self.healing.is_repairing() {
-                R::sleep(self.config.heartbeat_interval).await;
+                self.runtime.sleep(self.config.heartbeat_interval).await;
             }
             let begun = self.healing.clock.now();
             pause = match self.scrub().await {
@@ -95,7 +96,7 @@ impl<R: AsyncRuntime> Scrubber<R> {
                 break;
             }
             total += bytes;
-            R::sleep(Duration::from_micros(bytes * 1_000_000 / SCRUB_RATE)).await;
+            self.runtime.sleep(Duration::from_micros(bytes * 1_000_000 / SCRUB_RATE)).await;
         }
         Ok(total)
     }

@@ -16,10 +16,9 @@ use crate::error::Fatal;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_STEP_BYTES;
 use crate::platform::{Worker, on_worker};
-use crate::raft::types::AsyncRuntime;
 
 /// Checks all large values, and repairs the damaged ones. Fails at one that no peer has.
-pub(super) async fn repair<R: AsyncRuntime>(
+pub(super) async fn repair(
     backend: &Arc<Backend>,
     worker: &Arc<dyn Worker>,
     peers: &Peers,
@@ -34,7 +33,7 @@ pub(super) async fn repair<R: AsyncRuntime>(
         if let Some(cause) = &damaged.cause {
             first.get_or_insert_with(|| cause.to_string());
             count += damaged.keys().len();
-            fetch::<R>(damaged, worker, peers).await?;
+            fetch(damaged, worker, peers).await?;
         }
     }
     if let Some(cause) = first {
@@ -44,7 +43,7 @@ pub(super) async fn repair<R: AsyncRuntime>(
     Ok(())
 }
 
-async fn fetch<R: AsyncRuntime>(
+async fn fetch(
     mut damaged: DamagedValues,
     worker: &Arc<dyn Worker>,
     peers: &Peers,
@@ -55,7 +54,7 @@ async fn fetch<R: AsyncRuntime>(
     {
         let request = Request::FetchValues(FetchValues { revisions: damaged.keys() });
         if let Ok(Answer { response: Response::FetchValues(fetched), .. }) =
-            peers.ask::<R>(&peer, request).await
+            peers.ask(&peer, request).await
         {
             damaged = on_worker(worker, move || damaged.repair(fetched.values)).await?;
         }

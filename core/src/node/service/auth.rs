@@ -20,12 +20,11 @@ use crate::limits::MAX_PASSWORD_BYTES;
 use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::Passwords;
-use crate::raft::types::AsyncRuntime;
 
 /// How often unused simple tokens are removed.
 const TOKEN_TICK: Duration = Duration::from_secs(1);
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     pub fn auth_enabled(&self) -> bool {
         self.state.auth.is_enabled()
     }
@@ -34,7 +33,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// expired, and for every client while this member may have the wrong data.
     pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
         if matches!(by, Caller::Client(_)) {
-            self.comparison.admit::<R>().await?;
+            self.comparison.admit().await?;
         }
         self.identify_for_status(by).await
     }
@@ -99,7 +98,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Removes tokens that were not used for `--auth-token-ttl`.
     pub(in crate::node) async fn expire_tokens(&self) {
         loop {
-            R::sleep(TOKEN_TICK).await;
+            self.runtime.sleep(TOKEN_TICK).await;
             self.state.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
         }
     }
@@ -183,7 +182,7 @@ impl<R: AsyncRuntime> Node<R> {
 /// Methods that propose their request unchanged and answer with a header.
 macro_rules! changes {
     ($($(#[$doc:meta])* $method:ident $command:ident $request:ident $response:ident;)*) => {
-        impl<R: AsyncRuntime> Node<R> {$(
+        impl Node {$(
             $(#[$doc])*
             pub async fn $method(
                 &self,
@@ -221,7 +220,7 @@ changes! {
 }
 
 /// Methods that do more than propose their request.
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Auth.AuthStatus; needs no authentication. AUTH-04.
     pub async fn auth_status(
         &self,

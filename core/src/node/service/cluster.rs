@@ -20,14 +20,13 @@ use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::parse_peer_url;
 use crate::raft::ask::ask_until_answered;
-use crate::raft::types::AsyncRuntime;
 
 /// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
 const LEARNER_READY_PERCENT: u64 = 90;
 /// How often [`Node::published`] checks the member table.
 const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Cluster.MemberAdd. CL-01. It returns at once, before the new member's process runs.
     pub async fn member_add(
         &self,
@@ -195,7 +194,7 @@ impl<R: AsyncRuntime> Node<R> {
             if id == self.identity.member_id {
                 return Some(self.time_up_here());
             }
-            match ask_until_answered::<R, _>(pause, Duration::MAX, ask).await {
+            match ask_until_answered(self.runtime, pause, Duration::MAX, ask).await {
                 Ok(PeerAnswer::Members(answer)) => Some(Duration::from_millis(answer.up_millis)),
                 _ => None,
             }
@@ -322,7 +321,7 @@ impl<R: AsyncRuntime> Node<R> {
         };
         // A member that refuses clients must still tell them why.
         while is_waiting() && self.refusal().is_none() {
-            R::sleep(PUBLISHED_LOOKS).await;
+            self.runtime.sleep(PUBLISHED_LOOKS).await;
         }
     }
 

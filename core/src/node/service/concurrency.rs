@@ -28,14 +28,13 @@ use crate::api::mvccpb::event::EventType;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
 use crate::node::{Node, NodeWatch};
-use crate::raft::types::AsyncRuntime;
 
 /// TTL in seconds of the lease for a client that brings none. The server does not renew it. LK-01.
 const SESSION_TTL: i64 = 60;
 
 /// A key in the queue, which is deleted on drop unless [`Place::keep`] was called.
-pub(in crate::node) struct Place<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub(in crate::node) struct Place {
+    node: Arc<Node>,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
     pub(in crate::node) revision: i64,
@@ -47,14 +46,14 @@ pub(in crate::node) struct Place<R: AsyncRuntime> {
     kept: bool,
 }
 
-impl<R: AsyncRuntime> Place<R> {
+impl Place {
     /// Lets the key stay in the queue.
     pub(in crate::node) fn keep(mut self) {
         self.kept = true;
     }
 }
 
-impl<R: AsyncRuntime> Drop for Place<R> {
+impl Drop for Place {
     fn drop(&mut self) {
         // A key that existed before belongs to another call of the same session. The cluster itself
         // deletes the key, because the client's token may have expired.
@@ -62,15 +61,15 @@ impl<R: AsyncRuntime> Drop for Place<R> {
             return;
         }
         let (node, leave) = (self.node.clone(), leave(&self.key, self.revision));
-        drop(R::spawn(async move {
+        self.node.runtime.spawn(async move {
             // If this fails, the key is deleted when its lease ends. It is not tried again: the
             // session may have queued up again meanwhile, and hold the lock with the same key.
             let _ = node.txn(&Caller::Internal, leave).await;
-        }));
+        });
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// The lease of a session: the client's own, or a new one.
     pub(in crate::node) async fn session(&self, by: &Caller, lease: i64) -> Result<i64, Error> {
         if lease != 0 {
@@ -96,14 +95,14 @@ impl<R: AsyncRuntime> Node<R> {
         name: &[u8],
         value: Bytes,
         lease: i64,
-    ) -> Result<Place<R>, Error> {
+    ) -> Result<Place, Error> {
         let (node, by) = (self.clone(), by.clone());
         let (key, first) = (session_key(name, lease), first_of(name));
         let (sender, receiver) = oneshot::channel();
-        drop(R::spawn(async move {
+        self.runtime.spawn(async move {
             // If the caller is gone, sending fails, and the dropped place deletes its key.
             let _ = sender.send(node.take_place(&by, key, value, lease, first).await);
-        }));
+        });
         receiver.await.unwrap_or(Err(Error::Stopped))
     }
 
@@ -114,7 +113,7 @@ impl<R: AsyncRuntime> Node<R> {
         value: Bytes,
         lease: i64,
         first: pb::RangeRequest,
-    ) -> Result<Place<R>, Error> {
+    ) -> Result<Place, Error> {
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
         let first = op(OpRequest::RequestRange(first));
@@ -147,7 +146,7 @@ impl<R: AsyncRuntime> Node<R> {
         self: &Arc<Self>,
         by: &Caller,
         name: &[u8],
-        place: &Place<R>,
+        place: &Place,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         loop {
             let before = pb::RangeRequest {
@@ -170,7 +169,7 @@ impl<R: AsyncRuntime> Node<R> {
     async fn key_of(
         &self,
         by: &Caller,
-        place: &Place<R>,
+        place: &Place,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         let get = pb::RangeRequest { key: place.key.clone(), ..Default::default() };
         let response = self.range(by, get).await?;
@@ -203,8 +202,8 @@ impl<R: AsyncRuntime> Node<R> {
 }
 
 /// Adds a watch of `key`, or of the range up to `range_end`.
-pub(in crate::node) fn watch_key<R: AsyncRuntime>(
-    watch: &mut NodeWatch<R>,
+pub(in crate::node) fn watch_key(
+    watch: &mut NodeWatch,
     key: Bytes,
     range_end: Bytes,
     start_revision: i64,

@@ -16,11 +16,10 @@ use crate::api::v3electionpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::node::{Node, NodeWatch};
-use crate::raft::types::AsyncRuntime;
 
 const NOT_LEADER: &str = "election: not leader";
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Election.Campaign: waits until the session leads. If the call is dropped earlier, the
     /// session leaves the queue.
     pub async fn campaign_in(
@@ -101,7 +100,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Election.Observe: every leader, and everything that it proclaims, from now on.
-    pub fn observe(self: &Arc<Self>, by: Caller, request: pb::LeaderRequest) -> NodeObserver<R> {
+    pub fn observe(self: &Arc<Self>, by: Caller, request: pb::LeaderRequest) -> NodeObserver {
         let (node, told) = (self.clone(), VecDeque::new());
         NodeObserver { node, by, name: request.name, leader: None, told }
     }
@@ -125,16 +124,16 @@ fn missing_leader() -> Error {
 
 /// The leaders of an election, one after the other. It reads on only when the next one is asked
 /// for.
-pub struct NodeObserver<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub struct NodeObserver {
+    node: Arc<Node>,
     by: Caller,
     name: Bytes,
     /// A watch of the leader's key.
-    leader: Option<NodeWatch<R>>,
+    leader: Option<NodeWatch>,
     told: VecDeque<pb::LeaderResponse>,
 }
 
-impl<R: AsyncRuntime> NodeObserver<R> {
+impl NodeObserver {
     /// The next leader, or the next value that the current one proclaims.
     pub async fn next(&mut self) -> Result<pb::LeaderResponse, Error> {
         loop {

@@ -8,9 +8,8 @@ use prost::Message;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Carries out the unary RPC `name`, such as `Put`; returns its whole response. Names are
     /// unique across services, and their case does not matter.
     pub async fn call(

@@ -22,7 +22,6 @@ use crate::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 
 /// For each renewal that a stream may have under way, this many answers may wait behind an earlier
 /// one.
@@ -30,8 +29,8 @@ const ANSWERS_PER_RENEWAL: usize = 16;
 
 type Answer = Result<LeaseKeepAliveResponse, Error>;
 
-pub struct NodeKeepAlive<'a, R: AsyncRuntime> {
-    node: &'a Node<R>,
+pub struct NodeKeepAlive<'a> {
+    node: &'a Node,
     by: &'a Caller,
     running: FuturesUnordered<BoxFuture<'a, Renewed>>,
     /// One for each unanswered request, in their order.
@@ -76,9 +75,9 @@ pub enum KeepAliveStep {
     End,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Opens a stream of renewals.
-    pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a, R> {
+    pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
         NodeKeepAlive {
             node: self,
             by,
@@ -93,7 +92,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 }
 
-impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
+impl NodeKeepAlive<'_> {
     /// Waits for the next answer, or for the client's next `request`, which is `None` at the end of
     /// its side. That future may be dropped unfinished. An error comes after all earlier answers,
     /// and ends the stream.
@@ -192,7 +191,7 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for NodeKeepAlive<'_, R> {
+impl Drop for NodeKeepAlive<'_> {
     fn drop(&mut self) {
         self.count(0);
     }

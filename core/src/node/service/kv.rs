@@ -10,9 +10,8 @@ use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::node::response_budget::Reservation;
 use crate::quota::{put_cost, txn_cost};
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// KV.Put. PUT-01 to PUT-04.
     pub async fn put(
         &self,

@@ -26,7 +26,6 @@ use crate::node::propose::{Pending, mismatch};
 use crate::platform::{TransportError, yield_now};
 use crate::quota::LEASE_COST;
 use crate::raft::Role;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// How long a renewal waits for the entry that may have granted its lease (etcd: `applyTimeout`).
@@ -43,7 +42,7 @@ pub(super) enum LeaderBehind {
     Report,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Lease.LeaseGrant. LEASE-01, LEASE-02.
     pub async fn lease_grant(
         &self,
@@ -107,7 +106,9 @@ impl<R: AsyncRuntime> Node<R> {
         let header = Some(self.header(self.state.store.current_revision()));
         let who = self.identify(by).await?;
         let renew = self.renew_on_leader(&who, request.id, behind);
-        let ttl = R::timeout(self.request_timeout(), renew)
+        let ttl = self
+            .runtime
+            .timeout(self.request_timeout(), renew)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
@@ -191,7 +192,7 @@ impl<R: AsyncRuntime> Node<R> {
             if !self.config.fast_lease_keep_alive || !self.state.lessor.exists(id) || !has_caught_up
             {
                 let applied = self.shared.applied.wait(committed);
-                if R::timeout(APPLY_LIMIT, applied).await.is_err() {
+                if self.runtime.timeout(APPLY_LIMIT, applied).await.is_err() {
                     // The next renewal may arrive only after the deadline.
                     hold(Duration::MAX);
                     return Err(Error::TimeoutWaitAppliedIndex);
@@ -224,7 +225,7 @@ impl<R: AsyncRuntime> Node<R> {
         let (begun, mut settled) = (self.clock.now(), pin!(self.state.lessor.settled(id)));
         while self.clock.since(begun) < self.request_timeout() {
             let (applied, has_backlog) = (self.shared.applied.get(), self.backlog() > 0);
-            if R::timeout(APPLY_LIMIT, settled.as_mut()).await.is_ok() {
+            if self.runtime.timeout(APPLY_LIMIT, settled.as_mut()).await.is_ok() {
                 return Ok(());
             }
             if has_backlog && self.shared.applied.get() == applied {
@@ -281,7 +282,9 @@ impl<R: AsyncRuntime> Node<R> {
         let who = self.identify(by).await?;
         // Only the time comes from the leader. The keys may be many, and this member has them too.
         let ask = self.time_to_live_on_leader(&who, pb::LeaseTimeToLiveRequest { id, keys: false });
-        let mut reply = R::timeout(self.request_timeout(), ask)
+        let mut reply = self
+            .runtime
+            .timeout(self.request_timeout(), ask)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;

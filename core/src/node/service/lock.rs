@@ -10,9 +10,8 @@ use crate::api::v3lockpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Lock.Lock: waits until the session owns the lock. If the call is dropped earlier, the
     /// session leaves the queue.
     pub async fn lock(

@@ -24,7 +24,6 @@ use crate::node::propose::mismatch;
 use crate::node::space::HeldHistory;
 use crate::platform::{Clock, Worker, in_steps, on_worker};
 use crate::quota::put_cost;
-use crate::raft::types::AsyncRuntime;
 use crate::snapshot::{Export, Piece};
 
 /// The release of etcd that Coracle reports and behaves as. Clients gate features on it.
@@ -32,7 +31,7 @@ pub const ETCD_VERSION: &str = "3.7.1";
 /// The storage version reported beside it, which has no patch number of its own.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Maintenance.Alarm. MNT-01.
     pub async fn alarm(
         &self,
@@ -83,7 +82,7 @@ impl<R: AsyncRuntime> Node<R> {
             self.alarm_refusal().map_or(Ok(()), Err)?;
         }
         if self.state.quota.admits(self.state.backend.size(), cost)
-            || Box::pin(self.space.wait_for_room::<R>(cost)).await
+            || Box::pin(self.space.wait_for_room(cost)).await
         {
             return Ok(());
         }
@@ -108,7 +107,7 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn watch_quota(&self) {
         loop {
             self.state.quota.exceeded.notified().await;
-            if self.space.wait_for_room::<R>(put_cost(&pb::PutRequest::default())).await {
+            if self.space.wait_for_room(put_cost(&pb::PutRequest::default())).await {
                 continue;
             }
             while !self.state.alarms.is_raised(AlarmType::Nospace)
@@ -167,7 +166,7 @@ impl<R: AsyncRuntime> Node<R> {
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
         self.require_admin(by).await?;
-        self.space.defragmenter.run::<R>(self.state.backend.options(), HeldHistory::Await).await?;
+        self.space.defragmenter.run(self.state.backend.options(), HeldHistory::Await).await?;
         Ok(pb::DefragmentResponse { header: None })
     }
 
@@ -246,12 +245,12 @@ impl<R: AsyncRuntime> Node<R> {
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
         let export = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
-        drop(R::spawn(send_export(
+        self.runtime.spawn(send_export(
             export,
             self.shared.worker.clone(),
             self.healing.clone(),
             sender,
-        )));
+        ));
 
         Ok(MaintenanceSnapshot {
             blobs,

@@ -26,7 +26,6 @@ use crate::node::response_budget::{
     Reservation, budget_exhausted, too_large, write_read_too_slowly,
 };
 use crate::platform::yield_now;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// What the ranges of one request share.
@@ -59,7 +58,7 @@ impl Reading {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// KV.Range. KV-01 to KV-10.
     pub async fn range(
         &self,
@@ -74,7 +73,7 @@ impl<R: AsyncRuntime> Node<R> {
         self: &Arc<Self>,
         by: &Caller,
         request: pb::RangeRequest,
-    ) -> Result<Response<pb::RangeResponse, R>, Error> {
+    ) -> Result<Response<pb::RangeResponse>, Error> {
         let mut reading = Reading::new(true);
         let ranged = self.timed_range(by, &request, &mut reading).await?;
         Ok(match self.reservation_if_long(reading, ranged.1.is_some()) {
@@ -88,7 +87,7 @@ impl<R: AsyncRuntime> Node<R> {
         self: &Arc<Self>,
         by: &Caller,
         request: pb::TxnRequest,
-    ) -> Result<Response<pb::TxnResponse, R>, Error> {
+    ) -> Result<Response<pb::TxnResponse>, Error> {
         if !apply::is_read_only(&request) {
             let response = self.write_txn(by, request, self.config.max_request_bytes).await?;
             return Ok(self.written(response, |response| Encoder::of_txn(response, Vec::new())));
@@ -107,7 +106,7 @@ impl<R: AsyncRuntime> Node<R> {
         self: &Arc<Self>,
         by: &Caller,
         request: pb::DeleteRangeRequest,
-    ) -> Result<Response<pb::DeleteRangeResponse, R>, Error> {
+    ) -> Result<Response<pb::DeleteRangeResponse>, Error> {
         Ok(self.written(self.write_deletion(by, request).await?, Encoder::of_deletion))
     }
 
@@ -116,7 +115,7 @@ impl<R: AsyncRuntime> Node<R> {
         self: &Arc<Self>,
         (response, share): (T, Option<Reservation>),
         encode: fn(T) -> Encoder,
-    ) -> Response<T, R> {
+    ) -> Response<T> {
         if response.encoded_len() <= RANGE_STEP_BYTES {
             return Response::Whole(response);
         }
@@ -141,7 +140,7 @@ impl<R: AsyncRuntime> Node<R> {
         (has_rest || reading.bytes > RANGE_STEP_BYTES).then(reservation)
     }
 
-    fn long_response<T>(self: &Arc<Self>, encoder: Encoder, share: Reservation) -> Response<T, R> {
+    fn long_response<T>(self: &Arc<Self>, encoder: Encoder, share: Reservation) -> Response<T> {
         Response::Long(Box::new(LongResponse::new(self.clone(), encoder, share)))
     }
 
@@ -339,7 +338,7 @@ impl<R: AsyncRuntime> Node<R> {
             if reading.waited + self.clock.since(begin) > RESPONSE_BUDGET_WAIT {
                 return Err(budget_exhausted());
             }
-            R::sleep(BUDGET_RETRY).await;
+            self.runtime.sleep(BUDGET_RETRY).await;
         }
         reading.waited += self.clock.since(begin);
         Ok(())

@@ -9,24 +9,23 @@ use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::mvcc::RangeCursor;
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// A range that is being read; the store is read only as far as the client has asked.
-pub struct NodeRangeStream<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub struct NodeRangeStream {
+    node: Arc<Node>,
     cursor: RangeCursor,
     /// The caller; `None` after an error, which ends the stream.
     who: Option<Identity>,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// KV.RangeStream: everything is read at the revision that the store has now.
     pub async fn range_stream(
         self: &Arc<Self>,
         by: &Caller,
         request: pb::RangeRequest,
-    ) -> Result<NodeRangeStream<R>, Error> {
+    ) -> Result<NodeRangeStream, Error> {
         self.range_stream_of(by, request, self.config.max_request_bytes).await
     }
 
@@ -36,7 +35,7 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::RangeRequest,
         piece_bytes: usize,
-    ) -> Result<NodeRangeStream<R>, Error> {
+    ) -> Result<NodeRangeStream, Error> {
         validate::check_range(&request)?;
         validate::check_range_stream(&request)?;
         if !request.serializable {
@@ -54,7 +53,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 }
 
-impl<R: AsyncRuntime> NodeRangeStream<R> {
+impl NodeRangeStream {
     /// The header of the last message.
     pub fn header(&self) -> pb::ResponseHeader {
         self.node.header(self.cursor.current_revision())

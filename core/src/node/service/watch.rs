@@ -1,7 +1,5 @@
 //! The Watch service: one [`NodeWatch`] per stream, with complete headers.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -12,19 +10,17 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
+use crate::platform::Sleep;
 use crate::trace::Event;
 use crate::watch::{SavedStream, WatchStream};
 
-type Sleep<R> = <R as AsyncRuntime>::Sleep;
-
 /// A watch stream: takes requests, returns responses.
-pub struct NodeWatch<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub struct NodeWatch {
+    node: Arc<Node>,
     stream: WatchStream,
     by: Caller,
     /// When the watchers that asked for progress notifications get the next ones. WATCH-13.
-    progress: Pin<Box<Sleep<R>>>,
+    progress: Sleep,
     /// That time, in Unix milliseconds.
     progress_at: u64,
 }
@@ -45,9 +41,9 @@ impl SavedWatch {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Opens a watch stream. WATCH-01.
-    pub async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch<R> {
+    pub async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch {
         // Waits until a new token has arrived here. Whether it is valid is checked for each
         // watcher.
         let _ = self.identify(&by).await;
@@ -55,14 +51,14 @@ impl<R: AsyncRuntime> Node<R> {
         NodeWatch { node: self.clone(), stream: self.state.hub.stream(), by, progress, progress_at }
     }
 
-    fn progress_sleep(&self) -> (Pin<Box<Sleep<R>>>, u64) {
+    fn progress_sleep(&self) -> (Sleep, u64) {
         let interval = self.config.watch_progress_notify_interval;
         let at = self.platform.unix_millis().saturating_add(interval.as_millis() as u64);
-        (Box::pin(R::sleep(interval)), at)
+        (self.runtime.sleep(interval), at)
     }
 }
 
-impl<R: AsyncRuntime> NodeWatch<R> {
+impl NodeWatch {
     /// Takes a request to create or cancel a watcher or for progress; [`NodeWatch::poll_next`]
     /// returns the answers.
     pub fn request(&mut self, request: pb::WatchRequest) {
@@ -124,7 +120,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
     pub fn resume(&mut self, saved: SavedWatch) {
         self.stream.resume(saved.stream);
         let left = saved.progress_at.saturating_sub(self.node.platform.unix_millis());
-        self.progress = Box::pin(R::sleep(Duration::from_millis(left)));
+        self.progress = self.node.runtime.sleep(Duration::from_millis(left));
         self.progress_at = saved.progress_at;
     }
 

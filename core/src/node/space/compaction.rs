@@ -15,7 +15,6 @@ use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::node::propose::Proposer;
 use crate::platform::on_worker;
-use crate::raft::types::AsyncRuntime;
 
 /// A compaction begins when the data takes this share of the quota, and aims at the second one, in
 /// percent. The rest is for the writes meanwhile.
@@ -52,18 +51,14 @@ fn surplus(revisions: i64, in_use: u64, quota: u64) -> i64 {
 }
 
 impl SpaceKeeper {
-    pub(in crate::node) async fn compact<R: AsyncRuntime>(
-        &self,
-        retention: Duration,
-        proposer: &dyn Proposer,
-    ) {
+    pub(in crate::node) async fn compact(&self, retention: Duration, proposer: &dyn Proposer) {
         let Defragmenter { store, backend, worker, healing, .. } = &self.defragmenter;
         let quota = self.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
         let mut notes = Notes { retention, notes: VecDeque::new() };
         // The compaction whose effect the measured size includes.
         let mut measured = 0;
         loop {
-            R::sleep(self.config.heartbeat_interval).await;
+            self.runtime.sleep(self.config.heartbeat_interval).await;
             let (compacted, current) = (store.compact_revision().max(0), store.current_revision());
             let allowed = notes.advance(self.clock.now(), current);
             if !self.leadership.role().is_leader || allowed <= compacted {

@@ -14,8 +14,8 @@ use crate::meters::Meters;
 use crate::mvcc::{CompactionStep, Store};
 use crate::node::healing::Healing;
 use crate::node::stop::StopSignal;
+use crate::platform::Runtime;
 use crate::platform::{Clock, Worker, in_steps};
-use crate::raft::types::AsyncRuntime;
 
 #[derive(Clone)]
 pub(in crate::node) struct Defragmenter {
@@ -29,6 +29,7 @@ pub(in crate::node) struct Defragmenter {
     pub retention: Arc<Retention>,
     /// Counts the runs with [`HeldHistory::Await`].
     pub requests: Arc<AtomicU64>,
+    pub runtime: Runtime,
 }
 
 /// What to do about compacted revisions that watchers are still reading.
@@ -48,12 +49,13 @@ enum Stepped {
 
 impl Defragmenter {
     /// `options` determine the format of the new database.
-    pub(in crate::node) async fn run<R: AsyncRuntime>(
+    pub(in crate::node) async fn run(
         &self,
         options: BackendOptions,
         held: HeldHistory,
     ) -> Result<(), Error> {
         let Defragmenter {
+            runtime,
             backend,
             store,
             worker,
@@ -92,7 +94,7 @@ impl Defragmenter {
         };
         let (sender, done) = oneshot::channel();
         // A task of its own completes the work even if the caller stops waiting.
-        drop(R::spawn(async move {
+        runtime.spawn(async move {
             let (start, size, in_use) = (clock.now(), measured.size(), measured.size_in_use());
             crate::log!(info, "starting defragment");
             crate::log!(
@@ -110,7 +112,7 @@ impl Defragmenter {
                 match stepped {
                     Ok(Stepped::Done(done)) => break done,
                     Err(fatal) => break Err(healing.report(fatal)),
-                    Ok(Stepped::Held) => R::sleep(HELD_PAUSE).await,
+                    Ok(Stepped::Held) => runtime.sleep(HELD_PAUSE).await,
                 }
                 // The retries of a client that times out must not pile up.
                 if sender.is_canceled() && requests.load(Ordering::Relaxed) != request {
@@ -136,7 +138,7 @@ impl Defragmenter {
             }
             // The caller may be gone.
             let _ = sender.send(done);
-        }));
+        });
         done.await.unwrap_or(Err(Error::Stopped))
     }
 }

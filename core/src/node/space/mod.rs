@@ -27,9 +27,9 @@ use crate::node::leadership::Leadership;
 use crate::node::propose::Proposer;
 use crate::node::{AutoCompaction, NodeConfig};
 use crate::notify::Notify;
+use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, Transport};
 use crate::quota::Quota;
-use crate::raft::types::AsyncRuntime;
 
 /// Up to this share of the quota a member is well below it, in percent.
 const ROOMY: u64 = 80;
@@ -57,6 +57,7 @@ pub(super) struct SpaceKeeper {
     pub clock: Clock,
     pub config: Arc<NodeConfig>,
     pub turn: Turn,
+    pub runtime: Runtime,
 }
 
 #[derive(Default)]
@@ -139,7 +140,7 @@ impl SpaceKeeper {
     }
 
     /// Waits while the member is making room for `cost` bytes; returns whether it has.
-    pub(super) async fn wait_for_room<R: AsyncRuntime>(&self, cost: u64) -> bool {
+    pub(super) async fn wait_for_room(&self, cost: u64) -> bool {
         self.defragmenter.retention.release();
         let compacts = matches!(self.config.auto_compaction, Some(AutoCompaction::Space(_)));
         let defragments =
@@ -154,16 +155,17 @@ impl SpaceKeeper {
             }
             self.defragmenter.retention.release();
             self.turn.wake.notify();
-            R::sleep(ROOM_POLL).await;
+            self.runtime.sleep(ROOM_POLL).await;
         }
         true
     }
 
-    pub(super) async fn defragment_when_due<R: AsyncRuntime>(&self) {
+    pub(super) async fn defragment_when_due(&self) {
         let mut next_routine = Duration::ZERO;
         loop {
             // Either ends the pause.
-            let _ = R::timeout(self.config.election_timeout, self.turn.wake.notified()).await;
+            let _ =
+                self.runtime.timeout(self.config.election_timeout, self.turn.wake.notified()).await;
             match self.usage().reason() {
                 Some(Reason::Quota) => {}
                 Some(Reason::Routine) if self.clock.now() >= next_routine => {}
@@ -176,18 +178,18 @@ impl SpaceKeeper {
                 self.config.heartbeat_interval * (self.platform.random() % 200) as u32 / 100
             } else {
                 next_routine = self.clock.now() + ROUTINE_PAUSE;
-                self.defragment_in_turn::<R>().await
+                self.defragment_in_turn().await
             };
             self.turn.has_turn.store(false, Ordering::SeqCst);
-            R::sleep(pause).await;
+            self.runtime.sleep(pause).await;
         }
     }
 
     /// Returns the pause after it, in which the other members get their turns.
-    async fn defragment_in_turn<R: AsyncRuntime>(&self) -> Duration {
+    async fn defragment_in_turn(&self) -> Duration {
         let backend = &self.defragmenter.backend;
         let (begun, before, number) = (self.clock.now(), backend.size(), backend.number());
-        if self.defragmenter.run::<R>(backend.same_format(), HeldHistory::Copy).await.is_err() {
+        if self.defragmenter.run(backend.same_format(), HeldHistory::Copy).await.is_err() {
             return FAILURE_PAUSE;
         }
         // Nothing is copied while a snapshot is being received.
@@ -201,9 +203,9 @@ impl SpaceKeeper {
     }
 
     /// A silent member that returns full raises the alarm again at the next write.
-    pub(super) async fn disarm_no_space<R: AsyncRuntime>(&self, proposer: &dyn Proposer) {
+    pub(super) async fn disarm_no_space(&self, proposer: &dyn Proposer) {
         loop {
-            R::sleep(self.config.election_timeout).await;
+            self.runtime.sleep(self.config.election_timeout).await;
             let (role, alarms) = (self.leadership.role(), self.alarms.list(AlarmType::Nospace));
             let is_manual = self.quota.is_alarm_manual.load(Ordering::Relaxed);
             if !role.is_leader

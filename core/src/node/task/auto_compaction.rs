@@ -20,7 +20,6 @@ use crate::api::etcdserverpb::CompactionRequest;
 use crate::auth::Identity;
 use crate::error::Error;
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// Notes taken within the shorter of the retention and an hour.
@@ -98,16 +97,16 @@ impl Schedule {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     pub(in crate::node) async fn compact_automatically(self: &Arc<Self>) {
         let Some(mode) = self.config.auto_compaction else { return };
         if let AutoCompaction::Space(retention) = mode {
-            return self.space.compact::<R>(retention, &**self).await;
+            return self.space.compact(retention, &**self).await;
         }
         let mut schedule = Schedule::new(mode, self.clock.now());
         loop {
             schedule.note(self.state.store.current_revision());
-            R::sleep(schedule.interval()).await;
+            self.runtime.sleep(schedule.interval()).await;
             if !self.leadership.role().is_leader {
                 continue;
             }

@@ -4,7 +4,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 
 /// After this many election timeouts without a commit, the health checks fail.
 const TIMEOUTS: u32 = 3;
@@ -16,7 +15,7 @@ pub(in crate::node) struct CommitStall {
     pub of_leader: AtomicBool,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Whether entries have waited for several election timeouts without any commit.
     pub fn cannot_commit(&self) -> bool {
         let CommitStall { own, of_leader } = &self.commit_stall;
@@ -33,12 +32,13 @@ impl<R: AsyncRuntime> Node<R> {
             self.commit_stall.own.store(is_stalled, Ordering::Relaxed);
             self.consensus.note_commit_stall(is_stalled);
             // The end of a stall shows at once.
-            R::sleep(if is_stalled {
-                self.config.heartbeat_interval
-            } else {
-                self.config.election_timeout
-            })
-            .await;
+            self.runtime
+                .sleep(if is_stalled {
+                    self.config.heartbeat_interval
+                } else {
+                    self.config.election_timeout
+                })
+                .await;
             let progress = self.consensus.progress();
             let now = Some(progress.committed).filter(|index| *index < progress.last_log_index);
             rounds = if now.is_some() && now == waiting_at { TIMEOUTS.min(rounds + 1) } else { 0 };

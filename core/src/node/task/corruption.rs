@@ -30,7 +30,6 @@ use crate::error::Error;
 use crate::mvcc::{HashKv, HashKvSteps};
 use crate::node::{Node, StartError};
 use crate::platform::in_steps;
-use crate::raft::types::AsyncRuntime;
 
 /// How long a peer may take to hash all that it holds.
 const PEER_HASH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,7 +47,7 @@ struct PeerHash {
     compact_revision: i64,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// With the gate `InitialCorruptCheck`, compares this member's data with its peers'. The host
     /// calls it when it serves peers but no clients yet. Peers that do not answer or have another
     /// compact revision are skipped, and a member without data has nothing to compare.
@@ -96,7 +95,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         crate::log!(info, interval = format!("{interval:?}"), "enabled corruption checking");
         loop {
-            R::sleep(interval).await;
+            self.runtime.sleep(interval).await;
             if self.leadership.role().is_leader
                 && let Err(error) = self.check_corruption_now().await
             {
@@ -135,7 +134,7 @@ impl<R: AsyncRuntime> Node<R> {
         let Some(interval) = self.config.compact_hash_check else { return };
         let mut checked = 0;
         loop {
-            R::sleep(interval).await;
+            self.runtime.sleep(interval).await;
             let revision = self.state.store.compact_revision();
             if !self.leadership.role().is_leader || revision <= 0 || revision == checked {
                 continue;
@@ -172,7 +171,7 @@ impl<R: AsyncRuntime> Node<R> {
             let is_current = self.linearize().await.is_ok();
             let revision = self.state.store.current_revision();
             // Meanwhile the peers reach this revision.
-            R::sleep(self.config.election_timeout).await;
+            self.runtime.sleep(self.config.election_timeout).await;
             let is_complete = is_current && self.check_compact_hash(revision).await == Ok(true);
             // The first election may outlast a request.
             postpones_marks.fetch_and(!is_current && self.refusal().is_none(), Ordering::Relaxed);

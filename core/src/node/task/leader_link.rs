@@ -9,7 +9,6 @@ use futures_util::FutureExt;
 
 use crate::node::Node;
 use crate::notify::Notify;
-use crate::raft::types::AsyncRuntime;
 
 /// The state of this member's requests to the leader.
 #[derive(Default)]
@@ -36,14 +35,14 @@ impl LeaderLink {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Probes the leader while requests to it stay unanswered. A request alone proves nothing: the
     /// leader may be waiting for a majority, or the client may have given up.
     pub(super) async fn check_leader_link(&self) {
         let link = &self.leader_link;
         loop {
             link.expected.notified().await;
-            R::sleep(self.config.election_timeout / 2).await;
+            self.runtime.sleep(self.config.election_timeout / 2).await;
             let has_answered = link.answered.swap(false, Ordering::Relaxed);
             if has_answered {
                 // That also settles the requests that were sent during the wait.

@@ -20,7 +20,6 @@ use crate::limits;
 use crate::node::Node;
 use crate::platform::yield_now;
 use crate::raft::Role;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// How often the leader looks for expired leases (etcd: `expiredLeaseC`). LEASE-03.
@@ -36,11 +35,11 @@ struct Expired {
     is_full: bool,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     pub(super) async fn expire_leases(self: &Arc<Self>) {
         let mut continued_term = None;
         loop {
-            R::sleep(LEASE_TICK).await;
+            self.runtime.sleep(LEASE_TICK).await;
             self.advance_lease_clock().await;
             self.admit_grants_if_on_time();
             let Role { term, is_leader, .. } = self.leadership.role();
@@ -65,7 +64,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         let is_admitted = match self.grant_throttle.admit(may_wait) {
             Admission::Proceed => true,
-            Admission::Wait(turn) => R::timeout(limits::GRANT_WAIT, turn).await.is_ok(),
+            Admission::Wait(turn) => self.runtime.timeout(limits::GRANT_WAIT, turn).await.is_ok(),
             Admission::Reject => false,
         };
         is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)

@@ -14,12 +14,11 @@ use crate::api::etcdserverpb::{Member, MemberPromoteRequest, MemberRemoveRequest
 use crate::auth::Identity;
 use crate::node::bootstrap::new_address;
 use crate::node::{Node, StopReason};
-use crate::raft::types::AsyncRuntime;
 
 /// How often a leader compares Raft's membership with the member table.
 const RECONCILE_TICK: Duration = Duration::from_millis(200);
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// After `--force-new-cluster`: removes all other members through the log. Otherwise Raft's
     /// membership, which follows the member table, would get them back.
     pub(super) async fn forget_lost_members(self: &Arc<Self>) {
@@ -80,7 +79,7 @@ impl<R: AsyncRuntime> Node<R> {
         while !self.state.members.is_removed(self.identity.member_id) {
             let is_urgent = self.leadership.role().is_leader && !self.is_writable();
             let pause = if is_urgent { RECONCILE_TICK / 10 } else { RECONCILE_TICK };
-            let tick = Box::pin(R::sleep(pause));
+            let tick = self.runtime.sleep(pause);
             select(pin!(self.member_changes.wake.notified()), tick).await;
             let role = self.leadership.role();
             if role.is_leader {
@@ -100,7 +99,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         self.member_changes.refuse_all();
         // Meanwhile it answers the client that removed it, and acknowledges earlier entries.
-        R::sleep(self.config.election_timeout).await;
+        self.runtime.sleep(self.config.election_timeout).await;
         self.stop.stop(StopReason::Removed);
     }
 

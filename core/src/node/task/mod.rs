@@ -20,14 +20,13 @@ use futures_util::future::{BoxFuture, select};
 use super::Node;
 use super::comparison::{Marks, Survey};
 use super::healing::{Healer, MemberFileKeeper, Scrubber};
-use crate::raft::types::AsyncRuntime;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Starts all tasks on the calling runtime.
     pub(in crate::node) fn spawn_tasks(self: &Arc<Self>) {
         self.spawn(|node| async move { node.follow_role().await });
         self.spawn(|node| async move {
-            node.consensus.lead(&|| node.take_role(node.consensus.watch_role().role())).await
+            node.consensus.lead(&|| node.take_role(node.consensus.role())).await
         });
         self.spawn(|node| async move {
             node.consensus.hold_elections(&|| node.platform.random()).await
@@ -60,6 +59,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     fn spawn_healing(self: &Arc<Self>) {
         let member_file = MemberFileKeeper {
+            runtime: self.runtime,
             identity: self.identity,
             backend: self.state.backend.clone(),
             members: self.state.members.clone(),
@@ -68,6 +68,7 @@ impl<R: AsyncRuntime> Node<R> {
             interval: self.config.election_timeout,
         };
         let healer = Healer {
+            runtime: self.runtime,
             healing: self.healing.clone(),
             member_file: member_file.clone(),
             defragmenter: self.space.defragmenter.clone(),
@@ -76,6 +77,7 @@ impl<R: AsyncRuntime> Node<R> {
             config: self.config.clone(),
         };
         let scrubber = Scrubber {
+            runtime: self.runtime,
             healing: self.healing.clone(),
             backend: self.state.backend.clone(),
             log: self.log.clone(),
@@ -84,13 +86,14 @@ impl<R: AsyncRuntime> Node<R> {
         };
         self.spawn(|_| async move { healer.run().await });
         self.spawn(|_| async move { scrubber.run().await });
-        self.spawn(|_| async move { member_file.run::<R>().await });
-        self.spawn(|node| async move { node.space.defragment_when_due::<R>().await });
-        self.spawn(|node| async move { node.space.disarm_no_space::<R>(&*node).await });
+        self.spawn(|_| async move { member_file.run().await });
+        self.spawn(|node| async move { node.space.defragment_when_due().await });
+        self.spawn(|node| async move { node.space.disarm_no_space(&*node).await });
     }
 
     fn spawn_comparison(self: &Arc<Self>) {
         let survey = Survey {
+            runtime: self.runtime,
             comparison: self.comparison.clone(),
             transport: self.transport.clone(),
             backend: self.state.backend.clone(),
@@ -101,6 +104,7 @@ impl<R: AsyncRuntime> Node<R> {
             election_timeout: self.config.election_timeout,
         };
         let marks = Arc::new(Marks {
+            runtime: self.runtime,
             comparison: self.comparison.clone(),
             leadership: self.leadership.clone(),
             healing: self.healing.clone(),
@@ -111,7 +115,7 @@ impl<R: AsyncRuntime> Node<R> {
         });
         let hashed = marks.clone();
         self.spawn(|node| async move { node.fail(survey.run().await) });
-        self.spawn(|node| async move { marks.propose::<R>(&*node).await });
+        self.spawn(|node| async move { marks.propose(&*node).await });
         self.spawn(|_| async move { hashed.hash().await });
     }
 
@@ -129,6 +133,6 @@ impl<R: AsyncRuntime> Node<R> {
             let stopped = Box::pin(node.stop.wait());
             select(work, stopped).await;
         };
-        drop(R::spawn(until_stopped));
+        self.runtime.spawn(until_stopped);
     }
 }

@@ -13,12 +13,11 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::node::Node;
 use crate::platform::TransportError;
-use crate::raft::types::AsyncRuntime;
 
 /// While a member does not answer, all are asked this many times as often.
 const SOONER: u32 = 4;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Asks every other member once per `NodeConfig::probe_interval`; zero turns this off.
     pub(in crate::node) async fn probe_peers(&self) {
         let interval = self.config.probe_interval;
@@ -26,7 +25,7 @@ impl<R: AsyncRuntime> Node<R> {
             return;
         }
         // By then the host has told its transport this member's identity.
-        R::sleep(self.config.heartbeat_interval).await;
+        self.runtime.sleep(self.config.heartbeat_interval).await;
         // For each silent member: since when it is silent, or when that was last logged.
         let mut silent = BTreeMap::new();
         loop {
@@ -43,7 +42,7 @@ impl<R: AsyncRuntime> Node<R> {
                     }
                 }
             }
-            R::sleep(if silent.is_empty() { interval } else { interval / SOONER }).await;
+            self.runtime.sleep(if silent.is_empty() { interval } else { interval / SOONER }).await;
         }
     }
 

@@ -11,12 +11,11 @@ use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{Members, ProtocolSet};
 use crate::node::Node;
 use crate::protocol::newest_of;
-use crate::raft::types::AsyncRuntime;
 
 /// How often the leader asks the members which protocols they know.
 const PROTOCOL_TICK: Duration = Duration::from_secs(1);
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// The protocol that the cluster uses, according to the entries that this member has applied.
     pub fn protocol(&self) -> u32 {
         self.state.members.protocol.get()
@@ -26,7 +25,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// member's newest one.
     pub(in crate::node) async fn raise_protocol(self: &Arc<Self>) {
         while !self.state.members.protocol.is_at_least(self.state.members.protocol.newest()) {
-            R::sleep(PROTOCOL_TICK).await;
+            self.runtime.sleep(PROTOCOL_TICK).await;
             let role = self.leadership.role();
             if !role.is_leader {
                 continue;

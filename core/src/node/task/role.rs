@@ -9,20 +9,13 @@ use crate::error::Error;
 use crate::lease::LeaseView;
 use crate::node::{Node, StopReason};
 use crate::raft::Role;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::{self, Event, Note};
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
     pub(super) async fn follow_role(self: &Arc<Self>) {
-        let mut watch = self.consensus.watch_role();
-        loop {
-            self.take_role(watch.role());
-            if !watch.changed().await {
-                self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
-                return;
-            }
-        }
+        self.consensus.follow_role(&|role| self.take_role(role)).await;
+        self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
     }
 
     pub(in crate::node) fn take_role(self: &Arc<Self>, role: Role) {

@@ -12,7 +12,6 @@ use crate::mvcc::CompactionStep;
 use crate::node::Node;
 use crate::node::space::HELD_PAUSE;
 use crate::platform::on_worker;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// How often an idle member looks for changes that no entry brings, such as those of a compaction.
@@ -20,7 +19,7 @@ const IDLE_TICK: Duration = Duration::from_secs(1);
 /// How many small flushes may follow each other without their spacing, after a time without any.
 const SMALL_FLUSH_BURST: u32 = 5;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
     /// rest on the WAL.
     pub(super) async fn flush_backend(self: &Arc<Self>) {
@@ -33,10 +32,10 @@ impl<R: AsyncRuntime> Node<R> {
             if self.state.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.
                 let applied = Box::pin(self.shared.applied.wait(next));
-                select(applied, Box::pin(R::sleep(IDLE_TICK))).await;
+                select(applied, self.runtime.sleep(IDLE_TICK)).await;
                 continue;
             }
-            R::sleep(self.config.backend_batch_interval).await;
+            self.runtime.sleep(self.config.backend_batch_interval).await;
             if self.postpones_flush(&mut spaced_until) {
                 // After a kill, the member can then apply these entries again without a leader.
                 self.log.write_committed();
@@ -130,7 +129,7 @@ impl<R: AsyncRuntime> Node<R> {
                     return Err(Error::Stopped);
                 }
             };
-            R::sleep(pause).await;
+            self.runtime.sleep(pause).await;
         }
         // Requests with `physical` wait here too, beside the task that does the work; only one of
         // them reports.

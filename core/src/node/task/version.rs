@@ -21,7 +21,6 @@ use crate::cluster::Version;
 use crate::error::{Code, Error};
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::raft::types::AsyncRuntime;
 
 /// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
 pub(in crate::node) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
@@ -34,7 +33,7 @@ const VERSION_TICK: Duration = Duration::from_secs(1);
 const UNDECIDED_TICK: Duration = Duration::from_millis(200);
 const UNDECIDED_ATTEMPTS: u32 = 20;
 
-impl<R: AsyncRuntime> Node<R> {
+impl Node {
     /// The version in whose format this member keeps its state: the cluster's, once that is known.
     pub fn storage_version(&self) -> String {
         let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
@@ -129,7 +128,7 @@ impl<R: AsyncRuntime> Node<R> {
         let mut failed_attempts = 0;
         loop {
             let undecided = self.cluster_version().is_none();
-            R::sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
+            self.runtime.sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
             let is_leader = self.leadership.role().is_leader;
             let decided = is_leader && self.find_cluster_version().await;
             failed_attempts = if decided || !is_leader { 0 } else { failed_attempts + 1 };
@@ -156,7 +155,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// On the leader: ends a downgrade when every member runs the target version.
     pub(in crate::node) async fn finish_downgrades(self: &Arc<Self>) {
         loop {
-            R::sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
+            self.runtime.sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
             let downgrade = self.downgrade_info();
             if !self.leadership.role().is_leader || !downgrade.enabled {
                 continue;

@@ -276,7 +276,7 @@ fn lease_03_expiry_outruns_a_storm_of_grants_at_all_members() {
 }
 
 /// One member whose watch hub keeps two revisions, and a watcher of `k` with previous values.
-fn watched(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch<StepRuntime>) {
+fn watched(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch) {
     let mut cluster = Cluster::unstarted(1);
     let small = |config: &mut NodeConfig| {
         (config.limits.watch_ring_revisions, config.limits.watch_batch_bytes) = (2, 1);
@@ -289,7 +289,7 @@ fn watched(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch<StepRuntime>) {
     (cluster, watch)
 }
 
-fn watch_from(cluster: &Cluster, start_revision: i64) -> NodeWatch<StepRuntime> {
+fn watch_from(cluster: &Cluster, start_revision: i64) -> NodeWatch {
     let create =
         pb::WatchCreateRequest { key: "k".into(), start_revision, prev_kv: true, ..<_>::default() };
     let mut watch = cluster.nodes[&1].watch(Caller::Internal).on(cluster);

@@ -36,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The tag of tasks that belong to no node, and so survive its end.
 pub(crate) const CLIENT: Tag = 0;
 
-pub(crate) type TestNode = Node<StepRuntime>;
+pub(crate) type TestNode = Node;
 
 /// A message between two members, as the test's filter sees it.
 #[derive(Clone, Copy)]
@@ -274,7 +274,7 @@ impl Cluster {
         adjust: impl FnOnce(&mut NodeConfig),
     ) -> Result<(), StartError> {
         let (config, platform) = self.prepare(tag, adjust);
-        let node = self.run_on(tag, Node::start(config, platform))?;
+        let node = self.run_on(tag, Node::start::<StepRuntime>(config, platform))?;
         node.check_before_serving().on(self).inspect_err(|_| self.executor.crash(tag))?;
         self.board.nodes.lock().insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
@@ -285,9 +285,9 @@ impl Cluster {
     pub(crate) fn begin_repair(&mut self, tag: Tag) -> Option<oneshot::Receiver<bool>> {
         let error = self.try_start(tag).expect_err("the start finds damage");
         let (config, platform) = self.prepare(tag, self.adjust);
-        let repair = Arc::new(Repair::after(&error, config, platform)?);
+        let repair = Arc::new(Repair::after::<StepRuntime>(&error, config, platform)?);
         self.board.repairs.lock().insert(tag, Arc::downgrade(&repair));
-        Some(self.spawn_on(tag, async move { repair.run::<StepRuntime>().await }))
+        Some(self.spawn_on(tag, async move { repair.run().await }))
     }
 
     fn prepare(

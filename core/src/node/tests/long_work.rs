@@ -21,7 +21,7 @@ use crate::platform::step::StepRuntime;
 use crate::platform::step::Tag;
 use crate::platform::{Disk, yield_now};
 
-type TestWatch = NodeWatch<StepRuntime>;
+type TestWatch = NodeWatch;
 
 const BY: &Caller = &Caller::Internal;
 

@@ -20,7 +20,7 @@ use crate::raft::replication::followers::Contact;
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Does a leader's regular work whenever this member leads, until Raft stops. Calls
-    /// `on_resigned` when it resigns, which wakes no [`RoleWatch`](crate::raft::RoleWatch).
+    /// `on_resigned` when it resigns, which [`Consensus::follow_role`] does not see.
     pub async fn lead(&self, on_resigned: &(dyn Fn() + Sync)) {
         let mut roles = self.watch_role();
         loop {

@@ -16,6 +16,7 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::raft::ask::ask_until_answered;
 use crate::raft::convert::Malformed;
 use crate::raft::replication::append::Answer;
+use crate::raft::runtime;
 use crate::raft::types::{LogId, Vote};
 use crate::raft::{Consensus, PeerError};
 use crate::trace::{Event, Note};
@@ -97,7 +98,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let from = Some(Vote::new_committed(term, self.own_id).into());
         let message = pb::TransferLeader { from, to: successor, last_log_id: last.map(Into::into) };
         let ask = || peer.call(Request::TransferLeader(message), limit).boxed();
-        if ask_until_answered::<R, _>(timeouts.repeat, timeouts.repeat, ask).await.is_ok() {
+        if ask_until_answered(runtime::<R>(), timeouts.repeat, timeouts.repeat, ask).await.is_ok() {
             R::sleep(limit.saturating_sub(self.context.since(begun))).await;
         }
     }

@@ -12,6 +12,7 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::platform::TransportError;
 use crate::raft::ask::ask_until_answered;
 use crate::raft::network::Peer;
+use crate::raft::runtime;
 use crate::raft::types::{Entry, LogId, Vote};
 use crate::trace::{Event, Note};
 
@@ -112,7 +113,8 @@ impl<R: AsyncRuntime> Peer<R> {
         assert!(message.entries.is_empty());
         let (timeouts, start) = (&self.context.timeouts, self.context.now());
         let ask = || self.clone().append(message.clone(), timeouts.longest_round_trip).boxed();
-        let answer = ask_until_answered::<R, _>(timeouts.heartbeat, timeouts.repeat, ask).await?;
+        let answer =
+            ask_until_answered(runtime::<R>(), timeouts.heartbeat, timeouts.repeat, ask).await?;
         let round_trip = self.context.since(start).min(timeouts.longest_round_trip);
         self.with_contact(|contact| contact.round_trip = round_trip);
         Ok(answer)

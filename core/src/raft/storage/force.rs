@@ -7,7 +7,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, RaftLogReader};
 
-use super::log::LogStore;
+use super::log::{LogStore, RaftLog};
 use crate::raft::types::{
     AsyncRuntime, CommittedLeaderId, Entry, LogId, Membership, TypeConfig, Vote,
 };
@@ -22,10 +22,11 @@ use crate::raft::types::{
 ///
 /// Returns false if the member has neither a log nor a state.
 pub async fn force_single_voter<R: AsyncRuntime>(
-    log: &mut LogStore<R>,
+    log: &LogStore,
     own_id: u64,
     applied: Option<LogId>,
 ) -> io::Result<bool> {
+    let mut log = RaftLog::<R>::new(log.clone());
     let logged = log.get_log_state().await?.last_log_id;
     let last = match (logged, applied) {
         (None, None) => return Ok(false),

@@ -27,6 +27,7 @@
 //! one is written with the next batch. After a crash it may be outdated; openraft then applies
 //! entries up to it and learns the rest from the leader.
 
+mod adapter;
 mod cache;
 mod check;
 mod drain;
@@ -44,26 +45,22 @@ mod tests;
 mod writer;
 
 use std::collections::VecDeque;
-use std::fmt::Debug;
 use std::io;
-use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::Stream;
-use openraft::storage::{IOFlushed, LeaderBoundedStreamResult, LogState, RaftLogStorage};
-use openraft::type_config::TypeConfigExt;
-use openraft::{OptionalSend, RaftLogReader};
+use futures_channel::oneshot;
 
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::platform::{Clock, Disk, Worker};
 use crate::raft::replication::only_voter::OnlyVoter;
-use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
+use crate::raft::types::{Entry, LogId, NO_MEMBER, Vote};
 use crate::sync::Mutex;
 use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
+pub use adapter::RaftLog;
 use cache::Cache;
 pub(crate) use check::is_blank_log;
 pub use check::{DurableEnd, check_database};
@@ -117,19 +114,14 @@ pub struct LogHost {
     pub trace: Trace,
 }
 
-/// openraft's log store. Clones share one log, and each is also a reader.
-pub struct LogStore<R: AsyncRuntime> {
-    shared: Arc<Shared<R>>,
+/// Clones share one log. openraft uses it through a [`RaftLog`].
+#[derive(Clone)]
+pub struct LogStore {
+    shared: Arc<Shared>,
 }
 
-impl<R: AsyncRuntime> Clone for LogStore<R> {
-    fn clone(&self) -> Self {
-        LogStore { shared: self.shared.clone() }
-    }
-}
-
-struct Shared<R: AsyncRuntime> {
-    state: Mutex<State<R>>,
+struct Shared {
+    state: Mutex<State>,
     /// Only the drain job locks this.
     writer: Mutex<Writer>,
     segments: Segments,
@@ -141,7 +133,7 @@ struct Shared<R: AsyncRuntime> {
 }
 
 /// What readers see, and what the drain job still has to write.
-struct State<R: AsyncRuntime> {
+struct State {
     owner: LogOwner,
     index: Index,
     cache: Cache,
@@ -149,7 +141,7 @@ struct State<R: AsyncRuntime> {
     committed: Option<LogId>,
     /// Whether `committed` is newer than the written one.
     committed_unwritten: bool,
-    queue: VecDeque<Queued<R>>,
+    queue: VecDeque<Queued>,
     /// Whether a drain job is submitted or running.
     draining: bool,
     /// When that job was submitted, or last finished a write.
@@ -157,10 +149,13 @@ struct State<R: AsyncRuntime> {
     failure: Option<Failure>,
 }
 
-struct Queued<R: AsyncRuntime> {
+/// Receives the result of a request, once that is durable or has failed.
+type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
+
+struct Queued {
     request: Request,
     bytes: usize,
-    done: IOFlushed<TypeConfig<R>>,
+    done: Completion,
 }
 
 /// The first error, with which all later requests fail.
@@ -185,12 +180,12 @@ impl Failure {
     }
 }
 
-impl<R: AsyncRuntime> LogStore<R> {
+impl LogStore {
     /// Opens the log on the host's disk, or creates it; blocks while it reads the whole log.
     ///
     /// Fails with [`Fatal::Corrupt`] if anything is damaged or missing that may have been
     /// acknowledged. A torn tail that cannot have been acknowledged is dropped with a warning.
-    pub fn open(host: LogHost, options: LogOptions) -> Result<LogStore<R>, Fatal> {
+    pub fn open(host: LogHost, options: LogOptions) -> Result<LogStore, Fatal> {
         let (wal, replay) = replay::open(host.disk.clone(), options.wal.clone(), options.owner)?;
         let replay::Replay { mut base, index, highest, .. } = replay;
         base.owner = base.owner.or(options.owner);
@@ -234,8 +229,23 @@ impl<R: AsyncRuntime> LogStore<R> {
         if term == 0 || self.hard_state().0.is_some() {
             return Ok(());
         }
-        let saved = self.clone().save_vote(&Vote::new(term, NO_MEMBER)).await;
+        let saved = self.store_vote(Vote::new(term, NO_MEMBER)).await;
         saved.map_err(|source| Fatal::Io { action: "append to", file: "the log".into(), source })
+    }
+
+    async fn store_vote(&self, vote: Vote) -> io::Result<()> {
+        if vote.leader_id.voted_for != NO_MEMBER {
+            self.shared.host.trace.emit(|| Event::Voted {
+                term: vote.leader_id.term,
+                candidate: vote.leader_id.voted_for,
+                committed: vote.committed,
+            });
+        }
+        self.submit_and_wait(|state| {
+            state.vote = Some(vote);
+            Ok(Request::Vote(vote))
+        })
+        .await
     }
 
     /// The vote, and the last entry that is known to be committed.
@@ -331,10 +341,11 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     async fn submit_and_wait(
         &self,
-        change: impl FnOnce(&mut State<R>) -> io::Result<Request>,
+        change: impl FnOnce(&mut State) -> io::Result<Request>,
     ) -> io::Result<()> {
-        let (done, durable) = TypeConfig::<R>::oneshot();
-        self.submit(IOFlushed::signal(done), change)?;
+        let (done, durable) = oneshot::channel();
+        // Sending fails if the caller has given up.
+        self.submit(Box::new(|result| _ = done.send(result)), change)?;
         durable.await.map_err(|_| io::Error::other("the log's worker is gone"))?
     }
 
@@ -342,8 +353,8 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// once that is durable. An error is returned, and also completes `done`.
     fn submit(
         &self,
-        done: IOFlushed<TypeConfig<R>>,
-        change: impl FnOnce(&mut State<R>) -> io::Result<Request>,
+        done: Completion,
+        change: impl FnOnce(&mut State) -> io::Result<Request>,
     ) -> io::Result<()> {
         let mut state = self.shared.state.lock();
         let changed = match &state.failure {
@@ -354,7 +365,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             Ok(request) => request,
             Err(error) => {
                 drop(state);
-                done.io_completed(Err(io::Error::new(error.kind(), error.to_string())));
+                done(Err(io::Error::new(error.kind(), error.to_string())));
                 return Err(error);
             }
         };
@@ -375,7 +386,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         }
     }
 
-    fn begin_draining(&self, mut state: std::sync::MutexGuard<'_, State<R>>) {
+    fn begin_draining(&self, mut state: std::sync::MutexGuard<'_, State>) {
         if !std::mem::replace(&mut state.draining, true) {
             state.progress_at = self.shared.host.clock.now();
             drop(state);
@@ -385,7 +396,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 }
 
-impl<R: AsyncRuntime> State<R> {
+impl State {
     /// Whether it was recorded that entries are missing at the end: [`LogStore::lacks`].
     fn lacks_entries(&self) -> bool {
         let index = |id: Option<LogId>| id.map(|id| id.index);
@@ -414,118 +425,5 @@ impl<R: AsyncRuntime> State<R> {
         self.index.purge(upto);
         self.cache.drop_before(self.index.first());
         Request::Purge(upto)
-    }
-}
-
-impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogStore<R> {
-    async fn leader_bounded_stream<RB>(
-        &mut self,
-        leader: LeaderId,
-        range: RB,
-    ) -> impl Stream<Item = LeaderBoundedStreamResult<TypeConfig<R>>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        read::leader_bounded_stream(self.clone(), leader, range)
-    }
-
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        read::entries_stream(self, read::bounds(&range))
-    }
-
-    async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        self.read(range, usize::MAX)
-    }
-
-    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.shared.state.lock().vote)
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start..end, self.shared.options.read_bytes)
-    }
-}
-
-impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
-    type LogReader = LogStore<R>;
-
-    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig<R>>> {
-        let state = self.shared.state.lock();
-        Ok(LogState { last_purged_log_id: state.index.purged(), last_log_id: state.index.last() })
-    }
-
-    async fn get_log_reader(&mut self) -> LogStore<R> {
-        self.clone()
-    }
-
-    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let vote = *vote;
-        if vote.leader_id.voted_for != NO_MEMBER {
-            self.shared.host.trace.emit(|| Event::Voted {
-                term: vote.leader_id.term,
-                candidate: vote.leader_id.voted_for,
-                committed: vote.committed,
-            });
-        }
-        self.submit_and_wait(|state| {
-            state.vote = Some(vote);
-            Ok(Request::Vote(vote))
-        })
-        .await
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        let mut state = self.shared.state.lock();
-        if state.committed != committed && committed.is_some() && !state.lacks_entries() {
-            state.committed = committed;
-            state.committed_unwritten = true;
-            let index = committed.map_or(0, |log_id| log_id.index);
-            self.shared.host.trace.emit(|| Event::Committed { index });
-        }
-        Ok(())
-    }
-
-    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.shared.state.lock().committed)
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<R>>) -> io::Result<()>
-    where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let entries: Vec<Entry> = entries.into_iter().collect();
-        self.shared.only_voter.append(&entries);
-        if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-            self.shared.host.trace.emit(|| Event::Appended {
-                first: first.log_id.index,
-                last: last.log_id.index,
-                term: last.log_id.leader_id.term,
-            });
-            self.tell_appended(&entries);
-        }
-        self.submit(callback, |state| state.append(entries))
-    }
-
-    async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
-        let after = last_log_id.map_or(0, |log_id| log_id.index);
-        self.shared.host.trace.emit(|| Event::Truncated { after });
-        self.submit_and_wait(|state| Ok(state.truncate(last_log_id))).await
-    }
-
-    /// The purge becomes durable with the next batch. If there is a crash before that, openraft
-    /// purges again.
-    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
-        self.shared.host.trace.emit(|| Event::Purged { upto: log_id.index });
-        self.submit(IOFlushed::noop(), |state| Ok(state.purge(log_id)))
     }
 }

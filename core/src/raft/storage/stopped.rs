@@ -20,7 +20,6 @@ use crate::apply::{Applier, decode};
 use crate::backend::{Backend, BackendView};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
-use crate::platform::step::StepRuntime;
 use crate::platform::{Clock, Disk, Worker};
 use crate::quota::Quota;
 use crate::raft::types::{Entry, StoredMembership};
@@ -125,7 +124,7 @@ pub fn replay(
     let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
     let options =
         LogOptions { owner, is_only_member: members.list().len() == 1, ..LogOptions::default() };
-    let log = LogStore::<StepRuntime>::open_beside(backend, host, options, false)?;
+    let log = LogStore::open_beside(backend, host, options, false)?;
     let (vote, committed) = log.hard_state();
     let applier =
         Applier::open(backend.clone(), members.clone(), Quota::new(-1), WatchOptions::default())?;

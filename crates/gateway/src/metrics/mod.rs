@@ -17,7 +17,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use coracle_core::node::Node;
-use coracle_core::raft::types::AsyncRuntime;
 use http::{HeaderValue, Response};
 
 pub use self::calls::{Counters, Handling, Rpc, write as write_calls};
@@ -28,8 +27,8 @@ use crate::health::HealthCounters;
 use crate::pages::content;
 
 /// The data for the page.
-pub struct Sources<'a, R: AsyncRuntime> {
-    pub node: &'a Node<R>,
+pub struct Sources<'a> {
+    pub node: &'a Node,
     pub health: &'a HealthCounters,
     /// All RPCs that the host serves.
     pub rpcs: Vec<Rpc<'a>>,
@@ -43,7 +42,7 @@ pub struct Sources<'a, R: AsyncRuntime> {
 }
 
 /// Writes the metrics that all hosts have.
-pub fn write<R: AsyncRuntime>(page: &mut Page, sources: &Sources<'_, R>) {
+pub fn write(page: &mut Page, sources: &Sources<'_>) {
     let node = sources.node;
     let (info, meters) = (node.info(), node.meters());
     server::write(page, &info, meters);

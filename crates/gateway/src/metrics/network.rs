@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use coracle_core::meters::PeerMeters;
 use coracle_core::node::Node;
-use coracle_core::raft::types::AsyncRuntime;
 
 use super::page::Page;
 
@@ -31,11 +30,7 @@ struct Peer {
 
 type Value = fn(&Peer) -> u64;
 
-pub(super) fn write<R: AsyncRuntime>(
-    page: &mut Page,
-    node: &Node<R>,
-    counts: &dyn Fn(u64) -> PeerCounts,
-) {
+pub(super) fn write(page: &mut Page, node: &Node, counts: &dyn Fn(u64) -> PeerCounts) {
     let peers = node.others().into_iter().map(|id| Peer {
         id: format!("{id:x}"),
         counts: counts(id),
@@ -50,7 +45,7 @@ pub(super) fn write<R: AsyncRuntime>(
 }
 
 /// All members of the cluster, this one included, and the removed ones.
-fn known<R: AsyncRuntime>(page: &mut Page, local: &str, node: &Node<R>) {
+fn known(page: &mut Page, local: &str, node: &Node) {
     let name = "etcd_network_known_peers";
     page.family(name, "gauge", "1 for each member of the cluster, 0 for those removed.");
     let mut members: Vec<_> = node.others().into_iter().map(|id| (id, 1)).collect();

@@ -523,10 +523,10 @@ async fn start_or_repair(
 ) -> Result<Arc<LabNode>, StartError> {
     loop {
         let started = coracle_step_node::start(config.clone(), lab.clone()).await;
-        let after = |error| Repair::after(error, config.clone(), lab.clone()).map(Arc::new);
+        let after = |error| Repair::after::<StepRuntime>(error, config.clone(), lab.clone()).map(Arc::new);
         let Some(repair) = started.as_ref().err().and_then(after) else { return started };
         shared.lock().repair = Some(repair.clone());
-        let is_repaired = repair.run::<StepRuntime>().await;
+        let is_repaired = repair.run().await;
         shared.lock().repair = None;
         if !is_repaired {
             return started;

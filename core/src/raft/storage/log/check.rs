@@ -17,7 +17,7 @@ use crate::backend::Backend;
 use crate::backend::applied::load_state;
 use crate::error::{Damage, Explanation, Fatal};
 use crate::platform::Disk;
-use crate::raft::types::{AsyncRuntime, LogId};
+use crate::raft::types::LogId;
 use crate::wal::{self, WalOptions};
 
 /// What to do if there is no better copy.
@@ -71,7 +71,7 @@ pub fn check_database(disk: Arc<dyn Disk>, options: &WalOptions) -> Result<(), F
     }
 }
 
-impl<R: AsyncRuntime> LogStore<R> {
+impl LogStore {
     /// Opens the log whose entries `backend` has applied. Fails if the log on the disk is another
     /// one, or lacks entries.
     ///
@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         host: LogHost,
         options: LogOptions,
         alone: bool,
-    ) -> Result<LogStore<R>, Fatal> {
+    ) -> Result<LogStore, Fatal> {
         let state = load_state(backend)?;
         let applied = state.last_applied.map(LogId::from);
         // A restored database has applied entries of term 0, which never were in a log.

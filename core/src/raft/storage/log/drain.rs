@@ -6,18 +6,18 @@ use std::sync::Arc;
 use super::writer::{Request, Writer};
 use super::{Failure, Queued, Shared, State};
 use crate::error::Fatal;
-use crate::raft::types::{AsyncRuntime, LogId};
+use crate::raft::types::LogId;
 use crate::trace::{Event, Note};
 use crate::wal::Position;
 
 /// The next step.
-enum Work<R: AsyncRuntime> {
-    Batch(Vec<Queued<R>>, Option<LogId>),
+enum Work {
+    Batch(Vec<Queued>, Option<LogId>),
     /// The queue has just become empty.
     Mark(Option<LogId>),
 }
 
-impl<R: AsyncRuntime> Shared<R> {
+impl Shared {
     /// Works until the queue is empty. Runs on the worker, where there is never more than one.
     pub(super) fn drain(self: Arc<Self>) {
         let mut writer = self.writer.lock();
@@ -44,7 +44,7 @@ impl<R: AsyncRuntime> Shared<R> {
     fn write(
         &self,
         writer: &mut Writer,
-        batch: Vec<Queued<R>>,
+        batch: Vec<Queued>,
         committed: Option<LogId>,
     ) -> Result<(), Fatal> {
         let count = batch.len() as u64;
@@ -66,7 +66,7 @@ impl<R: AsyncRuntime> Shared<R> {
         let failure = self.state.lock().failure.clone();
         for queued in batch {
             let result = failure.as_ref().map_or(Ok(()), |failure| Err(failure.error()));
-            queued.done.io_completed(result);
+            (queued.done)(result);
         }
         // Requests do not wait for this.
         if failure.is_some() { Ok(()) } else { writer.remove_purged() }
@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// Takes the queued requests. `None` ends the job, under the same lock that shows the queue to
     /// be empty.
-    fn take(&self, marked: bool) -> Option<Work<R>> {
+    fn take(&self, marked: bool) -> Option<Work> {
         let mut state = self.state.lock();
         if state.queue.is_empty() && (marked || state.failure.is_some()) {
             state.draining = false;

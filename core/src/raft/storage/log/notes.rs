@@ -4,13 +4,13 @@ use openraft::EntryPayload;
 
 use super::super::state_machine::describe;
 use super::LogStore;
-use crate::raft::types::{AsyncRuntime, Entry, LogId};
+use crate::raft::types::{Entry, LogId};
 use crate::trace::{Change, Event, Note, Trace, first_write_of_txn};
 
 /// When a log is opened, the contents of this many entries at its end are traced.
 const DESCRIBED_AT_OPENING: u64 = 200;
 
-impl<R: AsyncRuntime> LogStore<R> {
+impl LogStore {
     /// Traces the contents of a log that was just opened.
     pub(super) fn tell_opened(&self) {
         let trace = &self.shared.host.trace;

@@ -20,7 +20,7 @@ use crate::error::Fatal;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::wal::{Located, Segments};
 
-/// [`LogStore::read`], for the state machine, which does not know the log's runtime.
+/// [`LogStore::read`], for the state machine.
 pub type EntryReader = Arc<dyn Fn(Range<u64>, usize) -> io::Result<Vec<Entry>> + Send + Sync>;
 
 /// Where an entry is read from.
@@ -44,7 +44,7 @@ impl Source {
     }
 }
 
-impl<R: AsyncRuntime> State<R> {
+impl State {
     /// Finds the entries in `range`. Stops once they have `limit` bytes, but returns at least one
     /// if there is one.
     fn locate(
@@ -76,7 +76,7 @@ impl<R: AsyncRuntime> State<R> {
     }
 }
 
-impl<R: AsyncRuntime> LogStore<R> {
+impl LogStore {
     /// The entries in `range` that the log has. Stops once they have `limit` bytes, but returns at
     /// least one if there is one.
     pub(in crate::raft) fn read(
@@ -148,10 +148,10 @@ impl<R: AsyncRuntime> LogStore<R> {
 /// further entries, before the state machine applies them, and it counts no bytes. With their
 /// commands, the entries of a member whose state lags could take gigabytes. So the state machine
 /// reads the payloads itself, with [`LogStore::entry_reader`].
-pub(super) fn entries_stream<R: AsyncRuntime>(
-    log: &LogStore<R>,
+pub(super) fn entries_stream(
+    log: &LogStore,
     range: Range<u64>,
-) -> impl Stream<Item = io::Result<Entry>> + Send + use<R> {
+) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
     let index = &log.shared.state.lock().index;
     let stored = range.start.max(index.first())..range.end.min(index.next());
     let log_ids: Vec<LogId> = stored.map_while(|at| index.log_id(at)).collect();
@@ -160,7 +160,7 @@ pub(super) fn entries_stream<R: AsyncRuntime>(
 
 /// The entries in `range`, as long as the vote is for the established `leader`.
 pub(super) fn leader_bounded_stream<R: AsyncRuntime>(
-    log: LogStore<R>,
+    log: LogStore,
     leader: LeaderId,
     range: impl RangeBounds<u64>,
 ) -> impl Stream<Item = LeaderBoundedStreamResult<TypeConfig<R>>> + Send {

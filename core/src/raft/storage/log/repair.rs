@@ -12,11 +12,11 @@ use super::{LogOwner, LogStore};
 use crate::api::coraclepb as pb;
 use crate::error::{Damage, Fatal};
 use crate::platform::{Clock, Disk, on_worker};
-use crate::raft::types::{AsyncRuntime, LogId, NO_MEMBER, Vote};
+use crate::raft::types::{LogId, NO_MEMBER, Vote};
 use crate::set_aside::SetAside;
 use crate::wal::{self, Segments, Wal, WalOptions};
 
-impl<R: AsyncRuntime> LogStore<R> {
+impl LogStore {
     /// Keeps the [`EndFile`] from now on.
     pub(crate) fn keep_end_file(&self) -> Result<(), Fatal> {
         let file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);

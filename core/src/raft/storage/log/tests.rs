@@ -17,7 +17,7 @@ use crate::platform::{Clock, Fault, FaultyDisk};
 use crate::raft::types::{CommittedLeaderId, ProposedCommand};
 use crate::wal::Kind;
 
-pub(super) type Log = LogStore<StepRuntime>;
+pub(super) type Log = RaftLog<StepRuntime>;
 
 pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId { leader_id: CommittedLeaderId::new(term), index }
@@ -72,7 +72,7 @@ impl Bench {
             on_fatal: Arc::new(move |error| fatal.lock().push(error.to_string())),
             trace: Default::default(),
         };
-        LogStore::open(host, options)
+        LogStore::open(host, options).map(RaftLog::new)
     }
 
     /// Completes a call that waits for the disk. The log must be idle before.

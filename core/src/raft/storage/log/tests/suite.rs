@@ -103,8 +103,8 @@ struct Builder {
     options: LogOptions,
 }
 
-impl StoreBuilder<Config, LogStore<StepRuntime>, Machine> for Builder {
-    async fn build(&self) -> Result<((), LogStore<StepRuntime>, Machine), StorageError<Config>> {
+impl StoreBuilder<Config, RaftLog<StepRuntime>, Machine> for Builder {
+    async fn build(&self) -> Result<((), RaftLog<StepRuntime>, Machine), StorageError<Config>> {
         let host = LogHost {
             disk: Arc::new(MemoryDisk::default()),
             worker: self.worker.clone(),
@@ -113,7 +113,7 @@ impl StoreBuilder<Config, LogStore<StepRuntime>, Machine> for Builder {
             trace: Default::default(),
         };
         let log = LogStore::open(host, self.options.clone()).expect("an empty disk");
-        Ok(((), log, Machine::default()))
+        Ok(((), RaftLog::new(log), Machine::default()))
     }
 }
 
