@@ -4,23 +4,16 @@
 //! The member that was asked measures the write's reads on its current state. Writes that are
 //! applied in between can add to them.
 
-use futures_util::future::join_all;
-
 use super::Node;
 use super::response_budget::{Reservation, budget_exhausted};
-use crate::api::coraclepb::Members;
 use crate::api::coraclepb::command::Request;
-use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::etcdserverpb::RangeRequest;
 use crate::apply::{Access, reads_little};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::key_range::KeyRange;
-use crate::limits::{
-    BUDGET_RETRY, PORTABLE_MESSAGE_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS,
-};
+use crate::limits::{BUDGET_RETRY, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS};
 use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader};
 use crate::platform::yield_now;
 
@@ -127,25 +120,6 @@ impl Node {
             }
         }
         Err(Error::Compacted)
-    }
-
-    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
-    /// cannot would never get past its entry.
-    pub(super) async fn check_large_command(&self) -> Result<(), Error> {
-        let ask = |id| self.call_peer(id, PeerMessage::Members(Members {}), self.request_timeout());
-        let answers = join_all(self.others().into_iter().map(ask)).await;
-        if answers
-            .iter()
-            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
-        {
-            return Ok(());
-        }
-        let text = format!(
-            "etcdserver: a request above {} needs all members, and one of them does not answer or \
-             runs an older release; start or upgrade it",
-            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
-        );
-        Err(Error::Other(Code::FailedPrecondition, text))
     }
 }
 

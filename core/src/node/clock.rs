@@ -8,14 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::moment::{CLIENT_TOLERANCE, Moment, MomentRequest, check_next_write};
-use futures_util::future::select_ok;
 use prost::Message;
 
 use super::Node;
 use crate::api::coraclepb::Command;
-use crate::auth::Caller;
-use crate::error::{Code, Error};
+use crate::error::Error;
 use crate::sync::Mutex;
 
 /// The difference to the median up to which a member uses its own clock, in milliseconds.
@@ -97,22 +94,13 @@ impl Node {
     }
 
     /// The clocks of the peers that have answered lately; `None` for one of an older release.
-    fn peer_times(&self) -> Vec<Option<u64>> {
+    pub(super) fn peer_times(&self) -> Vec<Option<u64>> {
         let (now, mut readings) = (self.clock.now(), self.peer_clocks.readings.lock());
         readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_LIFE);
         let current = |&(at, read): &(Duration, u64)| {
             (read != 0).then(|| read.saturating_add(now.saturating_sub(at).as_millis() as u64))
         };
         readings.values().map(current).collect()
-    }
-
-    /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
-    pub(super) async fn compare_clocks(&self) {
-        let others = self.others();
-        if self.config.revision_times && !others.is_empty() && self.peer_times().is_empty() {
-            // A leader without any answer commits nothing.
-            _ = select_ok(others.into_iter().map(|id| Box::pin(self.probe(id)))).await;
-        }
     }
 
     /// The cluster's time, in milliseconds since 1970.
@@ -138,30 +126,6 @@ impl Node {
         stamped.extend_from_slice(&command);
         stamp.encode_raw(&mut stamped);
         stamped.into()
-    }
-
-    /// Finds a revision and its time. Every user may ask, as every response tells the revision.
-    pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
-        self.require_user(by).await?;
-        if !request.serializable {
-            self.linearize().await?;
-        }
-        let Some(at) = request.unix_millis else {
-            let newest =
-                self.position().map_or(self.state.store.current_revision(), |it| it.revision);
-            let revision = if request.revision > 0 { request.revision } else { newest };
-            return Ok(Moment { revision, unix_millis: Some(self.time_of(revision)?) });
-        };
-        let latest = self.cluster_time().max(self.position().map_or(0, |it| it.unix_millis));
-        if at > latest.saturating_add(CLIENT_TOLERANCE) {
-            let text = "that time is in the future; check the date and the time zone";
-            return Err(Error::Other(Code::OutOfRange, text.to_owned()));
-        }
-        let revision = self.or_stop(self.state.timeline.revision_at(at))??;
-        if let Ok(next) = self.time_of(revision + 1) {
-            check_next_write(at, next, self.cluster_time())?;
-        }
-        Ok(Moment { revision, unix_millis: self.time_of(revision).ok() })
     }
 
     /// When `revision` was made, in milliseconds since 1970.

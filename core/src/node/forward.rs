@@ -77,20 +77,6 @@ impl Node {
         Attempt::Done(outcome.unwrap_or(Err(Error::TimeoutDueToConnectionLost)))
     }
 
-    /// Before a stop: waits until forwarded writes no longer arrive, for an election timeout at
-    /// most. A follower sends a refused write to the next leader, but must fail an unanswered one.
-    pub(super) async fn refuse_last_writes(&self) {
-        let (limit, quiet) = (self.config.election_timeout, self.config.heartbeat_interval * 3);
-        let received_at = || *self.forwards.received_at.lock();
-        let (begun, mut last) = (self.clock.now(), received_at());
-        while last.is_some_and(|at| self.clock.since(at) < limit * 2)
-            && self.clock.since(begun) + quiet <= limit
-        {
-            self.runtime.sleep(quiet).await;
-            last = received_at().filter(|at| Some(*at) != last);
-        }
-    }
-
     /// Sends the queued commands until the node stops. No message waits for an earlier one. If too
     /// many are unanswered, further commands are refused, and their callers retry.
     pub(super) async fn forward_batches(self: &Arc<Self>) {

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coracle_api::moment::{CLIENT_TOLERANCE, Moment, MomentRequest, check_next_write};
 
 use super::Node;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, ReportRequest};
 use crate::auth::{Caller, Identity, Rights};
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::key_range::{Interval, KeyRange};
-use crate::mvcc::{LatestEvents, PastScan, Revision, Sought, Summary, Usage, UsageScan};
+use crate::mvcc::{LatestEvents, PastScan, Revision, Sought, Summary, Usage, UsageScan, Weight};
 use crate::platform::{TransportError, yield_now};
 use crate::trace::Change;
 
@@ -100,15 +101,6 @@ impl Node {
         self.log.stalled_for()
     }
 
-    /// The caller's user, if this member can tell it without waiting.
-    pub fn user_of(&self, by: &Caller) -> Option<String> {
-        let Caller::Client(credentials) = by else { return None };
-        match self.state.auth.is_enabled().then(|| self.identify_here(credentials)) {
-            Some(Ok(Some(Identity::User { name, .. }))) => Some(name),
-            _ => None,
-        }
-    }
-
     /// Sends `question` to the host of `member`. Neither an answer nor its absence affects what
     /// this node does.
     pub async fn ask_host(
@@ -147,5 +139,35 @@ impl Node {
                 _ => None,
             },
         )
+    }
+
+    /// Finds a revision and its time. Every user may ask, as every response tells the revision.
+    pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
+        self.require_user(by).await?;
+        if !request.serializable {
+            self.linearize().await?;
+        }
+        let Some(at) = request.unix_millis else {
+            let newest =
+                self.position().map_or(self.state.store.current_revision(), |it| it.revision);
+            let revision = if request.revision > 0 { request.revision } else { newest };
+            return Ok(Moment { revision, unix_millis: Some(self.time_of(revision)?) });
+        };
+        let latest = self.cluster_time().max(self.position().map_or(0, |it| it.unix_millis));
+        if at > latest.saturating_add(CLIENT_TOLERANCE) {
+            let text = "that time is in the future; check the date and the time zone";
+            return Err(Error::Other(Code::OutOfRange, text.to_owned()));
+        }
+        let revision = self.or_stop(self.state.timeline.revision_at(at))??;
+        if let Ok(next) = self.time_of(revision + 1) {
+            check_next_write(at, next, self.cluster_time())?;
+        }
+        Ok(Moment { revision, unix_millis: self.time_of(revision).ok() })
+    }
+
+    /// Measures a range of this member's store, without a check of rights. Its values are read only
+    /// until they have more than `value_bytes`.
+    pub fn weigh(&self, key: &[u8], range_end: &[u8], value_bytes: usize) -> Result<Weight, Error> {
+        self.or_stop(self.state.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
     }
 }

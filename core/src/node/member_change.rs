@@ -20,18 +20,16 @@
 //! One task makes all changes, so a client that gives up does not interrupt one.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::future::Future;
-use std::pin::pin;
 use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_channel::oneshot;
-use futures_util::future::{Either, select};
 
 use super::Node;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
+use crate::error::Error;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
 use crate::raft::{Awaited, Evidence, ProposeError, RaftStatus};
@@ -91,6 +89,9 @@ impl MemberChanges {
         }
     }
 }
+
+/// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
+const LEARNER_READY_PERCENT: u64 = 90;
 
 impl Node {
     /// Proposes a command on the leader. `change` is what it does to the members; such a command is
@@ -267,22 +268,13 @@ impl Node {
         self.consensus.wait_applied(self.consensus.progress().last_log_index).await;
     }
 
-    /// Runs `work` until it ends, or until this member no longer leads in `term`.
-    pub(super) async fn while_leading<T>(
-        &self,
-        term: u64,
-        work: impl Future<Output = T>,
-    ) -> Option<T> {
-        let mut work = pin!(work);
-        loop {
-            let changed = self.leadership.changed();
-            let role = self.leadership.role();
-            if !role.is_leader || role.term != term {
-                return None;
-            }
-            if let Either::Right((result, _)) = select(changed, work.as_mut()).await {
-                return Some(result);
-            }
+    /// Whether learner `id` has stored enough of this leader's log.
+    pub(in crate::node) fn check_learner_ready(&self, id: u64) -> Result<(), Error> {
+        let status = self.consensus.status();
+        let matched = status.matched.get(&id).copied().unwrap_or(0);
+        if matched * 100 < status.last_log_index * LEARNER_READY_PERCENT {
+            return Err(Error::LearnerNotReady);
         }
+        Ok(())
     }
 }

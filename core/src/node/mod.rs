@@ -10,6 +10,8 @@
 //! `read_index` confirms the leader, then the store is read on the caller's own thread.
 
 mod admission;
+mod append_entries;
+mod authenticator;
 mod backup;
 mod blank;
 mod bootstrap;
@@ -18,21 +20,27 @@ mod comparison;
 mod config;
 mod contacts;
 mod forward;
+mod forwarded;
 mod hand_over;
+mod header;
 mod healing;
 mod incoming;
 mod info;
 mod inspect;
 mod join;
+mod leader;
 mod leadership;
 mod lease_promise;
 mod long_response;
 mod look;
-mod lost_log;
 mod member_change;
 mod peer;
+mod peer_client;
+mod primary_lessor;
 mod propose;
+mod quota;
 mod read_index;
+mod report;
 mod response_budget;
 mod service;
 mod sleep;
@@ -42,12 +50,34 @@ mod stop;
 mod superseded;
 mod task;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
+
+use self::comparison::Comparison;
+use self::forward::ForwardQueue;
+use self::hand_over::HandOver;
+use self::healing::{Healing, Source};
+use self::incoming::IncomingSnapshot;
+use self::leadership::Leadership;
+use self::member_change::MemberChanges;
+use self::read_index::ReadIndexQueue;
+use self::response_budget::ResponseBudget;
+use self::service::keep_alive::Renewing;
+use self::space::SpaceKeeper;
+use self::stop::StopSignal;
+use self::task::commit_stall::CommitStall;
+use self::task::leader_link::LeaderLink;
+use crate::api::etcdserverpb::Member;
+use crate::apply::Applier;
+use crate::cluster::MemberIdentity;
+use crate::lease::{GrantThrottle, Lessor};
+use crate::meters::Meters;
+use crate::platform::{Clock, Platform, Runtime, Transport, on_worker};
+use crate::raft::{LogStore, RaftGroup, StateMachineShared};
+use crate::trace::Trace;
 
 pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
@@ -65,32 +95,6 @@ pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
 pub use superseded::OTHER_CLUSTER_REMEDY;
 pub use task::auto_compaction::AutoCompaction;
-
-use self::comparison::Comparison;
-use self::forward::ForwardQueue;
-use self::hand_over::HandOver;
-use self::healing::{Healing, Source};
-use self::incoming::IncomingSnapshot;
-use self::leadership::Leadership;
-use self::member_change::MemberChanges;
-use self::read_index::ReadIndexQueue;
-use self::response_budget::ResponseBudget;
-use self::service::keep_alive::Renewing;
-use self::space::SpaceKeeper;
-use self::stop::StopSignal;
-use self::task::commit_stall::CommitStall;
-use self::task::leader_link::LeaderLink;
-use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
-use crate::apply::Applier;
-use crate::cluster::MemberIdentity;
-use crate::error::Error;
-use crate::lease::GrantThrottle;
-use crate::meters::{Histogram, Meters};
-use crate::platform::Runtime;
-use crate::platform::{Clock, Platform, Transport};
-use crate::raft::storage::log::LogMetrics;
-use crate::raft::{LogStore, RaftGroup, StateMachineShared};
-use crate::trace::Trace;
 
 /// A running member.
 pub struct Node {
@@ -160,16 +164,6 @@ struct Counters {
 }
 
 impl Node {
-    /// A reply's header, with the term of this moment.
-    fn header(&self, revision: i64) -> ResponseHeader {
-        ResponseHeader {
-            cluster_id: self.identity.cluster_id,
-            member_id: self.identity.member_id,
-            revision,
-            raft_term: self.leadership.term(),
-        }
-    }
-
     pub fn member_id(&self) -> u64 {
         self.identity.member_id
     }
@@ -182,135 +176,14 @@ impl Node {
         &*self.platform
     }
 
-    /// This node's view of itself and its cluster.
-    pub fn info(&self) -> NodeInfo {
-        let role = self.leadership.role();
-        let status = self.consensus.status();
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let log = self.log.metrics();
-        let watches = self.state.hub.stats();
-        let operations = self.state.store.operations();
-        NodeInfo {
-            member_id: self.identity.member_id,
-            cluster_id: self.identity.cluster_id,
-            leader: self.live_leader().unwrap_or(0),
-            term: role.term,
-            committed: status.committed,
-            applied: self.shared.applied.get(),
-            is_leader: role.is_leader,
-            is_learner: self.is_learner(),
-            alarms: self.state.alarms.list(AlarmType::None),
-            db_size: self.state.backend.size(),
-            db_size_in_use: self.state.backend.size_in_use(),
-            db_disk_bytes: self.state.backend.disk_bytes(),
-            disk_free_bytes: self.state.backend.disk_free_bytes(),
-            db_quota: self.state.quota.bytes(),
-            revision: self.state.store.current_revision(),
-            auth_revision: self.state.auth.revision(),
-            compact_revision: self.state.store.compact_revision(),
-            keys: self.state.store.key_count(),
-            leases: self.state.lessor.count() as u64,
-            watchers: watches.watchers as u64,
-            watch_streams: watches.streams as u64,
-            leader_changes_seen: self.leadership.changes_seen(),
-            proposals_pending: count(&self.counters.proposals_pending),
-            proposals_failed: count(&self.counters.proposals_failed),
-            puts: operations.puts,
-            ranges: operations.ranges,
-            deletes: operations.deletes,
-            txns: self.state.store.txns(),
-            slow_applies: self.shared.slow.count(),
-            slow_watchers: watches.slow_watchers as u64,
-            watch_events: watches.events,
-            put_bytes: operations.put_bytes,
-            compacted_keys: self.state.store.compacted_keys(),
-            open_reads: self.state.backend.open_reads(),
-            wal_fsync: doubling(log.fsync_buckets, log.fsyncs, log.fsync_time),
-            wal_write: doubling(log.write_buckets, log.writes, log.write_time),
-            wal_bytes_written: log.written_bytes,
-        }
-    }
-
-    /// The members whose data differs from this one's, and whether it therefore refuses clients.
-    pub fn standing(&self) -> Standing {
-        self.comparison.standing()
-    }
-
-    /// The error for all reads and writes, while this member may have the wrong data.
-    pub fn refusal(&self) -> Option<Error> {
-        self.comparison.has_stopped_serving().then(comparison::refusal)
-    }
-
     /// This node's metrics.
     pub fn meters(&self) -> &Meters {
         &self.meters
     }
 
-    /// Every member of the cluster but this one.
-    pub fn others(&self) -> Vec<u64> {
-        let members = self.state.members.list().into_iter().map(|member| member.id);
-        members.filter(|id| *id != self.identity.member_id).collect()
-    }
-
-    /// The members that were removed from the cluster.
-    pub fn removed(&self) -> Vec<u64> {
-        self.state.members.removed()
-    }
-
-    /// This node's position in Raft and in the store; cheap enough to ask for after every step.
-    pub fn progress(&self) -> NodeProgress {
-        let role = self.leadership.role();
-        let progress = self.consensus.progress();
-        NodeProgress {
-            role: role.state,
-            term: role.term,
-            leader: role.leader,
-            last_log_index: progress.last_log_index,
-            committed: progress.committed,
-            applied: self.shared.applied.get(),
-            revision: self.state.store.current_revision(),
-        }
-    }
-
-    /// The members that vote according to the last membership in the log, committed or not, as Raft
-    /// counts them.
-    pub fn raft_voters(&self) -> BTreeSet<u64> {
-        self.consensus.voters()
-    }
-
     /// Stands for election now, without waiting for the election timer.
     pub async fn campaign(&self) {
         self.consensus.elect().await;
-    }
-
-    pub fn is_learner(&self) -> bool {
-        self.state.members.get(self.identity.member_id).is_some_and(|member| member.is_learner)
-    }
-
-    /// Returns once the leader is lost; see [`LeaderLoss`].
-    pub async fn leader_lost(&self) {
-        let mut loss = LeaderLoss::default();
-        while !loss.look(self.has_leader()) {
-            self.runtime.sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
-        }
-    }
-
-    /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
-    pub fn has_leader(&self) -> bool {
-        self.live_leader().is_some()
-    }
-
-    /// The leader, unless a quorum has not answered it for two election timeouts. Raft alone names
-    /// the last leader until it learns of another one.
-    fn live_leader(&self) -> Option<u64> {
-        let role = self.leadership.role();
-        let silence = if role.is_leader {
-            self.consensus.quorum_silence()
-        } else {
-            let heard = Duration::from_millis(self.leadership.heard_millis.load(Ordering::Relaxed));
-            self.clock.since(heard)
-        };
-        role.leader.filter(|_| silence < self.config.election_timeout * 2)
     }
 
     /// Waits until the node has stopped; returns the reason.
@@ -347,7 +220,7 @@ impl Node {
             self.log.wait_until_idle().await;
             return backend.abandon();
         }
-        let closed = crate::platform::on_worker(&self.shared.worker, move || backend.close()).await;
+        let closed = on_worker(&self.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
             crate::log!(error, %fatal, "the state could not be made durable; the WAL holds it");
         }
@@ -361,20 +234,26 @@ impl Node {
     fn request_timeout(&self) -> Duration {
         self.config.request_timeout()
     }
-}
 
-/// Converts a histogram of the log. Its bounds start at 1 ms and double, and each of its buckets
-/// excludes the ones before it.
-fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Histogram {
-    let mut seen = 0;
-    let mut bound = 0.001;
-    let mut buckets = Vec::with_capacity(counts.len());
-    for count in counts {
-        seen += count;
-        buckets.push((bound, seen));
-        bound *= 2.0;
+    /// Frees the memory of the log's entries up to `index`. They can still be read from the disk.
+    pub fn release_entries(&self, index: u64) {
+        self.log.release_cached(index);
     }
-    Histogram { buckets, count, sum: sum.as_secs_f64() }
+
+    /// Frees the memory of the revisions that were read before the last call, but not since.
+    pub async fn release_unread(&self) {
+        let backend = self.state.backend.clone();
+        let release = move || {
+            backend.release_unread();
+            Ok(())
+        };
+        // Fails only if the worker has ended.
+        _ = on_worker(&self.shared.worker, release).await;
+    }
+
+    pub fn lessor(&self) -> &Lessor {
+        &self.state.lessor
+    }
 }
 
 #[cfg(test)]

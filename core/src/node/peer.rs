@@ -1,22 +1,14 @@
 //! Requests from other members.
 
-use std::pin::pin;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use futures_util::future::{Either, select};
-
 use super::comparison::{self, Verdict, contradiction, only_asks};
 use super::propose::status;
-use super::{ETCD_VERSION, Node, StopReason};
+use super::{ETCD_VERSION, Node};
 use crate::api::coraclepb as pb;
-use crate::api::coraclepb::append_entries_response::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::auth::Identity;
 use crate::cluster::Version;
 use crate::error::{Code, Error};
-use crate::platform::{Mismatch, TransportError};
 use crate::raft::PeerError;
 use crate::raft::well_formed::check_request;
 
@@ -164,27 +156,6 @@ impl Node {
         }
     }
 
-    async fn hear_leader(
-        &self,
-        from: u64,
-        message: pb::AppendEntries,
-    ) -> Result<pb::AppendEntriesResponse, PeerError> {
-        let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
-        if message.call_back {
-            self.leader_link.expect_answer();
-        }
-        let answer = self.append_entries(from, message).await;
-        if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
-            self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
-            let now = self.clock.now().as_millis() as u64;
-            self.leadership.heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
-        }
-        Ok(pb::AppendEntriesResponse {
-            cannot_call_leader: self.leader_link.cannot_call(from),
-            ..answer?
-        })
-    }
-
     fn introduce(&self) -> pb::MembersResponse {
         pb::MembersResponse {
             cluster_id: self.identity.cluster_id,
@@ -197,67 +168,6 @@ impl Node {
             takes_large_messages: true,
             refuses_clients: self.comparison.has_stopped_serving(),
             unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },
-        }
-    }
-
-    /// Sends `request` to member `id`, without the identity of a client.
-    pub(super) async fn call_peer(
-        &self,
-        id: u64,
-        request: Request,
-        timeout: Duration,
-    ) -> Result<Response, TransportError> {
-        self.call_peer_for(&Identity::Anonymous, id, request, timeout).await
-    }
-
-    /// Sends a request that may be repeated to `leader`. Gives up when the leader changes, because
-    /// the former one may never answer.
-    pub(super) async fn call_leader(
-        &self,
-        who: &Identity,
-        leader: u64,
-        request: Request,
-    ) -> Result<Response, TransportError> {
-        let call = pin!(self.call_peer_for(who, leader, request, self.request_timeout()));
-        match select(call, self.leadership.changed()).await {
-            Either::Left((answer, _)) => answer,
-            Either::Right(_) => Err(TransportError::Broken("the leader has changed".to_owned())),
-        }
-    }
-
-    /// Sends `request` to member `id` on behalf of `who`.
-    async fn call_peer_for(
-        &self,
-        who: &Identity,
-        id: u64,
-        request: Request,
-        timeout: Duration,
-    ) -> Result<Response, TransportError> {
-        let Some(member) = self.state.members.get(id) else {
-            return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
-        };
-        let target = self.state.members.target(member);
-        let request = pb::PeerRequest { asker: who.to_asker(), ..pb::PeerRequest::of(request) };
-        let is_leader = self.leadership.role().leader == Some(id);
-        if is_leader {
-            self.leader_link.expect_answer();
-        }
-        let answer = self.transport.call(target, request, timeout).await?;
-        if is_leader {
-            self.leader_link.note_answer();
-        }
-        match answer.response {
-            Some(Response::Error(status))
-                if PeerError::from_wire(&status) == PeerError::Removed =>
-            {
-                // A member that knows of its removal stops by itself.
-                if !self.state.members.is_removed(self.identity.member_id) {
-                    self.stop.stop(StopReason::Removed);
-                }
-                Err(TransportError::Refused(Mismatch::Other(status.message)))
-            }
-            Some(response) => Ok(response),
-            None => Err(TransportError::Broken("an empty answer".to_owned())),
         }
     }
 }

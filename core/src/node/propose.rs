@@ -3,30 +3,24 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use prost::Message;
 
 use super::member_change::MemberChange;
 use super::{Node, comparison};
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::{
-    Command, ComparisonMark, Propose, ProposeResponse, ProposeResult, Status,
-};
-use crate::apply::{self, Outcome, Reply};
+use crate::api::coraclepb::peer_request::Request as PeerMessage;
+use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::{Command, ComparisonMark, Members, Status};
+use crate::apply::{Outcome, Reply};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
-use crate::limits;
+use crate::humanize::humanize_bytes;
+use crate::limits::PORTABLE_MESSAGE_BYTES;
 use crate::raft::{Awaited, ProposeError};
 use crate::trace::{Event, Note};
-
-/// Pause before a refused proposal is tried again, unless the leader changes earlier.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Behind this many unapplied entries, the leader responds to a forwarded command at its commit.
-/// Waiting messages would otherwise use up the connection, which also carries renewals.
-const EARLY_RESPONSE_BACKLOG: u64 = 256;
 
 /// The outcome of one attempt.
 pub(super) enum Attempt {
@@ -99,7 +93,7 @@ impl Node {
         let change = MemberChange::of(&request);
         let encoded = self.encode(id, who, request, max_bytes)?;
         check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
-        if encoded.len() > limits::PORTABLE_MESSAGE_BYTES {
+        if encoded.len() > PORTABLE_MESSAGE_BYTES {
             Box::pin(self.check_large_command()).await?;
         }
         let refused = AtomicBool::new(false);
@@ -236,17 +230,6 @@ impl Node {
         }
     }
 
-    /// Waits a moment, or until the leader changes, before the caller tries again. Fails if this
-    /// member has stopped.
-    pub(super) async fn pause_for_leader(&self) -> Result<(), Error> {
-        // Whether it timed out does not matter: the caller tries again.
-        let _ = self.runtime.timeout(RETRY_PAUSE, self.leadership.changed()).await;
-        match self.stop.reason() {
-            Some(_) => Err(Error::Stopped),
-            None => Ok(()),
-        }
-    }
-
     async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
         match self.submit(command, change, Awaited::Apply).await {
             Ok((_, outcome)) => Attempt::Done(outcome),
@@ -260,79 +243,24 @@ impl Node {
         }
     }
 
-    /// Proposes the commands that another member forwarded. They are never forwarded again.
-    pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
-        *self.forwards.received_at.lock() = Some(self.clock.now());
-        // Throttled grants must leave most of each follower's messages to other writes.
-        let handled = &self.counters.forwarded_messages;
-        let may_wait =
-            handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
-        let _handled = Pending::count(handled);
-        let proposals = message.commands.into_iter().map(|command| async move {
-            match self.propose_forwarded(command, may_wait).await {
-                Ok(index) => ProposeResult { index, error: None },
-                Err(error) => ProposeResult { index: 0, error: Some(status(&error)) },
-            }
-        });
-        ProposeResponse { results: futures_util::future::join_all(proposals).await }
+    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
+    /// cannot would never get past its entry.
+    pub(super) async fn check_large_command(&self) -> Result<(), Error> {
+        let ask = |id| self.call_peer(id, PeerMessage::Members(Members {}), self.request_timeout());
+        let answers = join_all(self.others().into_iter().map(ask)).await;
+        if answers
+            .iter()
+            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "etcdserver: a request above {} needs all members, and one of them does not answer or \
+             runs an older release; start or upgrade it",
+            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
+        );
+        Err(Error::Other(Code::FailedPrecondition, text))
     }
-
-    /// Proposes a command that another member forwarded; returns its log index.
-    ///
-    /// A leader accepts no proposals just after its election, and while it changes the voters. The
-    /// command waits here, because a refusal would cost another round trip. `may_wait` says whether
-    /// a grant may also wait for the throttle.
-    async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
-        let Forwarded { change, is_grant } = self.check_on_leader(&command)?;
-        if is_grant {
-            Box::pin(self.admit_grant(may_wait)).await?;
-        }
-        let backlog = self.backlog();
-        check_backlog(backlog, self.config.limits.commit_apply_gap)?;
-        let awaited =
-            if backlog > EARLY_RESPONSE_BACKLOG { Awaited::Commit } else { Awaited::Apply };
-        let begun = self.clock.now();
-        loop {
-            match self.submit(command.clone(), change, awaited).await {
-                // If applying it fails, the member that forwarded it gets the same error from its
-                // own apply.
-                Ok((index, _)) => return Ok(index),
-                Err(ProposeError::Unknown) => return Err(Error::TimeoutDueToLeaderFail),
-                Err(ProposeError::Stopped) => return Err(Error::NotLeader),
-                Err(ProposeError::NotAccepted) => {}
-            }
-            let gives_up = self.clock.since(begun) >= self.config.election_timeout;
-            if gives_up
-                || !self.leadership.role().is_leader
-                || self.pause_for_leader().await.is_err()
-            {
-                // The command is in no log, so it may be forwarded to the next leader.
-                return Err(Error::NotLeader);
-            }
-        }
-    }
-
-    /// Makes the checks that only the leader can make: that the command can be decoded, and whether
-    /// a learner has caught up enough to be promoted.
-    fn check_on_leader(&self, command: &Bytes) -> Result<Forwarded, Error> {
-        if !self.leadership.role().is_leader {
-            return Err(Error::NotLeader);
-        }
-        let request = apply::decode(command.clone())?.request;
-        if let Some(CommandRequest::MemberPromote(request)) = &request {
-            self.check_learner_ready(request.id)?;
-        }
-        Ok(Forwarded {
-            change: request.as_ref().and_then(MemberChange::of),
-            is_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
-        })
-    }
-}
-
-/// What the leader must know about a forwarded command.
-struct Forwarded {
-    change: Option<MemberChange>,
-    is_grant: bool,
 }
 
 /// Counts a proposal or a message as pending until it ends or its caller gives up.
@@ -352,7 +280,7 @@ impl Drop for Pending<'_> {
 }
 
 /// Rejects writes while too many committed entries wait to be applied. LIM-02.
-fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
+pub(super) fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
     match backlog > limit {
         true => Err(Error::RequestTooManyRequests),
         false => Ok(()),

@@ -6,32 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use crate::api::etcdserverpb::AlarmType;
-use crate::auth::SimpleTokens;
 use crate::error::Error;
-use crate::key_range::KeyRange;
-use crate::lease::Lessor;
-use crate::mvcc::Weight;
 use crate::platform::on_worker;
 
 impl Node {
-    pub fn lessor(&self) -> &Lessor {
-        &self.state.lessor
-    }
-
-    /// The number of keys that live.
-    pub fn key_count(&self) -> usize {
-        self.state.store.key_count() as usize
-    }
-
-    pub fn has_alarms(&self) -> bool {
-        !self.state.alarms.list(AlarmType::None).is_empty()
-    }
-
-    pub fn tokens(&self) -> &SimpleTokens {
-        &self.state.auth.tokens
-    }
-
     /// For the only member: applies its log, sets the stored `deadlines` of its leases, and revokes
     /// those that have passed.
     pub async fn resume_leases(
@@ -75,11 +53,5 @@ impl Node {
     pub fn index_checkpoint(&self, write: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
         let first = self.platform.index_checkpoint(0);
         self.or_stop(self.state.store.write_checkpoint(first.as_deref(), write))
-    }
-
-    /// Measures a range of this member's store, without a check of rights. Its values are read only
-    /// until they have more than `value_bytes`.
-    pub fn weigh(&self, key: &[u8], range_end: &[u8], value_bytes: usize) -> Result<Weight, Error> {
-        self.or_stop(self.state.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
     }
 }

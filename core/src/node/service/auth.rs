@@ -1,10 +1,6 @@
-//! Authentication of callers, and the Auth service.
-//!
-//! The member that receives a request turns the client's token into an [`Identity`]. A write
-//! carries the identity through the log, and its rights are checked when the write is applied.
+//! The Auth service: users, roles and logins.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,122 +9,15 @@ use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{AuthCommand, Authenticate};
 use crate::api::etcdserverpb as pb;
-use crate::apply::{Permit, Reply};
-use crate::auth::{Caller, Credentials, Identity, Lookup, SimpleTokens, password_not_possible};
+use crate::apply::Reply;
+use crate::auth::{Caller, Identity, SimpleTokens, password_not_possible};
 use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
 use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::Passwords;
 
-/// How often unused simple tokens are removed.
-const TOKEN_TICK: Duration = Duration::from_secs(1);
-
 impl Node {
-    pub fn auth_enabled(&self) -> bool {
-        self.state.auth.is_enabled()
-    }
-
-    /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
-    /// expired, and for every client while this member may have the wrong data.
-    pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
-        if matches!(by, Caller::Client(_)) {
-            self.comparison.admit().await?;
-        }
-        self.identify_for_status(by).await
-    }
-
-    /// The same for a request about the member itself, which it also answers with the wrong data.
-    pub(in crate::node) async fn identify_for_status(
-        &self,
-        by: &Caller,
-    ) -> Result<Identity, Error> {
-        let credentials = match by {
-            Caller::Internal => return Ok(Identity::Internal),
-            Caller::Client(_) if !self.state.auth.is_enabled() => return Ok(Identity::Anonymous),
-            Caller::Client(credentials) => credentials,
-        };
-        match self.identify_here(credentials) {
-            Ok(Some(identity)) => Ok(identity),
-            Ok(None) => {
-                // This member may not have applied the entry that issued the token yet.
-                self.linearize().await?;
-                self.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// As [`Node::identify`], without waiting. `None` if the token was issued by an entry that this
-    /// member has not applied yet.
-    pub(in crate::node) fn identify_here(
-        &self,
-        credentials: &Credentials,
-    ) -> Result<Option<Identity>, Error> {
-        // The revision is read before the token, so that a user who is deleted and added again in
-        // between counts as another user.
-        let revision = self.state.auth.revision();
-        let user = |name: String| Ok(Some(Identity::User { name, revision }));
-        match (&credentials.token, &credentials.common_name) {
-            (Some(token), _) => match self.platform.token_signer() {
-                Some(signer) => {
-                    let claims = signer.verify(token).ok_or(Error::InvalidAuthToken)?;
-                    let (name, revision) = (claims.user, claims.revision);
-                    Ok(Some(Identity::User { name, revision }))
-                }
-                None => match self.look_up_token(token) {
-                    Lookup::User(name) => user(name),
-                    Lookup::Unknown => Err(Error::InvalidAuthToken),
-                    Lookup::Ahead => Ok(None),
-                },
-            },
-            (None, Some(name)) if self.config.client_cert_auth && !name.is_empty() => {
-                user(name.clone())
-            }
-            _ => Ok(Some(Identity::Anonymous)),
-        }
-    }
-
-    fn look_up_token(&self, token: &str) -> Lookup {
-        let applied = self.shared.applied.get();
-        let now = self.clock.now();
-        self.state.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
-    }
-
-    /// Removes tokens that were not used for `--auth-token-ttl`.
-    pub(in crate::node) async fn expire_tokens(&self) {
-        loop {
-            self.runtime.sleep(TOKEN_TICK).await;
-            self.state.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
-        }
-    }
-
-    /// The rights of `who`.
-    pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Permit<'a> {
-        Permit { auth: &self.state.auth, leases: &*self.state.lessor, who }
-    }
-
-    /// Rejects callers without the role root. AUTH-06.
-    pub(in crate::node) async fn require_admin(&self, by: &Caller) -> Result<Identity, Error> {
-        let who = self.identify(by).await?;
-        self.state.auth.check_admin(&who)?;
-        Ok(who)
-    }
-
-    /// Rejects unauthenticated callers. AUTH-06.
-    pub async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
-        let who = self.identify(by).await?;
-        self.state.auth.check_user(&who)?;
-        Ok(who)
-    }
-
-    /// The same for a request about the member itself; see [`Node::refusal`].
-    pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
-        let who = self.identify_for_status(by).await?;
-        self.state.auth.check_user(&who)?;
-        Ok(who)
-    }
-
     /// Proposes a change of the auth store.
     async fn change_auth(&self, by: &Caller, request: AuthRequest) -> Result<(), Error> {
         let who = self.identify(by).await?;

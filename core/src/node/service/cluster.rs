@@ -2,15 +2,12 @@
 //! (see `member_change`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 
+use crate::api::coraclepb::MemberAdd;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::api::coraclepb::{MemberAdd, MemberPublish, Members};
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
@@ -19,12 +16,6 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::parse_peer_url;
-use crate::raft::ask::ask_until_answered;
-
-/// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
-const LEARNER_READY_PERCENT: u64 = 90;
-/// How often [`Node::published`] checks the member table.
-const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
 
 impl Node {
     /// Cluster.MemberAdd. CL-01. It returns at once, before the new member's process runs.
@@ -158,7 +149,7 @@ impl Node {
         Ok(())
     }
 
-    fn voters(&self) -> BTreeSet<u64> {
+    pub(in crate::node) fn voters(&self) -> BTreeSet<u64> {
         let members = self.state.members.list();
         members.into_iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
     }
@@ -180,29 +171,6 @@ impl Node {
             .iter()
             .filter(|(id, up)| **id == self.identity.member_id || is_steady(**up))
             .count()
-    }
-
-    /// How long member `id` has been up; `None` if it does not answer. It has two election
-    /// timeouts: one for the round trip, which may take that long, and one for messages that are
-    /// lost.
-    pub(in crate::node) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
-        let (pause, timeout) = (self.config.heartbeat_interval, self.config.election_timeout * 2);
-        let ask = move || -> BoxFuture<'_, _> {
-            Box::pin(self.call_peer(id, PeerMessage::Members(Members {}), timeout))
-        };
-        Box::pin(async move {
-            if id == self.identity.member_id {
-                return Some(self.time_up_here());
-            }
-            match ask_until_answered(self.runtime, pause, Duration::MAX, ask).await {
-                Ok(PeerAnswer::Members(answer)) => Some(Duration::from_millis(answer.up_millis)),
-                _ => None,
-            }
-        })
-    }
-
-    pub(in crate::node) fn time_up_here(&self) -> Duration {
-        self.clock.since(self.started)
     }
 
     /// Cluster.MemberUpdate: new peer URLs. CL-03. etcd accepts any text as a URL; here malformed
@@ -248,16 +216,6 @@ impl Node {
         Ok(pb::MemberPromoteResponse { header: Some(self.header(0)), members })
     }
 
-    /// Whether learner `id` has stored enough of this leader's log.
-    pub(in crate::node) fn check_learner_ready(&self, id: u64) -> Result<(), Error> {
-        let status = self.consensus.status();
-        let matched = status.matched.get(&id).copied().unwrap_or(0);
-        if matched * 100 < status.last_log_index * LEARNER_READY_PERCENT {
-            return Err(Error::LearnerNotReady);
-        }
-        Ok(())
-    }
-
     /// Cluster.MemberList: linearizable unless asked otherwise. CL-05.
     pub async fn member_list(
         &self,
@@ -284,52 +242,6 @@ impl Node {
             Reply::Members(members) => Ok(members),
             other => Err(mismatch(other)),
         }
-    }
-
-    /// Proposes this member's name and client URLs until the member table has them.
-    pub(in crate::node) async fn publish(&self) {
-        while !self.is_published() {
-            let publish = MemberPublish {
-                id: self.identity.member_id,
-                name: self.config.name.clone(),
-                client_urls: self.config.advertise_client_urls.clone(),
-            };
-            // An error needs no handling: the loop checks the table and tries again.
-            let publish = CommandRequest::MemberPublish(publish);
-            let _ = self.propose(&Identity::Internal, publish).await;
-            if self.pause_for_leader().await.is_err() {
-                return;
-            }
-        }
-        let name = &self.config.name;
-        crate::log!(info, %name, "published local member to cluster through raft");
-    }
-
-    /// Waits until the member table has this member's name and client URLs, so that clients see
-    /// them in member lists. After `--force-new-cluster` it also waits until the lost members are
-    /// removed: a later start without that flag must not bring them back.
-    ///
-    /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
-    /// after a restart could be told that there is no leader, and would end.
-    pub async fn published(&self) {
-        let is_electing =
-            || !self.has_leader() && self.voters().iter().eq([&self.identity.member_id]);
-        let is_waiting = || {
-            !self.is_published()
-                || is_electing()
-                || self.lost_cluster.has_members.load(Ordering::Acquire)
-        };
-        // A member that refuses clients must still tell them why.
-        while is_waiting() && self.refusal().is_none() {
-            self.runtime.sleep(PUBLISHED_LOOKS).await;
-        }
-    }
-
-    fn is_published(&self) -> bool {
-        self.state.members.get(self.identity.member_id).is_some_and(|member| {
-            member.name == self.config.name
-                && member.client_ur_ls == self.config.advertise_client_urls
-        })
     }
 }
 

@@ -11,19 +11,20 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
+use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
+use crate::cluster::Version;
 use crate::error::{Code, Error, Fatal};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
 use crate::meters::Meters;
-use crate::mvcc::{HashKv, HashSteps};
+use crate::mvcc::HashSteps;
 use crate::node::Node;
 use crate::node::healing::Healing;
 use crate::node::propose::mismatch;
 use crate::node::space::HeldHistory;
 use crate::platform::{Clock, Worker, in_steps, on_worker};
-use crate::quota::put_cost;
 use crate::snapshot::{Export, Piece};
 
 /// The release of etcd that Coracle reports and behaves as. Clients gate features on it.
@@ -56,68 +57,6 @@ impl Node {
             header: Some(self.header(self.state.store.current_revision())),
             alarms,
         })
-    }
-
-    /// The error with which this member would reject even the smallest put, because of an alarm or
-    /// its quota. Raises no alarm.
-    pub fn put_refusal(&self) -> Option<Error> {
-        let cost = put_cost(&pb::PutRequest::default());
-        let fits = self.state.quota.admits(self.state.backend.size(), cost);
-        self.alarm_refusal().or((!fits).then_some(Error::NoSpace))
-    }
-
-    fn alarm_refusal(&self) -> Option<Error> {
-        match self.state.alarms.is_raised(AlarmType::Corrupt) {
-            true => Some(Error::Corrupt),
-            false => self.state.alarms.is_raised(AlarmType::Nospace).then_some(Error::NoSpace),
-        }
-    }
-
-    /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
-    pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        if let Some(refusal) = self.alarm_refusal() {
-            // The alarm may have ended in an entry that this member has not applied. The write is
-            // not simply proposed, because refused writes would fill the log of a full disk.
-            Box::pin(self.linearize()).await.map_err(|_| refusal)?;
-            self.alarm_refusal().map_or(Ok(()), Err)?;
-        }
-        if self.state.quota.admits(self.state.backend.size(), cost)
-            || Box::pin(self.space.wait_for_room(cost)).await
-        {
-            return Ok(());
-        }
-        // If there is no leader to raise the alarm, the request is rejected all the same.
-        let _ = self.raise_no_space().await;
-        Err(Error::NoSpace)
-    }
-
-    async fn raise_no_space(&self) -> Result<(), Error> {
-        let (quota, size) = (self.state.quota.bytes(), self.state.backend.size());
-        crate::log!(warn, quota, size, "message exceeded backend quota; raising alarm");
-        let raise = pb::AlarmRequest {
-            action: AlarmAction::Activate as i32,
-            member_id: self.identity.member_id,
-            alarm: AlarmType::Nospace as i32,
-        };
-        self.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await.map(|_| ())
-    }
-
-    /// Raises the alarm when this member has applied a write that exceeds its own quota: the member
-    /// that received the write may have a larger one. MNT-02.
-    pub(in crate::node) async fn watch_quota(&self) {
-        loop {
-            self.state.quota.exceeded.notified().await;
-            if self.space.wait_for_room(put_cost(&pb::PutRequest::default())).await {
-                continue;
-            }
-            while !self.state.alarms.is_raised(AlarmType::Nospace)
-                && self.raise_no_space().await.is_err()
-            {
-                if self.pause_for_leader().await.is_err() {
-                    return;
-                }
-            }
-        }
     }
 
     /// Maintenance.Status. MNT-04.
@@ -209,15 +148,6 @@ impl Node {
         hash.map(|hash| self.hash_kv_response(hash))
     }
 
-    pub(in crate::node) fn hash_kv_response(&self, hash: HashKv) -> pb::HashKvResponse {
-        pb::HashKvResponse {
-            header: Some(self.header(self.state.store.current_revision())),
-            hash: hash.hash,
-            compact_revision: hash.compact_revision,
-            hash_revision: hash.hash_revision,
-        }
-    }
-
     /// Maintenance.MoveLeader: only the leader serves it. MNT-08.
     pub async fn move_leader(
         &self,
@@ -265,6 +195,61 @@ impl Node {
     pub(in crate::node) fn fail(&self, fatal: Fatal) {
         (self.shared.on_fatal)(fatal);
     }
+
+    /// Maintenance.Downgrade: one minor version down, or back again. The change is replicated and
+    /// survives restarts; the reply names the cluster's current version.
+    pub async fn downgrade(
+        &self,
+        by: &Caller,
+        request: pb::DowngradeRequest,
+    ) -> Result<pb::DowngradeResponse, Error> {
+        let who = self.require_admin(by).await?;
+        match DowngradeAction::try_from(request.action) {
+            Ok(DowngradeAction::Validate) => {
+                self.check_downgrade(&request.version).await?;
+            }
+            Ok(DowngradeAction::Enable) => {
+                let target = self.check_downgrade(&request.version).await?;
+                self.set_downgrade(&who, true, target.full()).await?;
+            }
+            Ok(DowngradeAction::Cancel) => self.cancel_downgrade(&who).await?,
+            Err(_) => return Err(unknown_method()),
+        }
+        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
+        Ok(pb::DowngradeResponse {
+            header: Some(self.header(self.state.store.current_revision())),
+            version: version.to_string(),
+        })
+    }
+
+    /// Parses the version to downgrade to. Fails if the cluster cannot go there now.
+    async fn check_downgrade(&self, text: &str) -> Result<Version, Error> {
+        let target: Version = text.parse().map_err(|_| Error::WrongDowngradeVersionFormat)?;
+        self.linearize().await?;
+        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
+        if version.one_lower() != Some(target) {
+            return Err(Error::InvalidDowngradeTargetVersion);
+        }
+        if self.downgrade_info().enabled {
+            return Err(Error::DowngradeInProcess);
+        }
+        Ok(target)
+    }
+
+    /// As in etcd, cancelling a downgrade that never began succeeds, with a warning in the log.
+    async fn cancel_downgrade(&self, who: &Identity) -> Result<(), Error> {
+        self.linearize().await?;
+        if !self.downgrade_info().enabled {
+            crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
+            return Ok(());
+        }
+        self.set_downgrade(who, false, String::new()).await
+    }
+}
+
+/// etcd's answer to an unknown action.
+fn unknown_method() -> Error {
+    Error::Other(Code::Unknown, "etcdserver: unknown method".to_owned())
 }
 
 /// A maintenance snapshot that is being sent; work continues only as its reader takes messages.

@@ -262,6 +262,15 @@ impl Node {
             crate::log!(warn, %error, "could not raise the alarm; the next check tries again");
         }
     }
+
+    pub(in crate::node) fn hash_kv_response(&self, hash: HashKv) -> HashKvResponse {
+        HashKvResponse {
+            header: Some(self.header(self.state.store.current_revision())),
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            hash_revision: hash.hash_revision,
+        }
+    }
 }
 
 fn peer_hash(member: u64, answer: &HashKvResponse) -> PeerHash {

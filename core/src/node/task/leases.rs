@@ -14,8 +14,7 @@ use crate::api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseCheckpointRequest, LeaseRevokeRequest, RequestOp, TxnRequest,
 };
 use crate::apply::Outcome;
-use crate::error::Error;
-use crate::lease::{Admission, Lessor, key_weight};
+use crate::lease::{Lessor, key_weight};
 use crate::limits;
 use crate::node::Node;
 use crate::platform::yield_now;
@@ -50,29 +49,6 @@ impl Node {
                 continued_term = Some(term);
             }
             self.revoke_and_checkpoint(term).await;
-        }
-    }
-
-    fn is_expiry_late(&self) -> bool {
-        self.state.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
-    }
-
-    /// Throttles a grant on a leader whose expiry is late. A rejected grant has had no effect.
-    pub(in crate::node) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
-        if !self.is_expiry_late() {
-            return Ok(());
-        }
-        let is_admitted = match self.grant_throttle.admit(may_wait) {
-            Admission::Proceed => true,
-            Admission::Wait(turn) => self.runtime.timeout(limits::GRANT_WAIT, turn).await.is_ok(),
-            Admission::Reject => false,
-        };
-        is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)
-    }
-
-    fn admit_grants_if_on_time(&self) {
-        if !self.is_expiry_late() {
-            self.grant_throttle.open();
         }
     }
 

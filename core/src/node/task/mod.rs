@@ -2,14 +2,18 @@
 
 pub(super) mod auto_compaction;
 pub(super) mod commit_stall;
+mod compaction;
 mod corruption;
+mod flush;
+mod initial_members;
 pub(super) mod leader_link;
 mod leases;
 mod membership;
 mod probe;
 mod protocol;
+mod publish;
 mod role;
-mod upkeep;
+mod tokens;
 pub(super) mod version;
 
 use std::future::Future;

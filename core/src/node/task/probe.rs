@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_ok};
 
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
@@ -74,5 +74,14 @@ impl Node {
         }
         *since = self.clock.now();
         crate::logging::report_silence(id, error);
+    }
+
+    /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
+    pub(in crate::node) async fn compare_clocks(&self) {
+        let others = self.others();
+        if self.config.revision_times && !others.is_empty() && self.peer_times().is_empty() {
+            // A leader without any answer commits nothing.
+            _ = select_ok(others.into_iter().map(|id| Box::pin(self.probe(id)))).await;
+        }
     }
 }

@@ -16,11 +16,6 @@ use crate::protocol::newest_of;
 const PROTOCOL_TICK: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// The protocol that the cluster uses, according to the entries that this member has applied.
-    pub fn protocol(&self) -> u32 {
-        self.state.members.protocol.get()
-    }
-
     /// On the leader: asks the members which protocols they know, until the cluster uses this
     /// member's newest one.
     pub(in crate::node) async fn raise_protocol(self: &Arc<Self>) {

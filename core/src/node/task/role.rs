@@ -2,14 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::api::coraclepb as pb;
-use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::auth::Identity;
-use crate::error::Error;
-use crate::lease::LeaseView;
 use crate::node::{Node, StopReason};
 use crate::raft::Role;
-use crate::trace::{self, Event, Note};
+use crate::trace::{self, Event};
 
 impl Node {
     /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
@@ -50,27 +45,6 @@ impl Node {
         }
     }
 
-    /// Gives every lease its full time again, because the former leader's clock is not known
-    /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
-    pub(in crate::node) fn start_lease_clock(&self, term: u64) {
-        if self.state.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
-            self.trace_leases();
-        }
-    }
-
-    /// Traces how much time each lease has under this new leader.
-    fn trace_leases(&self) {
-        let leases = match self.trace.listens() {
-            true => self.state.lessor.look(self.clock.now()),
-            false => return,
-        };
-        let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
-        if !leases.is_empty() {
-            let leases = leases.into_iter().map(left).collect();
-            self.trace.emit(|| Event::Note(Note::LeasesPassedOn { leases }));
-        }
-    }
-
     /// Logs a change of role in the words of etcd's raft, which operators search for.
     fn tell_role(&self, former: Role, role: Role) {
         let (own, term) = (self.identity.member_id, role.term);
@@ -95,27 +69,5 @@ impl Node {
             }
             _ => {}
         }
-    }
-
-    /// The first leader of a new cluster writes the first members into the log, so that every
-    /// member that replays it knows them. Then it records the cluster's version, if all members
-    /// tell theirs at once.
-    async fn propose_first_members(self: &Arc<Self>) {
-        for member in self.state.members.unrecorded_seeds() {
-            let add = pb::MemberAdd { member: Some(member), max_learners: None };
-            let add = CommandRequest::MemberAdd(add);
-            while let Err(error) = self.propose(&Identity::Internal, add.clone()).await {
-                if matches!(error, Error::MemberExist | Error::PeerURLExist) {
-                    break;
-                }
-                // On a slow network a proposal may time out although this member still leads.
-                let is_stopped = self.pause_for_leader().await.is_err();
-                if is_stopped || !self.leadership.role().is_leader {
-                    // The next leader continues.
-                    return;
-                }
-            }
-        }
-        self.find_cluster_version().await;
     }
 }

@@ -1,5 +1,4 @@
-//! The cluster's version, which is that of its oldest member, and Maintenance.Downgrade. CL-07,
-//! MNT-09.
+//! The cluster's version, which is that of its oldest member, and downgrades. CL-07, MNT-09.
 //!
 //! The leader asks the members for their versions and records the cluster's. etcd asks for ever;
 //! here the leader stops asking once the cluster has the leader's own version.
@@ -14,18 +13,17 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{ClusterVersionSet, Members};
 use crate::api::etcdserverpb as pb;
-use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::apply::Reply;
-use crate::auth::{Caller, Identity};
+use crate::auth::Identity;
 use crate::cluster::Version;
-use crate::error::{Code, Error};
+use crate::error::Error;
 use crate::node::Node;
 use crate::node::propose::mismatch;
 
 /// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
 pub(in crate::node) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
 /// The cluster's version while not all members have told theirs (etcd: `MinClusterVersion`).
-const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };
+pub(in crate::node) const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };
 /// How often the leader asks the members for their versions.
 const VERSION_TICK: Duration = Duration::from_secs(1);
 /// The same in a cluster that has no version yet, and how many of these attempts may fail before it
@@ -34,73 +32,7 @@ const UNDECIDED_TICK: Duration = Duration::from_millis(200);
 const UNDECIDED_ATTEMPTS: u32 = 20;
 
 impl Node {
-    /// The version in whose format this member keeps its state: the cluster's, once that is known.
-    pub fn storage_version(&self) -> String {
-        let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
-        known.unwrap_or(OWN_VERSION).full()
-    }
-
-    /// The version that all members can speak; `None` until the first leader has recorded it.
-    pub fn cluster_version(&self) -> Option<Version> {
-        self.state.version.get()
-    }
-
-    /// The current downgrade, if `enabled`.
-    pub fn downgrade_info(&self) -> pb::DowngradeInfo {
-        self.state.version.downgrade()
-    }
-
-    /// Maintenance.Downgrade: one minor version down, or back again. The change is replicated and
-    /// survives restarts; the reply names the cluster's current version.
-    pub async fn downgrade(
-        &self,
-        by: &Caller,
-        request: pb::DowngradeRequest,
-    ) -> Result<pb::DowngradeResponse, Error> {
-        let who = self.require_admin(by).await?;
-        match DowngradeAction::try_from(request.action) {
-            Ok(DowngradeAction::Validate) => {
-                self.check_downgrade(&request.version).await?;
-            }
-            Ok(DowngradeAction::Enable) => {
-                let target = self.check_downgrade(&request.version).await?;
-                self.set_downgrade(&who, true, target.full()).await?;
-            }
-            Ok(DowngradeAction::Cancel) => self.cancel_downgrade(&who).await?,
-            Err(_) => return Err(unknown_method()),
-        }
-        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
-        Ok(pb::DowngradeResponse {
-            header: Some(self.header(self.state.store.current_revision())),
-            version: version.to_string(),
-        })
-    }
-
-    /// Parses the version to downgrade to. Fails if the cluster cannot go there now.
-    async fn check_downgrade(&self, text: &str) -> Result<Version, Error> {
-        let target: Version = text.parse().map_err(|_| Error::WrongDowngradeVersionFormat)?;
-        self.linearize().await?;
-        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
-        if version.one_lower() != Some(target) {
-            return Err(Error::InvalidDowngradeTargetVersion);
-        }
-        if self.downgrade_info().enabled {
-            return Err(Error::DowngradeInProcess);
-        }
-        Ok(target)
-    }
-
-    /// As in etcd, cancelling a downgrade that never began succeeds, with a warning in the log.
-    async fn cancel_downgrade(&self, who: &Identity) -> Result<(), Error> {
-        self.linearize().await?;
-        if !self.downgrade_info().enabled {
-            crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
-            return Ok(());
-        }
-        self.set_downgrade(who, false, String::new()).await
-    }
-
-    async fn set_downgrade(
+    pub(in crate::node) async fn set_downgrade(
         &self,
         who: &Identity,
         enabled: bool,
@@ -209,11 +141,6 @@ fn decide(
         return steps_down.then_some(target);
     }
     (cluster < lowest).then_some(lowest)
-}
-
-/// etcd's answer to an unknown action.
-fn unknown_method() -> Error {
-    Error::Other(Code::Unknown, "etcdserver: unknown method".to_owned())
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
-//! Detects that this member's log went back: an old copy of its data directory was restored, or the
-//! log was cut off.
+//! A follower's side of AppendEntries. It also detects that this member's log went back: an old
+//! copy of its data directory was restored, or the log was cut off.
 //!
 //! Such a member has acknowledged entries that it no longer has. With its vote, a leader could be
 //! elected that lacks them too, and writes would be lost that clients were told are safe. So the
 //! member stops as soon as it detects this. `raft/election/recovery.rs` keeps it from voting before
 //! that.
+
+use std::sync::atomic::Ordering;
 
 use super::Node;
 use crate::api::coraclepb as pb;
@@ -18,7 +20,7 @@ impl Node {
     /// The proof is a message without entries whose previous entry is not here. A leader sends such
     /// messages (heartbeats and news of a commit) with the last entry that the receiver has
     /// acknowledged. While it looks for the last entry that both logs have, it sends entries.
-    pub(super) async fn append_entries(
+    async fn append_entries(
         &self,
         leader: u64,
         message: pb::AppendEntries,
@@ -43,5 +45,26 @@ impl Node {
             }
             _ => Ok(answer),
         }
+    }
+
+    pub(super) async fn hear_leader(
+        &self,
+        from: u64,
+        message: pb::AppendEntries,
+    ) -> Result<pb::AppendEntriesResponse, PeerError> {
+        let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
+        if message.call_back {
+            self.leader_link.expect_answer();
+        }
+        let answer = self.append_entries(from, message).await;
+        if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
+            self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
+            let now = self.clock.now().as_millis() as u64;
+            self.leadership.heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
+        }
+        Ok(pb::AppendEntriesResponse {
+            cannot_call_leader: self.leader_link.cannot_call(from),
+            ..answer?
+        })
     }
 }

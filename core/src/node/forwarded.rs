@@ -1,0 +1,108 @@
+//! The leader's side of forwarding: proposes the writes that followers send.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::Node;
+use super::member_change::MemberChange;
+use super::propose::{Pending, check_backlog, status};
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::{Propose, ProposeResponse, ProposeResult};
+use crate::apply;
+use crate::error::Error;
+use crate::raft::{Awaited, ProposeError};
+
+/// Behind this many unapplied entries, the leader responds to a forwarded command at its commit.
+/// Waiting messages would otherwise use up the connection, which also carries renewals.
+const EARLY_RESPONSE_BACKLOG: u64 = 256;
+
+impl Node {
+    /// Proposes the commands that another member forwarded. They are never forwarded again.
+    pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
+        *self.forwards.received_at.lock() = Some(self.clock.now());
+        // Throttled grants must leave most of each follower's messages to other writes.
+        let handled = &self.counters.forwarded_messages;
+        let may_wait =
+            handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
+        let _handled = Pending::count(handled);
+        let proposals = message.commands.into_iter().map(|command| async move {
+            match self.propose_forwarded(command, may_wait).await {
+                Ok(index) => ProposeResult { index, error: None },
+                Err(error) => ProposeResult { index: 0, error: Some(status(&error)) },
+            }
+        });
+        ProposeResponse { results: futures_util::future::join_all(proposals).await }
+    }
+
+    /// Proposes a command that another member forwarded; returns its log index.
+    ///
+    /// A leader accepts no proposals just after its election, and while it changes the voters. The
+    /// command waits here, because a refusal would cost another round trip. `may_wait` says whether
+    /// a grant may also wait for the throttle.
+    async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
+        let Forwarded { change, is_grant } = self.check_on_leader(&command)?;
+        if is_grant {
+            Box::pin(self.admit_grant(may_wait)).await?;
+        }
+        let backlog = self.backlog();
+        check_backlog(backlog, self.config.limits.commit_apply_gap)?;
+        let awaited =
+            if backlog > EARLY_RESPONSE_BACKLOG { Awaited::Commit } else { Awaited::Apply };
+        let begun = self.clock.now();
+        loop {
+            match self.submit(command.clone(), change, awaited).await {
+                // If applying it fails, the member that forwarded it gets the same error from its
+                // own apply.
+                Ok((index, _)) => return Ok(index),
+                Err(ProposeError::Unknown) => return Err(Error::TimeoutDueToLeaderFail),
+                Err(ProposeError::Stopped) => return Err(Error::NotLeader),
+                Err(ProposeError::NotAccepted) => {}
+            }
+            let gives_up = self.clock.since(begun) >= self.config.election_timeout;
+            if gives_up
+                || !self.leadership.role().is_leader
+                || self.pause_for_leader().await.is_err()
+            {
+                // The command is in no log, so it may be forwarded to the next leader.
+                return Err(Error::NotLeader);
+            }
+        }
+    }
+
+    /// Makes the checks that only the leader can make: that the command can be decoded, and whether
+    /// a learner has caught up enough to be promoted.
+    fn check_on_leader(&self, command: &Bytes) -> Result<Forwarded, Error> {
+        if !self.leadership.role().is_leader {
+            return Err(Error::NotLeader);
+        }
+        let request = apply::decode(command.clone())?.request;
+        if let Some(CommandRequest::MemberPromote(request)) = &request {
+            self.check_learner_ready(request.id)?;
+        }
+        Ok(Forwarded {
+            change: request.as_ref().and_then(MemberChange::of),
+            is_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
+        })
+    }
+
+    /// Before a stop: waits until forwarded writes no longer arrive, for an election timeout at
+    /// most. A follower sends a refused write to the next leader, but must fail an unanswered one.
+    pub(super) async fn refuse_last_writes(&self) {
+        let (limit, quiet) = (self.config.election_timeout, self.config.heartbeat_interval * 3);
+        let received_at = || *self.forwards.received_at.lock();
+        let (begun, mut last) = (self.clock.now(), received_at());
+        while last.is_some_and(|at| self.clock.since(at) < limit * 2)
+            && self.clock.since(begun) + quiet <= limit
+        {
+            self.runtime.sleep(quiet).await;
+            last = received_at().filter(|at| Some(*at) != last);
+        }
+    }
+}
+
+/// What the leader must know about a forwarded command.
+struct Forwarded {
+    change: Option<MemberChange>,
+    is_grant: bool,
+}

@@ -1,0 +1,72 @@
+//! Whether there is a leader that works, and waits that end when the leader changes.
+
+use std::future::Future;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+
+use super::{LeaderLoss, Node};
+use crate::error::Error;
+
+/// Pause before a refused proposal is tried again, unless the leader changes earlier.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+impl Node {
+    /// The leader, unless a quorum has not answered it for two election timeouts. Raft alone names
+    /// the last leader until it learns of another one.
+    pub(super) fn live_leader(&self) -> Option<u64> {
+        let role = self.leadership.role();
+        let silence = if role.is_leader {
+            self.consensus.quorum_silence()
+        } else {
+            let heard = Duration::from_millis(self.leadership.heard_millis.load(Ordering::Relaxed));
+            self.clock.since(heard)
+        };
+        role.leader.filter(|_| silence < self.config.election_timeout * 2)
+    }
+
+    /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
+    pub fn has_leader(&self) -> bool {
+        self.live_leader().is_some()
+    }
+
+    /// Returns once the leader is lost; see [`LeaderLoss`].
+    pub async fn leader_lost(&self) {
+        let mut loss = LeaderLoss::default();
+        while !loss.look(self.has_leader()) {
+            self.runtime.sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
+        }
+    }
+
+    /// Waits a moment, or until the leader changes, before the caller tries again. Fails if this
+    /// member has stopped.
+    pub(super) async fn pause_for_leader(&self) -> Result<(), Error> {
+        // Whether it timed out does not matter: the caller tries again.
+        let _ = self.runtime.timeout(RETRY_PAUSE, self.leadership.changed()).await;
+        match self.stop.reason() {
+            Some(_) => Err(Error::Stopped),
+            None => Ok(()),
+        }
+    }
+
+    /// Runs `work` until it ends, or until this member no longer leads in `term`.
+    pub(super) async fn while_leading<T>(
+        &self,
+        term: u64,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut work = pin!(work);
+        loop {
+            let changed = self.leadership.changed();
+            let role = self.leadership.role();
+            if !role.is_leader || role.term != term {
+                return None;
+            }
+            if let Either::Right((result, _)) = select(changed, work.as_mut()).await {
+                return Some(result);
+            }
+        }
+    }
+}

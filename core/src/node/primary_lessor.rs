@@ -1,0 +1,54 @@
+//! What the leader's lessor, the primary in etcd's terms, does besides renewals: it starts the lease
+//! clock, and throttles grants while expiry is late.
+
+use super::Node;
+use crate::error::Error;
+use crate::lease::{Admission, LeaseView};
+use crate::limits;
+use crate::trace::{Event, Note};
+
+impl Node {
+    /// Gives every lease its full time again, because the former leader's clock is not known
+    /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
+    pub(in crate::node) fn start_lease_clock(&self, term: u64) {
+        if self.state.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
+            self.trace_leases();
+        }
+    }
+
+    /// Traces how much time each lease has under this new leader.
+    fn trace_leases(&self) {
+        let leases = match self.trace.listens() {
+            true => self.state.lessor.look(self.clock.now()),
+            false => return,
+        };
+        let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
+        if !leases.is_empty() {
+            let leases = leases.into_iter().map(left).collect();
+            self.trace.emit(|| Event::Note(Note::LeasesPassedOn { leases }));
+        }
+    }
+
+    pub(super) fn is_expiry_late(&self) -> bool {
+        self.state.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
+    }
+
+    /// Throttles a grant on a leader whose expiry is late. A rejected grant has had no effect.
+    pub(in crate::node) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
+        if !self.is_expiry_late() {
+            return Ok(());
+        }
+        let is_admitted = match self.grant_throttle.admit(may_wait) {
+            Admission::Proceed => true,
+            Admission::Wait(turn) => self.runtime.timeout(limits::GRANT_WAIT, turn).await.is_ok(),
+            Admission::Reject => false,
+        };
+        is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)
+    }
+
+    pub(super) fn admit_grants_if_on_time(&self) {
+        if !self.is_expiry_late() {
+            self.grant_throttle.open();
+        }
+    }
+}

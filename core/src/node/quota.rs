@@ -1,0 +1,74 @@
+//! Rejects writes during an alarm or above the backend's quota, and raises NOSPACE. MNT-02.
+
+use super::Node;
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::AlarmType;
+use crate::api::etcdserverpb::alarm_request::AlarmAction;
+use crate::auth::Identity;
+use crate::error::Error;
+use crate::quota::put_cost;
+
+impl Node {
+    /// The error with which this member would reject even the smallest put, because of an alarm or
+    /// its quota. Raises no alarm.
+    pub fn put_refusal(&self) -> Option<Error> {
+        let cost = put_cost(&pb::PutRequest::default());
+        let fits = self.state.quota.admits(self.state.backend.size(), cost);
+        self.alarm_refusal().or((!fits).then_some(Error::NoSpace))
+    }
+
+    fn alarm_refusal(&self) -> Option<Error> {
+        match self.state.alarms.is_raised(AlarmType::Corrupt) {
+            true => Some(Error::Corrupt),
+            false => self.state.alarms.is_raised(AlarmType::Nospace).then_some(Error::NoSpace),
+        }
+    }
+
+    /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
+    pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
+        if let Some(refusal) = self.alarm_refusal() {
+            // The alarm may have ended in an entry that this member has not applied. The write is
+            // not simply proposed, because refused writes would fill the log of a full disk.
+            Box::pin(self.linearize()).await.map_err(|_| refusal)?;
+            self.alarm_refusal().map_or(Ok(()), Err)?;
+        }
+        if self.state.quota.admits(self.state.backend.size(), cost)
+            || Box::pin(self.space.wait_for_room(cost)).await
+        {
+            return Ok(());
+        }
+        // If there is no leader to raise the alarm, the request is rejected all the same.
+        let _ = self.raise_no_space().await;
+        Err(Error::NoSpace)
+    }
+
+    async fn raise_no_space(&self) -> Result<(), Error> {
+        let (quota, size) = (self.state.quota.bytes(), self.state.backend.size());
+        crate::log!(warn, quota, size, "message exceeded backend quota; raising alarm");
+        let raise = pb::AlarmRequest {
+            action: AlarmAction::Activate as i32,
+            member_id: self.identity.member_id,
+            alarm: AlarmType::Nospace as i32,
+        };
+        self.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await.map(|_| ())
+    }
+
+    /// Raises the alarm when this member has applied a write that exceeds its own quota: the member
+    /// that received the write may have a larger one. MNT-02.
+    pub(in crate::node) async fn watch_quota(&self) {
+        loop {
+            self.state.quota.exceeded.notified().await;
+            if self.space.wait_for_room(put_cost(&pb::PutRequest::default())).await {
+                continue;
+            }
+            while !self.state.alarms.is_raised(AlarmType::Nospace)
+                && self.raise_no_space().await.is_err()
+            {
+                if self.pause_for_leader().await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}

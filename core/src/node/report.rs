@@ -1,0 +1,149 @@
+//! What a member reports about itself, for Maintenance.Status, health checks and metrics.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::task::version::{OLDEST_VERSION, OWN_VERSION};
+use super::{Node, NodeInfo, NodeProgress, Standing, comparison};
+use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::AlarmType;
+use crate::cluster::Version;
+use crate::error::Error;
+use crate::meters::Histogram;
+use crate::raft::storage::log::LogMetrics;
+
+impl Node {
+    /// This node's view of itself and its cluster.
+    pub fn info(&self) -> NodeInfo {
+        let role = self.leadership.role();
+        let status = self.consensus.status();
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let log = self.log.metrics();
+        let watches = self.state.hub.stats();
+        let operations = self.state.store.operations();
+        NodeInfo {
+            member_id: self.identity.member_id,
+            cluster_id: self.identity.cluster_id,
+            leader: self.live_leader().unwrap_or(0),
+            term: role.term,
+            committed: status.committed,
+            applied: self.shared.applied.get(),
+            is_leader: role.is_leader,
+            is_learner: self.is_learner(),
+            alarms: self.state.alarms.list(AlarmType::None),
+            db_size: self.state.backend.size(),
+            db_size_in_use: self.state.backend.size_in_use(),
+            db_disk_bytes: self.state.backend.disk_bytes(),
+            disk_free_bytes: self.state.backend.disk_free_bytes(),
+            db_quota: self.state.quota.bytes(),
+            revision: self.state.store.current_revision(),
+            auth_revision: self.state.auth.revision(),
+            compact_revision: self.state.store.compact_revision(),
+            keys: self.state.store.key_count(),
+            leases: self.state.lessor.count() as u64,
+            watchers: watches.watchers as u64,
+            watch_streams: watches.streams as u64,
+            leader_changes_seen: self.leadership.changes_seen(),
+            proposals_pending: count(&self.counters.proposals_pending),
+            proposals_failed: count(&self.counters.proposals_failed),
+            puts: operations.puts,
+            ranges: operations.ranges,
+            deletes: operations.deletes,
+            txns: self.state.store.txns(),
+            slow_applies: self.shared.slow.count(),
+            slow_watchers: watches.slow_watchers as u64,
+            watch_events: watches.events,
+            put_bytes: operations.put_bytes,
+            compacted_keys: self.state.store.compacted_keys(),
+            open_reads: self.state.backend.open_reads(),
+            wal_fsync: doubling(log.fsync_buckets, log.fsyncs, log.fsync_time),
+            wal_write: doubling(log.write_buckets, log.writes, log.write_time),
+            wal_bytes_written: log.written_bytes,
+        }
+    }
+
+    /// The members whose data differs from this one's, and whether it therefore refuses clients.
+    pub fn standing(&self) -> Standing {
+        self.comparison.standing()
+    }
+
+    /// The error for all reads and writes, while this member may have the wrong data.
+    pub fn refusal(&self) -> Option<Error> {
+        self.comparison.has_stopped_serving().then(comparison::refusal)
+    }
+
+    /// The members that were removed from the cluster.
+    pub fn removed(&self) -> Vec<u64> {
+        self.state.members.removed()
+    }
+
+    /// This node's position in Raft and in the store; cheap enough to ask for after every step.
+    pub fn progress(&self) -> NodeProgress {
+        let role = self.leadership.role();
+        let progress = self.consensus.progress();
+        NodeProgress {
+            role: role.state,
+            term: role.term,
+            leader: role.leader,
+            last_log_index: progress.last_log_index,
+            committed: progress.committed,
+            applied: self.shared.applied.get(),
+            revision: self.state.store.current_revision(),
+        }
+    }
+
+    /// The members that vote according to the last membership in the log, committed or not, as Raft
+    /// counts them.
+    pub fn raft_voters(&self) -> BTreeSet<u64> {
+        self.consensus.voters()
+    }
+
+    pub fn is_learner(&self) -> bool {
+        self.state.members.get(self.identity.member_id).is_some_and(|member| member.is_learner)
+    }
+
+    /// The version in whose format this member keeps its state: the cluster's, once that is known.
+    pub fn storage_version(&self) -> String {
+        let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
+        known.unwrap_or(OWN_VERSION).full()
+    }
+
+    /// The version that all members can speak; `None` until the first leader has recorded it.
+    pub fn cluster_version(&self) -> Option<Version> {
+        self.state.version.get()
+    }
+
+    /// The current downgrade, if `enabled`.
+    pub fn downgrade_info(&self) -> pb::DowngradeInfo {
+        self.state.version.downgrade()
+    }
+
+    /// The protocol that the cluster uses, according to the entries that this member has applied.
+    pub fn protocol(&self) -> u32 {
+        self.state.members.protocol.get()
+    }
+
+    /// The number of keys that live.
+    pub fn key_count(&self) -> usize {
+        self.state.store.key_count() as usize
+    }
+
+    pub fn has_alarms(&self) -> bool {
+        !self.state.alarms.list(AlarmType::None).is_empty()
+    }
+}
+
+/// Converts a histogram of the log. Its bounds start at 1 ms and double, and each of its buckets
+/// excludes the ones before it.
+fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Histogram {
+    let mut seen = 0;
+    let mut bound = 0.001;
+    let mut buckets = Vec::with_capacity(counts.len());
+    for count in counts {
+        seen += count;
+        buckets.push((bound, seen));
+        bound *= 2.0;
+    }
+    Histogram { buckets, count, sum: sum.as_secs_f64() }
+}

@@ -1,0 +1,60 @@
+//! Publishes this member's name and client URLs in the member table.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::api::coraclepb::MemberPublish;
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::auth::Identity;
+use crate::node::Node;
+
+/// How often [`Node::published`] checks the member table.
+const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
+
+impl Node {
+    /// Proposes this member's name and client URLs until the member table has them.
+    pub(in crate::node) async fn publish(&self) {
+        while !self.is_published() {
+            let publish = MemberPublish {
+                id: self.identity.member_id,
+                name: self.config.name.clone(),
+                client_urls: self.config.advertise_client_urls.clone(),
+            };
+            // An error needs no handling: the loop checks the table and tries again.
+            let publish = CommandRequest::MemberPublish(publish);
+            let _ = self.propose(&Identity::Internal, publish).await;
+            if self.pause_for_leader().await.is_err() {
+                return;
+            }
+        }
+        let name = &self.config.name;
+        crate::log!(info, %name, "published local member to cluster through raft");
+    }
+
+    /// Waits until the member table has this member's name and client URLs, so that clients see
+    /// them in member lists. After `--force-new-cluster` it also waits until the lost members are
+    /// removed: a later start without that flag must not bring them back.
+    ///
+    /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
+    /// after a restart could be told that there is no leader, and would end.
+    pub async fn published(&self) {
+        let is_electing =
+            || !self.has_leader() && self.voters().iter().eq([&self.identity.member_id]);
+        let is_waiting = || {
+            !self.is_published()
+                || is_electing()
+                || self.lost_cluster.has_members.load(Ordering::Acquire)
+        };
+        // A member that refuses clients must still tell them why.
+        while is_waiting() && self.refusal().is_none() {
+            self.runtime.sleep(PUBLISHED_LOOKS).await;
+        }
+    }
+
+    fn is_published(&self) -> bool {
+        self.state.members.get(self.identity.member_id).is_some_and(|member| {
+            member.name == self.config.name
+                && member.client_ur_ls == self.config.advertise_client_urls
+        })
+    }
+}
