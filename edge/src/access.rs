@@ -30,7 +30,7 @@ pub(crate) async fn check(context: &Context, head: &Head, path: &str) -> Result<
         return Err(refusal);
     }
     let node = context.node().await?;
-    if !node.auth_enabled() {
+    if !node.authenticator().auth_enabled() {
         return Err(refusal);
     }
     if path == LOG_IN {
@@ -38,7 +38,7 @@ pub(crate) async fn check(context: &Context, head: &Head, path: &str) -> Result<
     }
     // The watchers of a saved stream were checked when they were created.
     if head.saved.is_none() {
-        node.require_user_for_status(&by).await?;
+        node.authenticator().require_user_for_status(&by).await?;
     }
     Ok(Admitted { by, has_credentials: true })
 }

@@ -355,7 +355,7 @@ impl Member {
         };
         self.is_asleep = match self.node() {
             Some(node) if !self.is_replaced() => {
-                self.context.memory.isolate.set_keys(node.key_count());
+                self.context.memory.isolate.set_keys(node.reporter().key_count());
                 let is_asleep = self.may_sleep() && self.sleep.is_due(&self.context, &node);
                 self.notes.store(&self.context, &node, is_asleep);
                 is_asleep
@@ -485,7 +485,10 @@ async fn run(
     // Sending fails if the object has just been replaced.
     let _ = own.send(identity);
     if context.settings.members == 1 {
-        node.resume_leases(notes::deadlines(&context)).await.map_err(|it| it.to_string())?;
+        node.hibernation()
+            .resume_leases(notes::deadlines(&context))
+            .await
+            .map_err(|it| it.to_string())?;
     } else {
         node.lessor().record_renewals(notes::renewals(context.disk.rows()));
     }

@@ -197,13 +197,14 @@ impl Memory {
     pub(crate) fn is_full(&self, node: &EdgeNode) -> bool {
         // The last revision stays in memory until a later one exists. Without keys, no deletion
         // can make one.
-        if node.key_count() == 0 {
+        if node.reporter().key_count() == 0 {
             let info = node.info();
             if info.compact_revision == info.revision {
                 return false;
             }
         }
-        self.lasting() + node.key_count() * TOMBSTONE_BYTES > self.plan.share - self.plan.reserve
+        self.lasting() + node.reporter().key_count() * TOMBSTONE_BYTES
+            > self.plan.share - self.plan.reserve
     }
 
     /// Waits until the memory for a request is free, and returns it; or refuses the request. `name`
@@ -324,7 +325,8 @@ impl Memory {
         let most = if need.writes { self.plan.response } else { MEASURED_BYTES };
         let mut read = |key: &[u8], end: &[u8], with_values: bool, limit: i64| {
             if need.response <= most {
-                let weight = node.weigh(key, end, if with_values { most } else { 0 })?;
+                let weight =
+                    node.inspector().weigh(key, end, if with_values { most } else { 0 })?;
                 let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0);
                 let keys = limit.map_or(weight.keys, |limit| limit.min(weight.keys));
                 let bytes =
@@ -350,7 +352,7 @@ impl Memory {
                 if *prev_kv {
                     read(key, range_end, true, 0)?;
                 }
-                let weight = node.weigh(key, range_end, 0)?;
+                let weight = node.inspector().weigh(key, range_end, 0)?;
                 need.deleted_keys += weight.keys;
                 need.deleted_bytes += weight.key_bytes;
             }

@@ -132,7 +132,7 @@ pub(crate) fn restore_tokens(context: &Context, node: &EdgeNode) {
     if !parts.is_empty()
         && let Ok(Tokens { tokens }) = Tokens::decode(&parts.concat()[..])
     {
-        node.tokens().restore(Duration::from_millis(context.began_millis), tokens);
+        node.authenticator().tokens().restore(Duration::from_millis(context.began_millis), tokens);
     }
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn restore_tokens(context: &Context, node: &EdgeNode) {
 pub(crate) fn store_index(rows: &dyn Rows, node: &EdgeNode) {
     let mut parts = 0;
     // A failure stops the node, and the step is not committed.
-    let _ = node.index_checkpoint(&mut |part| {
+    let _ = node.hibernation().index_checkpoint(&mut |part| {
         if parts == 0 {
             rows.remove_notes(INDEX);
         }
@@ -168,11 +168,12 @@ impl Notes {
         let (rows, now) = (context.disk.rows(), context.now());
         store_leases(context, node);
         self.store_memory(context);
-        let (versions, (stored, at)) = (node.tokens().versions(), self.tokens);
+        let (versions, (stored, at)) = (node.authenticator().tokens().versions(), self.tokens);
         let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
         if versions.0 != stored.0 || (versions != stored && is_due) {
             let epoch = Duration::from_millis(context.began_millis);
-            let tokens = Tokens { tokens: node.tokens().save(epoch, now + TOKEN_TTL) };
+            let tokens =
+                Tokens { tokens: node.authenticator().tokens().save(epoch, now + TOKEN_TTL) };
             let bytes = tokens.encode_to_vec();
             // The first note stays when there are no tokens, because the log may still have some.
             for part in 0..=bytes.len() / TOKENS_BYTES {
@@ -200,8 +201,8 @@ impl Notes {
 
     fn store_summary(&mut self, context: &Context, node: &EdgeNode) {
         let summary = Summary {
-            auth_enabled: node.auth_enabled(),
-            is_healthy: !node.has_alarms() && !context.memory.is_full(node),
+            auth_enabled: node.authenticator().auth_enabled(),
+            is_healthy: !node.reporter().has_alarms() && !context.memory.is_full(node),
             version: Some(version_of(node)),
         };
         if self.summary.as_ref() != Some(&summary) {

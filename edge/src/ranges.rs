@@ -6,7 +6,6 @@ use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_core::api::validate::check_range_stream;
 use coracle_core::error::Error;
 use coracle_core::node::Response;
-use coracle_core::platform::step::StepRuntime;
 use prost::Message;
 
 use crate::body::Body;
@@ -30,22 +29,24 @@ pub(crate) async fn answer(
 ) -> Result<(), Error> {
     let Request { node, by, .. } = request;
     match call.method.name() {
-        "Txn" => send(node.txn_in_pieces(by, decode(message)?).await?, call, memory, reply).await,
+        "Txn" => {
+            send(node.kv().txn_in_pieces(by, decode(message)?).await?, call, memory, reply).await
+        }
         "DeleteRange" => {
-            send(node.delete_range_in_pieces(by, decode(message)?).await?, call, memory, reply)
+            send(node.kv().delete_range_in_pieces(by, decode(message)?).await?, call, memory, reply)
                 .await
         }
         _ => match decode(message)? {
             range if memory.1.is_some() && is_list(&range) => {
                 list(request, call, range, memory, reply).await
             }
-            range => send(node.range_in_pieces(by, range).await?, call, memory, reply).await,
+            range => send(node.kv().range_in_pieces(by, range).await?, call, memory, reply).await,
         },
     }
 }
 
 async fn send(
-    response: Response<impl Message, StepRuntime>,
+    response: Response<impl Message>,
     call: &Call<'_>,
     (body, _hold): (Body, Option<Hold>),
     reply: &mut Reply,
@@ -82,7 +83,7 @@ async fn list(
     memory: (Body, Option<Hold>),
     reply: &mut Reply,
 ) -> Result<(), Error> {
-    let mut stream = request.node.range_stream_of(&request.by, range, PIECE_BYTES).await?;
+    let mut stream = request.node.kv().range_stream_of(&request.by, range, PIECE_BYTES).await?;
     let mut memory = Some(memory);
     let mut piece = RangeResponse { header: Some(stream.header()), ..Default::default() };
     while let Some(next) = stream.next() {

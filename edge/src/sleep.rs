@@ -33,7 +33,7 @@ impl Sleep {
     pub(crate) fn is_due(&mut self, context: &Context, node: &Arc<EdgeNode>) -> bool {
         let now = context.now();
         let is_lease_near = node.lessor().next_expiry().is_some_and(|at| at < now + NEAR);
-        if now < self.asked + IDLE || is_lease_near || !node.is_settled() {
+        if now < self.asked + IDLE || is_lease_near || !node.hibernation().is_settled() {
             return false;
         }
         let info = node.info();
@@ -52,7 +52,10 @@ impl Sleep {
                 let (node, is_done) = (node.clone(), Arc::<AtomicBool>::default());
                 self.prepared = Some((info.applied, is_done.clone()));
                 context.executor.spawn(TAG, async move {
-                    is_done.store(node.prepare_quick_start().await.is_ok(), Ordering::Relaxed);
+                    is_done.store(
+                        node.hibernation().prepare_quick_start().await.is_ok(),
+                        Ordering::Relaxed,
+                    );
                 });
                 false
             }

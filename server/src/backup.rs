@@ -121,7 +121,7 @@ pub(crate) fn metrics(page: &mut Page, member: &Member) {
 }
 
 async fn retention_of(member: &Member, other: u64) -> OtherRetention {
-    let json = member.report_of(other, REPORT_LIMIT).await.ok().flatten();
+    let json = member.inspector().report_of(other, REPORT_LIMIT).await.ok().flatten();
     let report = json.and_then(|json| serde_json::from_slice::<Report>(&json).ok());
     // A member that is starting has no report of the backup yet.
     match report.and_then(|report| report.backup) {
@@ -167,37 +167,40 @@ impl Source for MemberSource {
     }
 
     fn trusted_time(&self) -> Option<u64> {
-        self.member.trusted_time()
+        self.member.cluster_clock().trusted_time()
     }
 
     fn lag_by_times(&self) -> Duration {
         let revision = self.position().map_or(0, |position| position.revision);
         let saved = self.mark().and_then(|mark| mark.saved).filter(|it| it.revision < revision);
-        let made = saved.map(|it| self.member.time_of(it.revision + 1).unwrap_or(it.unix_millis));
-        let age =
-            made.filter(|made| *made != 0).map(|it| self.member.cluster_time().saturating_sub(it));
+        let made = saved.map(|it| {
+            self.member.cluster_clock().time_of(it.revision + 1).unwrap_or(it.unix_millis)
+        });
+        let age = made
+            .filter(|made| *made != 0)
+            .map(|it| self.member.cluster_clock().cluster_time().saturating_sub(it));
         Duration::from_millis(age.unwrap_or(0))
     }
 
     fn position(&self) -> Option<Position> {
-        self.member.position().map(Into::into)
+        self.member.backup().position().map(Into::into)
     }
 
     fn mark(&self) -> Option<BackupMark> {
-        self.member.backup_mark()
+        self.member.backup().backup_mark()
     }
 
     fn propose(&self, mark: BackupMark) -> Result<()> {
-        self.call(|member| async move { member.propose_backup_mark(mark).await })
+        self.call(|member| async move { member.backup().propose_backup_mark(mark).await })
     }
 
     fn commands(&self, range: Range<u64>) -> Vec<Bytes> {
-        self.member.applied_commands(range)
+        self.member.backup().applied_commands(range)
     }
 
     fn snapshot(&self) -> Result<(Position, Export)> {
         let (position, mut export) =
-            self.call(|member| async move { member.backup_snapshot().await })?;
+            self.call(|member| async move { member.backup().backup_snapshot().await })?;
         Ok((position.into(), Box::new(move || Ok(export.step()?))))
     }
 
@@ -217,7 +220,7 @@ impl Source for MemberSource {
 
     fn describe(&self, end: &mut End) {
         (end.cluster_id, end.member) = (self.member.cluster_id(), self.name.clone());
-        (end.protocol, end.term) = (self.member.protocol(), self.member.progress().term);
+        (end.protocol, end.term) = (self.member.reporter().protocol(), self.member.progress().term);
     }
 
     fn record(&self, text: String) {

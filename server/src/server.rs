@@ -61,6 +61,7 @@ use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{Call, Status};
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
+use crate::platform::TurnRuntime;
 use crate::platform::memory::release_caches;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
 use crate::rpc::{self, Member, Outlook, Router};
@@ -193,7 +194,9 @@ impl Server {
         evidence.remove();
         if was_etcd {
             let member = server.member.clone();
-            server.node.handle.spawn(async move { member.check_after_takeover().await }.boxed());
+            server.node.handle.spawn(
+                async move { member.corruption_checker().check_after_takeover().await }.boxed(),
+            );
         }
         Ok(server)
     }
@@ -614,7 +617,7 @@ fn run_node(
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
             tokio::spawn(async move { watched.stop_if_superseded().await }.boxed());
-            member.check_before_serving().await?;
+            member.corruption_checker().check_before_serving().await?;
             let (seen, outlook) = watch::channel(Outlook::default());
             tokio::spawn(release_caches(Arc::downgrade(&member)).boxed());
             tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen).boxed());
@@ -688,7 +691,7 @@ fn serve_peers(
         let traffic = Native::of(&member).traffic().clone();
         let known = member.clone();
         let knows = move |id| known.others().contains(&id);
-        let protocol = move || ruled.protocol();
+        let protocol = move || ruled.reporter().protocol();
         let version = move || crate::http::version_of(&told);
         let reporter = reporter.clone();
         let handle = move |from, request| {

@@ -126,6 +126,12 @@ impl Members {
         all
     }
 
+    /// The IDs of the listed members that are not learners.
+    pub fn voter_ids(&self) -> BTreeSet<u64> {
+        let voters = self.list().into_iter().filter(|member| !member.is_learner);
+        voters.map(|member| member.id).collect()
+    }
+
     pub fn get(&self, id: u64) -> Option<Member> {
         let table = self.read();
         let seed = || table.seeds.get(&id).filter(|_| !table.removed.contains(&id));

@@ -4,23 +4,58 @@
 //! The member that was asked measures the write's reads on its current state. Writes that are
 //! applied in between can add to them.
 
-use super::Node;
-use super::response_budget::{Reservation, budget_exhausted};
+use std::sync::Arc;
+
+use super::NodeConfig;
+use super::authenticator::Authenticator;
+use super::handles::Handles;
+use super::healing::Healing;
+use super::read_index::Reader;
+use super::request_path::RequestPath;
+use super::response_budget::{Reservation, ResponseBudget, budget_exhausted};
 use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb::RangeRequest;
 use crate::apply::{Access, reads_little};
 use crate::auth::Identity;
+use crate::backend::Backend;
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::key_range::KeyRange;
 use crate::limits::{BUDGET_RETRY, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS};
-use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader};
-use crate::platform::yield_now;
+use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader, Store};
+use crate::platform::{Clock, Runtime, yield_now};
 
 /// Values that every member must read count this many times.
 const EVERYWHERE: usize = 4;
 
-impl Node {
+/// Reserves memory for the reads of a write.
+pub(super) struct WriteAdmission {
+    reader: Arc<Reader>,
+    authenticator: Arc<Authenticator>,
+    backend: Arc<Backend>,
+    store: Arc<Store>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    response_budget: Arc<ResponseBudget>,
+    healing: Arc<Healing>,
+}
+
+impl WriteAdmission {
+    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(WriteAdmission {
+            reader: path.reader.clone(),
+            authenticator: path.authenticator.clone(),
+            backend: handles.state.backend.clone(),
+            store: handles.state.store.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            response_budget: handles.response_budget.clone(),
+            healing: handles.healing.clone(),
+        })
+    }
+
     /// Reserves the memory for what `request` reads; `None` if that is certainly little.
     pub(super) async fn admit(
         &self,
@@ -47,10 +82,10 @@ impl Node {
         });
         // A member that lags would measure too little, or miss a new permission. Locks and
         // elections read only the first key of a range, and are spared the round trip.
-        let is_denied = self.permit(who).command(request).is_err();
+        let is_denied = self.authenticator.permit(who).command(request).is_err();
         if is_denied || !branches.iter().all(|accesses| returns_few_keys(accesses)) {
-            self.linearize().await?;
-            self.permit(who).command(request)?;
+            self.reader.linearize().await?;
+            self.authenticator.permit(who).command(request)?;
         }
         let begun = self.clock.now();
         let (mut share, mut taken) = (self.response_budget.reserve(), 0);
@@ -97,19 +132,19 @@ impl Node {
 
     /// The memory for the range, or its work in bytes if that is more. Stops above `limit`.
     async fn measure_range(&self, range: &RangeRequest, limit: usize) -> Result<usize, Error> {
-        let store = &self.state.store;
+        let store = &self.store;
         for _ in 0..READ_ATTEMPTS {
             // A future revision may exist when the write is applied.
             let revision = range.revision.min(store.current_revision());
             let range = &RangeRequest { revision, ..range.clone() };
             let mut reader = RangeReader::new(store.view(), range)?;
-            while let Ok(is_read) = self.or_stop(reader.step(store, range))? {
+            while let Ok(is_read) = self.healing.or_stop(reader.step(store, range))? {
                 let work = if range.range_end.is_empty() { 0 } else { reader.work };
                 let bytes = reader.decoded_bytes().max(work);
                 if is_read || bytes > limit {
                     return Ok(bytes);
                 }
-                reader.encode_rest(range, || self.state.backend.client_view());
+                reader.encode_rest(range, || self.backend.client_view());
                 reader.save_memory();
 
                 yield_now().await;

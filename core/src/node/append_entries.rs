@@ -6,14 +6,45 @@
 //! member stops as soon as it detects this. `raft/election/recovery.rs` keeps it from voting before
 //! that.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::Node;
+use super::handles::Handles;
+use super::healing::Healing;
+use super::leadership::Leadership;
+use super::task::commit_stall::CommitMonitor;
+use super::task::leader_link::LeaderLink;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
-use crate::raft::PeerError;
+use crate::platform::Clock;
+use crate::raft::{LogStore, PeerError, RaftGroup, StateMachineShared};
 
-impl Node {
+/// Passes the leader's messages to Raft, and records what they say about the leader.
+pub(super) struct AppendReceiver {
+    commit_monitor: Arc<CommitMonitor>,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    leader_link: Arc<LeaderLink>,
+    healing: Arc<Healing>,
+}
+
+impl AppendReceiver {
+    pub(super) fn new(handles: &Handles, commit_monitor: &Arc<CommitMonitor>) -> Arc<Self> {
+        Arc::new(AppendReceiver {
+            commit_monitor: commit_monitor.clone(),
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            leader_link: handles.leader_link.clone(),
+            healing: handles.healing.clone(),
+        })
+    }
+
     /// Has Raft answer a leader's message, and stops this member if the message proves that its log
     /// lacks entries.
     ///
@@ -40,7 +71,7 @@ impl Node {
                     return Ok(answer);
                 }
                 let error = PeerError::failed(&fatal);
-                self.fail(fatal);
+                self.healing.fail(fatal);
                 Err(error)
             }
             _ => Ok(answer),
@@ -58,7 +89,7 @@ impl Node {
         }
         let answer = self.append_entries(from, message).await;
         if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
-            self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
+            self.commit_monitor.note_leaders_stall(cannot_commit);
             let now = self.clock.now().as_millis() as u64;
             self.leadership.heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
         }

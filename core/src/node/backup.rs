@@ -1,19 +1,29 @@
 //! What a host needs from its node to write a continuous backup.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
 use prost::Message;
 
-use super::Node;
+use super::NodeConfig;
+use super::authenticator::Authenticator;
+use super::clock::ClusterClock;
+use super::handles::Handles;
+use super::healing::Healing;
+use super::propose::Proposer;
+use super::read_index::Reader;
+use super::request_path::RequestPath;
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{BackupMark, Command, Position};
+use crate::apply::Applier;
 use crate::auth::{Caller, Identity};
 use crate::error::{Code, Error};
-use crate::platform::on_worker;
+use crate::platform::{Platform, on_worker};
 use crate::raft::storage::snapshot::view_position;
+use crate::raft::{LogStore, StateMachineShared};
 use crate::snapshot::Export;
 
 /// The bytes of one read from the log, which is locked while it finds the entries.
@@ -21,7 +31,36 @@ const READ_BYTES: usize = 256 << 10;
 /// How often the end of a backup is proposed. It fails if the writer's next mark comes first.
 const END_ATTEMPTS: usize = 8;
 
-impl Node {
+/// Provides applied commands and snapshots, and replicates the progress of the backup.
+pub struct BackupSource {
+    cluster_clock: Arc<ClusterClock>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    state: Arc<Applier>,
+    log: LogStore,
+    shared: Arc<StateMachineShared>,
+    healing: Arc<Healing>,
+}
+
+impl BackupSource {
+    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(BackupSource {
+            cluster_clock: path.cluster_clock.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            state: handles.state.clone(),
+            log: handles.log.clone(),
+            shared: handles.shared.clone(),
+            healing: handles.healing.clone(),
+        })
+    }
+
     /// The last applied command that a backup contains.
     pub fn position(&self) -> Option<Position> {
         self.state.timeline.position()
@@ -31,7 +70,7 @@ impl Node {
         self.state.timeline.backup_mark()
     }
 
-    /// Replicates `mark`. It has taken effect if [`Node::backup_mark`] then returns it.
+    /// Replicates `mark`. It has taken effect if [`BackupSource::backup_mark`] then returns it.
     pub async fn propose_backup_mark(&self, mark: BackupMark) -> Result<(), Error> {
         let id = self.shared.command_ids.next();
         let command = Command {
@@ -42,7 +81,10 @@ impl Node {
             ..Command::default()
         };
         let (encoded, refused) = (command.encode_to_vec().into(), AtomicBool::new(false));
-        self.await_outcome(self.propose_until_accepted(id, encoded, None, &refused)).await.map(drop)
+        self.proposer
+            .await_outcome(self.proposer.propose_until_accepted(id, encoded, None, &refused))
+            .await
+            .map(drop)
     }
 
     /// Records that the operator has ended the backup. Members stop warning about it, and those
@@ -52,8 +94,8 @@ impl Node {
         by: &Caller,
         _: EndBackupRequest,
     ) -> Result<EndBackupResponse, Error> {
-        self.require_admin(by).await?;
-        self.linearize().await?;
+        self.authenticator.require_admin(by).await?;
+        self.reader.linearize().await?;
         for _ in 0..END_ATTEMPTS {
             let former = self.backup_mark();
             let ended = former.unwrap_or_default().ended(self.platform.random());
@@ -77,17 +119,18 @@ impl Node {
     /// Begins a snapshot, and returns the position of exactly its content.
     pub async fn backup_snapshot(&self) -> Result<(Position, Export), Error> {
         // The state has no position if an older release has applied its last entry.
-        self.propose(&Identity::Internal, no_change()).await?;
+        self.proposer.propose(&Identity::Internal, no_change()).await?;
         let backend = self.state.backend.clone();
         let begin = move || {
             backend.flush()?;
             let view = backend.client_view();
             Ok((view_position(&view)?, Export::new(view)?))
         };
-        let (position, export) = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
+        let (position, export) =
+            self.healing.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let mut position = position.ok_or(Error::LeaderChanged)?;
         // The snapshot may contain writes without a time, which are later than its last time.
-        if self.trusted_time().is_none() {
+        if self.cluster_clock.trusted_time().is_none() {
             position.unix_millis = 0;
         }
         Ok((position, export))

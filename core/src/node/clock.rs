@@ -5,14 +5,19 @@
 //! jumps too, as a single member's may, commands get no time until it has returned or has lasted.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::Node;
+use super::NodeConfig;
+use super::handles::Handles;
+use super::healing::Healing;
 use crate::api::coraclepb::Command;
+use crate::apply::Applier;
 use crate::error::Error;
+use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
 /// The difference to the median up to which a member uses its own clock, in milliseconds.
@@ -27,13 +32,6 @@ const JUMP: u64 = 60_000;
 const JUMP_AT_START: u64 = 30 * 86_400_000;
 /// A jump that lasts for so long is accepted. The machine may have slept, or its clock was wrong.
 const DOUBT: Duration = Duration::from_secs(300);
-
-#[derive(Default)]
-pub(super) struct PeerClocks {
-    /// For each peer: the monotonic time of its last answer, and its clock then.
-    readings: Mutex<BTreeMap<u64, (Duration, u64)>>,
-    jumps: Mutex<Jumps>,
-}
 
 /// The cluster's time at one monotonic time.
 #[derive(Clone, Copy)]
@@ -88,14 +86,38 @@ impl Jumps {
     }
 }
 
-impl Node {
+/// The wall-clock time on which the members agree.
+pub struct ClusterClock {
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    clock: Clock,
+    state: Arc<Applier>,
+    healing: Arc<Healing>,
+    /// For each peer: the monotonic time of its last answer, and its clock then.
+    readings: Mutex<BTreeMap<u64, (Duration, u64)>>,
+    jumps: Mutex<Jumps>,
+}
+
+impl ClusterClock {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(ClusterClock {
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            clock: handles.clock.clone(),
+            state: handles.state.clone(),
+            healing: handles.healing.clone(),
+            readings: Mutex::default(),
+            jumps: Mutex::default(),
+        })
+    }
+
     pub(super) fn note_clock(&self, peer: u64, unix_millis: u64) {
-        self.peer_clocks.readings.lock().insert(peer, (self.clock.now(), unix_millis));
+        self.readings.lock().insert(peer, (self.clock.now(), unix_millis));
     }
 
     /// The clocks of the peers that have answered lately; `None` for one of an older release.
     pub(super) fn peer_times(&self) -> Vec<Option<u64>> {
-        let (now, mut readings) = (self.clock.now(), self.peer_clocks.readings.lock());
+        let (now, mut readings) = (self.clock.now(), self.readings.lock());
         readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_LIFE);
         let current = |&(at, read): &(Duration, u64)| {
             (read != 0).then(|| read.saturating_add(now.saturating_sub(at).as_millis() as u64))
@@ -108,11 +130,11 @@ impl Node {
         agreed(self.platform.unix_millis(), self.peer_times().into_iter().flatten())
     }
 
-    /// As [`Node::cluster_time`], but `None` for some minutes after that has jumped.
+    /// As [`ClusterClock::cluster_time`], but `None` for some minutes after that has jumped.
     pub fn trusted_time(&self) -> Option<u64> {
-        let last_command = self.position().map_or(0, |it| it.unix_millis);
+        let last_command = self.state.timeline.position().map_or(0, |it| it.unix_millis);
         let now = Reading { at: self.clock.now(), unix_millis: self.cluster_time() };
-        self.peer_clocks.jumps.lock().trusts(now, last_command).then_some(now.unix_millis)
+        self.jumps.lock().trusts(now, last_command).then_some(now.unix_millis)
     }
 
     /// Adds the time to an encoded command. Protobuf merges messages that follow each other.
@@ -130,7 +152,7 @@ impl Node {
 
     /// When `revision` was made, in milliseconds since 1970.
     pub fn time_of(&self, revision: i64) -> Result<u64, Error> {
-        self.or_stop(self.state.timeline.time_of(revision))?
+        self.healing.or_stop(self.state.timeline.time_of(revision))?
     }
 }
 

@@ -2,9 +2,12 @@
 //! does not act on it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::Node;
+use super::NodeConfig;
+use super::handles::Handles;
+use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
 /// A peer is silent after this many probes without any answer in between. One probe also fails
@@ -13,9 +16,6 @@ const SILENT_PROBES: u32 = 2;
 /// Clocks that differ by more are logged, as in etcd. A slower answer is not compared.
 const DRIFT: Duration = Duration::from_secs(1);
 const DRIFT_LOG_PAUSE: Duration = Duration::from_secs(30);
-
-#[derive(Default)]
-pub(super) struct Contacts(Mutex<BTreeMap<u64, Heard>>);
 
 #[derive(Default)]
 struct Heard {
@@ -37,30 +37,26 @@ pub struct Contact {
     pub clock_ahead_ms: Option<i64>,
 }
 
-impl Contacts {
-    pub(super) fn keep_only(&self, peers: &[u64]) {
-        self.0.lock().retain(|id, _| peers.contains(id));
-    }
-
-    pub(super) fn answered(&self, peer: u64, now: Duration) {
-        let mut all = self.0.lock();
-        let heard = all.entry(peer).or_default();
-        heard.at = now;
-        heard.has_answered = true;
-        heard.failed_probes = 0;
-    }
-
-    pub(super) fn probe_failed(&self, peer: u64, sent: Duration) {
-        let mut all = self.0.lock();
-        let heard = all.entry(peer).or_insert(Heard { at: sent, ..Heard::default() });
-        heard.failed_probes = heard.failed_probes.saturating_add(1);
-    }
+/// Records the results of probes.
+pub(super) struct Contacts {
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    clock: Clock,
+    heard: Mutex<BTreeMap<u64, Heard>>,
 }
 
-impl Node {
-    /// `None` until the first probe of `peer` has ended.
-    pub fn contact(&self, peer: u64) -> Option<Contact> {
-        self.contacts.0.lock().get(&peer).map(|heard| Contact {
+impl Contacts {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Contacts {
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            clock: handles.clock.clone(),
+            heard: Mutex::default(),
+        })
+    }
+
+    pub(super) fn contact(&self, peer: u64) -> Option<Contact> {
+        self.heard.lock().get(&peer).map(|heard| Contact {
             has_answered: heard.has_answered,
             quiet: self.clock.since(heard.at),
             is_silent: heard.failed_probes >= SILENT_PROBES,
@@ -76,7 +72,7 @@ impl Node {
         let own = self.platform.unix_millis().saturating_sub(round_trip.as_millis() as u64 / 2);
         let drift = Duration::from_millis(theirs.abs_diff(own));
         let now = self.clock.now();
-        let mut all = self.contacts.0.lock();
+        let mut all = self.heard.lock();
         let Some(heard) = all.get_mut(&peer) else { return };
         heard.clock_ahead_ms = theirs.checked_signed_diff(own);
         if drift > DRIFT && now >= heard.next_drift_log {
@@ -90,5 +86,23 @@ impl Node {
                 "prober found high clock drift"
             );
         }
+    }
+
+    pub(super) fn keep_only(&self, peers: &[u64]) {
+        self.heard.lock().retain(|id, _| peers.contains(id));
+    }
+
+    pub(super) fn answered(&self, peer: u64, now: Duration) {
+        let mut all = self.heard.lock();
+        let heard = all.entry(peer).or_default();
+        heard.at = now;
+        heard.has_answered = true;
+        heard.failed_probes = 0;
+    }
+
+    pub(super) fn probe_failed(&self, peer: u64, sent: Duration) {
+        let mut all = self.heard.lock();
+        let heard = all.entry(peer).or_insert(Heard { at: sent, ..Heard::default() });
+        heard.failed_probes = heard.failed_probes.saturating_add(1);
     }
 }

@@ -2,33 +2,28 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 
-use super::Node;
+use super::NodeConfig;
+use super::handles::Handles;
+use super::leadership::Leadership;
+use super::peer_client::PeerClient;
 use super::propose::Attempt;
+use super::stop::StopSignal;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{Propose, Status};
 use crate::error::Error;
 use crate::notify::Notify;
-use crate::platform::TransportError;
+use crate::platform::{Runtime, TransportError};
+use crate::raft::{RaftGroup, StateMachineShared};
 use crate::sync::Mutex;
 
 /// Commands share a message up to this size, in bytes. Larger messages would save little work.
 const BATCH_BYTES: usize = 16 * 1024;
-
-/// The commands that have arrived since the node's thread last ran.
-#[derive(Default)]
-pub(super) struct ForwardQueue {
-    waiting: Mutex<Vec<Queued>>,
-    arrived: Notify,
-    /// When another member last forwarded commands to this one.
-    pub(super) received_at: Mutex<Option<Duration>>,
-}
 
 struct Queued {
     leader: u64,
@@ -57,7 +52,35 @@ impl Unanswered {
     }
 }
 
-impl Node {
+/// Batches commands for the leader.
+pub(super) struct Forwarder {
+    peers: Arc<PeerClient>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    consensus: Arc<dyn RaftGroup>,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    /// The commands that have arrived since the node's thread last ran.
+    waiting: Mutex<Vec<Queued>>,
+    arrived: Notify,
+}
+
+impl Forwarder {
+    pub(super) fn new(handles: &Handles, peers: &Arc<PeerClient>) -> Arc<Self> {
+        Arc::new(Forwarder {
+            peers: peers.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            consensus: handles.consensus.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            waiting: Mutex::default(),
+            arrived: Notify::default(),
+        })
+    }
+
     /// Forwards the command to the leader and waits until it is applied on *this* member, so that
     /// the client can read its own write here. The outcome is this member's own.
     pub(super) async fn forward(&self, leader: u64, id: u64, command: Bytes) -> Attempt {
@@ -65,10 +88,10 @@ impl Node {
             return Attempt::Done(Err(Error::Stopped));
         }
         let applied_here = self.shared.forwarded.register(id);
-        let _forgotten = ForgetOnDrop { node: self, id };
+        let _forgotten = ForgetOnDrop { shared: &self.shared, id };
         let (failed, failure) = oneshot::channel();
-        self.forwards.waiting.lock().push(Queued { leader, command, failed });
-        self.forwards.arrived.notify();
+        self.waiting.lock().push(Queued { leader, command, failed });
+        self.arrived.notify();
         let outcome = match select(applied_here, failure).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right((Ok(attempt), _)) => return attempt,
@@ -79,12 +102,11 @@ impl Node {
 
     /// Sends the queued commands until the node stops. No message waits for an earlier one. If too
     /// many are unanswered, further commands are refused, and their callers retry.
-    pub(super) async fn forward_batches(self: &Arc<Self>) {
+    pub(super) async fn forward_batches(self: Arc<Self>) {
         let mut unanswered = Unanswered::default();
         loop {
-            self.forwards.arrived.notified().await;
-            let mut queued =
-                std::mem::take(&mut *self.forwards.waiting.lock()).into_iter().peekable();
+            self.arrived.notified().await;
+            let mut queued = std::mem::take(&mut *self.waiting.lock()).into_iter().peekable();
             while let Some(first) = queued.next() {
                 let (leader, mut bytes, mut batch) =
                     (first.leader, first.command.len(), vec![first]);
@@ -100,19 +122,20 @@ impl Node {
                     batch.into_iter().for_each(|queued| _ = queued.failed.send(Attempt::Refused));
                     continue;
                 };
-                // `Node::spawn` takes time for each task that is running, and these are many.
-                let node = self.clone();
-                self.runtime.spawn(async move { node.forward_batch(leader, batch, slot).await });
+                // `Spawner::spawn` takes time for each task that is running, and these are many.
+                let this = self.clone();
+                self.runtime.spawn(async move { this.forward_batch(leader, batch, slot).await });
             }
         }
     }
 
     async fn forward_batch(&self, leader: u64, batch: Vec<Queued>, slot: Slot) {
+        assert!(batch.iter().all(|queued| queued.leader == leader), "a batch has one receiver");
         let term = self.leadership.term();
         let (commands, callers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|queued| (queued.command, queued.failed)).unzip();
         let message = Request::Propose(Propose { commands });
-        let call = pin!(self.call_peer(leader, message, self.request_timeout()));
+        let call = pin!(self.peers.call_peer(leader, message, self.config.request_timeout()));
         let silent = pin!(async {
             self.wait_for_successor(term).await;
             // After a transfer, the former leader's refusal may still be on its way.
@@ -172,12 +195,12 @@ fn leaders_error(answer: &Result<Response, TransportError>, place: usize) -> Opt
 
 /// Unregisters a forwarded proposal when its caller gives up waiting.
 struct ForgetOnDrop<'a> {
-    node: &'a Node,
+    shared: &'a StateMachineShared,
     id: u64,
 }
 
 impl Drop for ForgetOnDrop<'_> {
     fn drop(&mut self) {
-        self.node.shared.forwarded.forget(self.id);
+        self.shared.forwarded.forget(self.id);
     }
 }

@@ -1,28 +1,68 @@
 //! The leader's side of forwarding: proposes the writes that followers send.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Node;
-use super::member_change::MemberChange;
-use super::propose::{Pending, check_backlog, status};
+use super::NodeConfig;
+use super::handles::Handles;
+use super::leader::LeaderTracker;
+use super::leadership::Leadership;
+use super::member_change::{MemberChange, MemberChanges};
+use super::primary_lessor::PrimaryLessor;
+use super::propose::{Pending, Proposer, check_backlog, status};
+use super::request_path::RequestPath;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{Propose, ProposeResponse, ProposeResult};
 use crate::apply;
 use crate::error::Error;
+use crate::platform::{Clock, Runtime};
 use crate::raft::{Awaited, ProposeError};
+use crate::sync::Mutex;
 
 /// Behind this many unapplied entries, the leader responds to a forwarded command at its commit.
 /// Waiting messages would otherwise use up the connection, which also carries renewals.
 const EARLY_RESPONSE_BACKLOG: u64 = 256;
 
-impl Node {
+/// Answers the `Propose` messages of followers.
+pub(super) struct ForwardReceiver {
+    leader: Arc<LeaderTracker>,
+    member_changes: Arc<MemberChanges>,
+    primary: Arc<PrimaryLessor>,
+    proposer: Arc<Proposer>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    leadership: Arc<Leadership>,
+    /// When another member last forwarded commands to this one.
+    received_at: Mutex<Option<Duration>>,
+    /// Messages with forwarded writes that this member has not answered yet.
+    unanswered: AtomicU64,
+}
+
+impl ForwardReceiver {
+    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(ForwardReceiver {
+            leader: path.leader.clone(),
+            member_changes: path.member_changes.clone(),
+            primary: path.primary.clone(),
+            proposer: path.proposer.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            leadership: handles.leadership.clone(),
+            received_at: Mutex::default(),
+            unanswered: AtomicU64::new(0),
+        })
+    }
+
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
-        *self.forwards.received_at.lock() = Some(self.clock.now());
+        *self.received_at.lock() = Some(self.clock.now());
         // Throttled grants must leave most of each follower's messages to other writes.
-        let handled = &self.counters.forwarded_messages;
+        let handled = &self.unanswered;
         let may_wait =
             handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
         let _handled = Pending::count(handled);
@@ -43,15 +83,15 @@ impl Node {
     async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
         let Forwarded { change, is_grant } = self.check_on_leader(&command)?;
         if is_grant {
-            Box::pin(self.admit_grant(may_wait)).await?;
+            Box::pin(self.primary.admit_grant(may_wait)).await?;
         }
-        let backlog = self.backlog();
+        let backlog = self.proposer.backlog();
         check_backlog(backlog, self.config.limits.commit_apply_gap)?;
         let awaited =
             if backlog > EARLY_RESPONSE_BACKLOG { Awaited::Commit } else { Awaited::Apply };
         let begun = self.clock.now();
         loop {
-            match self.submit(command.clone(), change, awaited).await {
+            match self.member_changes.submit(command.clone(), change, awaited).await {
                 // If applying it fails, the member that forwarded it gets the same error from its
                 // own apply.
                 Ok((index, _)) => return Ok(index),
@@ -62,7 +102,7 @@ impl Node {
             let gives_up = self.clock.since(begun) >= self.config.election_timeout;
             if gives_up
                 || !self.leadership.role().is_leader
-                || self.pause_for_leader().await.is_err()
+                || self.leader.pause_for_leader().await.is_err()
             {
                 // The command is in no log, so it may be forwarded to the next leader.
                 return Err(Error::NotLeader);
@@ -78,7 +118,7 @@ impl Node {
         }
         let request = apply::decode(command.clone())?.request;
         if let Some(CommandRequest::MemberPromote(request)) = &request {
-            self.check_learner_ready(request.id)?;
+            self.member_changes.check_learner_ready(request.id)?;
         }
         Ok(Forwarded {
             change: request.as_ref().and_then(MemberChange::of),
@@ -90,7 +130,7 @@ impl Node {
     /// most. A follower sends a refused write to the next leader, but must fail an unanswered one.
     pub(super) async fn refuse_last_writes(&self) {
         let (limit, quiet) = (self.config.election_timeout, self.config.heartbeat_interval * 3);
-        let received_at = || *self.forwards.received_at.lock();
+        let received_at = || *self.received_at.lock();
         let (begun, mut last) = (self.clock.now(), received_at());
         while last.is_some_and(|at| self.clock.since(at) < limit * 2)
             && self.clock.since(begun) + quiet <= limit

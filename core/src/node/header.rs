@@ -1,11 +1,25 @@
 //! The header of a response.
 
-use super::Node;
-use crate::api::etcdserverpb::ResponseHeader;
+use std::sync::Arc;
 
-impl Node {
+use super::handles::Handles;
+use super::leadership::Leadership;
+use crate::api::etcdserverpb::ResponseHeader;
+use crate::cluster::MemberIdentity;
+
+/// Creates the headers of this member.
+pub(super) struct Headers {
+    identity: MemberIdentity,
+    leadership: Arc<Leadership>,
+}
+
+impl Headers {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Headers { identity: handles.identity, leadership: handles.leadership.clone() })
+    }
+
     /// A reply's header, with the term of this moment.
-    pub(super) fn header(&self, revision: i64) -> ResponseHeader {
+    pub(super) fn at(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.identity.cluster_id,
             member_id: self.identity.member_id,

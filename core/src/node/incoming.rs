@@ -10,13 +10,15 @@
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use super::Node;
+use super::handles::Handles;
+use super::leadership::Leadership;
 use crate::api::coraclepb as pb;
-use crate::backend::Restorer;
+use crate::backend::{Backend, Restorer};
+use crate::cluster::MemberIdentity;
 use crate::humanize::{humanize_bytes, humanize_duration};
-use crate::meters::PeerMeters;
-use crate::platform::on_worker;
-use crate::raft::PeerError;
+use crate::meters::{Meters, PeerMeters};
+use crate::platform::{Clock, Worker, on_worker};
+use crate::raft::{PeerError, RaftGroup};
 use crate::sync::Mutex;
 
 /// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
@@ -27,7 +29,7 @@ const NOT_CONTINUED: PeerError =
 
 /// The current transfer, or the last one.
 #[derive(Default)]
-pub(super) struct IncomingSnapshot(Mutex<Option<Transfer>>);
+struct IncomingSnapshot(Mutex<Option<Transfer>>);
 
 /// While a chunk is being written, both `restorer` and `installed` are `None`.
 struct Transfer {
@@ -86,7 +88,32 @@ struct Work<'a> {
     begun: Duration,
 }
 
-impl Node {
+/// Writes a leader's snapshot to disk, and has Raft install it.
+pub(super) struct SnapshotReceiver {
+    backend: Arc<Backend>,
+    worker: Arc<dyn Worker>,
+    identity: MemberIdentity,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    leadership: Arc<Leadership>,
+    meters: Arc<Meters>,
+    incoming: IncomingSnapshot,
+}
+
+impl SnapshotReceiver {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(SnapshotReceiver {
+            backend: handles.state.backend.clone(),
+            worker: handles.shared.worker.clone(),
+            identity: handles.identity,
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            leadership: handles.leadership.clone(),
+            meters: handles.meters.clone(),
+            incoming: IncomingSnapshot::default(),
+        })
+    }
+
     /// Takes one chunk. After the last one the received state replaces this member's own.
     pub(super) async fn receive_snapshot(
         &self,
@@ -134,7 +161,7 @@ impl Node {
         };
         let Some(transfer) = self.incoming.lock().take_if(is_abandoned) else { return };
         self.meters.peer(transfer.key.from).snapshots_receive_failed.add(1);
-        self.shared.worker.submit(Box::new(move || drop(transfer)));
+        self.worker.submit(Box::new(move || drop(transfer)));
     }
 
     async fn take_chunk(&self, from: u64, chunk: pb::SnapshotChunk) -> Result<pb::Vote, PeerError> {
@@ -163,8 +190,8 @@ impl Node {
             return Ok(vote);
         }
         let next = chunk.offset + chunk.data.len() as u64;
-        let backend = self.state.backend.clone();
-        let written = on_worker(&self.shared.worker, move || {
+        let backend = self.backend.clone();
+        let written = on_worker(&self.worker, move || {
             let new = || backend.restorer().map(Box::new);
             let mut restorer = restorer.map_or_else(new, Ok)?;
             restorer.write_chunk(&chunk.data)?;
@@ -180,7 +207,7 @@ impl Node {
 
     /// Decides what to do with `chunk`. A first chunk begins a transfer and ends any other.
     fn next_step(&self, key: Key, chunk: &pb::SnapshotChunk) -> Result<Step, PeerError> {
-        let (now, operations) = (self.clock.now(), self.state.backend.operations());
+        let (now, operations) = (self.clock.now(), self.backend.operations());
         let mut place = self.incoming.lock();
         let known = place.as_mut().filter(|transfer| transfer.key == key);
         let Some(transfer) = known.filter(|_| chunk.offset > 0 || chunk.again) else {
@@ -199,7 +226,7 @@ impl Node {
                 in_flight: Some(InFlight::new(self.meters.peer(key.from))),
             });
             // The worker drops the former transfer, since removing its file takes a while.
-            self.shared.worker.submit(Box::new(move || drop(former)));
+            self.worker.submit(Box::new(move || drop(former)));
             return Ok(Step::Take(None, now));
         };
         if chunk.again && transfer.offset == chunk.offset {
@@ -225,6 +252,7 @@ impl Transfer {
         operations: u64,
         now: Duration,
     ) -> Result<pb::Vote, PeerError> {
+        assert!(self.restorer.is_none() || self.installed.is_none(), "installing consumes it");
         if self.restorer.is_some() || self.installed.is_some() {
             return Ok(self.installed.or(chunk.vote).unwrap_or_default());
         }

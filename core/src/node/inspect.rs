@@ -7,27 +7,66 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_api::moment::{CLIENT_TOLERANCE, Moment, MomentRequest, check_next_write};
 
-use super::Node;
+use super::authenticator::Authenticator;
+use super::clock::ClusterClock;
+use super::contacts::Contacts;
+use super::handles::Handles;
+use super::healing::Healing;
+use super::peer_client::PeerClient;
+use super::read_index::Reader;
+use super::request_path::RequestPath;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, ReportRequest};
+use crate::apply::Applier;
 use crate::auth::{Caller, Identity, Rights};
 use crate::error::{Code, Error};
 use crate::key_range::{Interval, KeyRange};
 use crate::mvcc::{LatestEvents, PastScan, Revision, Sought, Summary, Usage, UsageScan, Weight};
-use crate::platform::{TransportError, yield_now};
+use crate::platform::{Clock, Platform, TransportError, yield_now};
+use crate::raft::LogStore;
 use crate::trace::Change;
 
-impl Node {
+/// Answers the questions of consoles and the laboratory. `look.rs` has those without a caller.
+pub struct Inspector {
+    peers: Arc<PeerClient>,
+    cluster_clock: Arc<ClusterClock>,
+    contacts: Arc<Contacts>,
+    reader: Arc<Reader>,
+    authenticator: Arc<Authenticator>,
+    platform: Arc<dyn Platform>,
+    pub(super) clock: Clock,
+    pub(super) state: Arc<Applier>,
+    log: LogStore,
+    healing: Arc<Healing>,
+}
+
+impl Inspector {
+    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(Inspector {
+            peers: path.peers.clone(),
+            cluster_clock: path.cluster_clock.clone(),
+            contacts: path.contacts.clone(),
+            reader: path.reader.clone(),
+            authenticator: path.authenticator.clone(),
+            platform: handles.platform.clone(),
+            clock: handles.clock.clone(),
+            state: handles.state.clone(),
+            log: handles.log.clone(),
+            healing: handles.healing.clone(),
+        })
+    }
+
     /// The caller's rights on keys; `None` if it may do everything.
     pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
-        let rights = self.state.auth.current_rights(&self.identify_for_status(by).await?)?;
+        let rights =
+            self.state.auth.current_rights(&self.authenticator.identify_for_status(by).await?)?;
         Ok(rights.filter(|rights| !rights.is_admin()))
     }
 
     /// The parts of `within` that the caller may read, in order.
     pub async fn readable(&self, by: &Caller, within: Interval) -> Result<Vec<Interval>, Error> {
-        self.readable_by(&self.identify(by).await?, within)
+        self.readable_by(&self.authenticator.identify(by).await?, within)
     }
 
     fn readable_by(&self, who: &Identity, within: Interval) -> Result<Vec<Interval>, Error> {
@@ -44,7 +83,7 @@ impl Node {
         within: Interval,
         sought: Sought,
     ) -> Result<Vec<Summary>, Error> {
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         let mut scan = PastScan::new(&self.state.store, self.readable_by(&who, within)?, sought);
         while !scan.step(&self.state.store) {
             yield_now().await;
@@ -60,7 +99,7 @@ impl Node {
         before: i64,
         limit: usize,
     ) -> Result<Vec<Revision>, Error> {
-        self.state.auth.check_read(&self.identify(by).await?, &KeyRange::Key(key))?;
+        self.state.auth.check_read(&self.authenticator.identify(by).await?, &KeyRange::Key(key))?;
         Ok(self.state.store.changes_of_key(key, before, limit))
     }
 
@@ -73,18 +112,18 @@ impl Node {
         after: i64,
         limit: usize,
     ) -> Result<LatestEvents, Error> {
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         let ranges = self.readable_by(&who, within)?;
-        let events = self.or_stop(self.state.store.latest_events(&ranges, after, limit))?;
+        let events = self.healing.or_stop(self.state.store.latest_events(&ranges, after, limit))?;
         self.state.auth.check_unchanged(&who).map(|()| events)
     }
 
     /// The largest and the busiest prefixes among the keys that the caller may read.
     pub async fn usage(&self, by: &Caller, is_exact: bool) -> Result<Usage, Error> {
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         let ranges = self.readable_by(&who, (Bytes::new(), None))?;
         let mut scan = UsageScan::new(&self.state.store, ranges, is_exact);
-        while !self.or_stop(scan.step(&self.state.store))? {
+        while !self.healing.or_stop(scan.step(&self.state.store))? {
             yield_now().await;
         }
         self.state.auth.check_unchanged(&who).map(|()| scan.finish())
@@ -133,7 +172,10 @@ impl Node {
         timeout: Duration,
     ) -> Result<Option<Bytes>, TransportError> {
         Ok(
-            match self.call_peer(member, Request::Report(ReportRequest::default()), timeout).await?
+            match self
+                .peers
+                .call_peer(member, Request::Report(ReportRequest::default()), timeout)
+                .await?
             {
                 Response::Report(report) => Some(report),
                 _ => None,
@@ -143,31 +185,41 @@ impl Node {
 
     /// Finds a revision and its time. Every user may ask, as every response tells the revision.
     pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
-        self.require_user(by).await?;
+        self.authenticator.require_user(by).await?;
         if !request.serializable {
-            self.linearize().await?;
+            self.reader.linearize().await?;
         }
         let Some(at) = request.unix_millis else {
-            let newest =
-                self.position().map_or(self.state.store.current_revision(), |it| it.revision);
+            let newest = self
+                .state
+                .timeline
+                .position()
+                .map_or(self.state.store.current_revision(), |it| it.revision);
             let revision = if request.revision > 0 { request.revision } else { newest };
-            return Ok(Moment { revision, unix_millis: Some(self.time_of(revision)?) });
+            return Ok(Moment {
+                revision,
+                unix_millis: Some(self.cluster_clock.time_of(revision)?),
+            });
         };
-        let latest = self.cluster_time().max(self.position().map_or(0, |it| it.unix_millis));
+        let latest = self
+            .cluster_clock
+            .cluster_time()
+            .max(self.state.timeline.position().map_or(0, |it| it.unix_millis));
         if at > latest.saturating_add(CLIENT_TOLERANCE) {
             let text = "that time is in the future; check the date and the time zone";
             return Err(Error::Other(Code::OutOfRange, text.to_owned()));
         }
-        let revision = self.or_stop(self.state.timeline.revision_at(at))??;
-        if let Ok(next) = self.time_of(revision + 1) {
-            check_next_write(at, next, self.cluster_time())?;
+        let revision = self.healing.or_stop(self.state.timeline.revision_at(at))??;
+        if let Ok(next) = self.cluster_clock.time_of(revision + 1) {
+            check_next_write(at, next, self.cluster_clock.cluster_time())?;
         }
-        Ok(Moment { revision, unix_millis: self.time_of(revision).ok() })
+        Ok(Moment { revision, unix_millis: self.cluster_clock.time_of(revision).ok() })
     }
 
     /// Measures a range of this member's store, without a check of rights. Its values are read only
     /// until they have more than `value_bytes`.
     pub fn weigh(&self, key: &[u8], range_end: &[u8], value_bytes: usize) -> Result<Weight, Error> {
-        self.or_stop(self.state.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
+        self.healing
+            .or_stop(self.state.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
     }
 }

@@ -2,18 +2,45 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use super::{LeaderLoss, Node};
+use super::handles::Handles;
+use super::leadership::Leadership;
+use super::stop::StopSignal;
+use super::{LeaderLoss, NodeConfig};
 use crate::error::Error;
+use crate::platform::{Clock, Runtime};
+use crate::raft::RaftGroup;
 
 /// Pause before a refused proposal is tried again, unless the leader changes earlier.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-impl Node {
+/// Combines Raft's role with the time since a quorum last answered the leader.
+pub(super) struct LeaderTracker {
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+}
+
+impl LeaderTracker {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(LeaderTracker {
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+        })
+    }
+
     /// The leader, unless a quorum has not answered it for two election timeouts. Raft alone names
     /// the last leader until it learns of another one.
     pub(super) fn live_leader(&self) -> Option<u64> {
@@ -27,13 +54,13 @@ impl Node {
         role.leader.filter(|_| silence < self.config.election_timeout * 2)
     }
 
-    /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
-    pub fn has_leader(&self) -> bool {
+    /// Whether [`NodeInfo::leader`] would name a leader; cheaper than `Reporter::info`.
+    pub(super) fn has_leader(&self) -> bool {
         self.live_leader().is_some()
     }
 
     /// Returns once the leader is lost; see [`LeaderLoss`].
-    pub async fn leader_lost(&self) {
+    pub(super) async fn leader_lost(&self) {
         let mut loss = LeaderLoss::default();
         while !loss.look(self.has_leader()) {
             self.runtime.sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;

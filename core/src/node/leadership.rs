@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use crate::raft::Role;
 use crate::sync::Mutex;
 
-/// The last known [`Role`], kept current by [`super::Node::take_role`].
+/// The last known [`Role`], kept current by `RoleMonitor::take_role`.
 #[derive(Default)]
 pub(crate) struct Leadership {
     role: Mutex<Role>,

@@ -4,12 +4,12 @@
 //! longer has the flag, or has a shorter timeout. The record has the milliseconds in 8 bytes,
 //! little-endian. Older releases write an empty record, and only check that it exists.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Node, NodeConfig};
+use super::NodeConfig;
+use super::handles::Handles;
 use crate::backend::{Backend, Bucket, own};
 use crate::error::Fatal;
 
@@ -34,16 +34,14 @@ fn put(backend: &Backend, promise: Duration) {
     backend.put(Bucket::Meta, Bytes::from_static(own::LEASE_PROMISE), record);
 }
 
-impl Node {
-    /// Replaces a longer promise when it has ended, so that the next start waits less.
-    pub(super) fn shorten_promise(self: &Arc<Self>, former: Option<Duration>) {
-        let current = self.config.election_timeout;
-        let Some(former) = former.filter(|former| *former > current) else { return };
-        self.spawn(|node| async move {
-            node.runtime.sleep(former).await;
-            // The worker also installs snapshots, which replace the backend's content.
-            let backend = node.state.backend.clone();
-            node.shared.worker.submit(Box::new(move || put(&backend, current)));
-        });
-    }
+/// Replaces a longer promise when it has ended, so that the next start waits less.
+pub(super) fn shorten(handles: &Handles, former: Option<Duration>) {
+    let (current, runtime) = (handles.config.election_timeout, handles.runtime);
+    let Some(former) = former.filter(|former| *former > current) else { return };
+    let (backend, worker) = (handles.state.backend.clone(), handles.shared.worker.clone());
+    handles.spawner.spawn(async move {
+        runtime.sleep(former).await;
+        // The worker also installs snapshots, which replace the backend's content.
+        worker.submit(Box::new(move || put(&backend, current)));
+    });
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::Node;
+use super::healing::Healing;
 use super::response_budget::Reservation;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
@@ -20,6 +20,7 @@ use crate::limits::RANGE_STEP_BYTES;
 use crate::mvcc::encoded::{
     EncodedKvs, EncodedPart, KVS_FIELD, begin_field, begin_key_value, field_length,
 };
+use crate::platform::Clock;
 use crate::sync::Mutex;
 
 /// The numbers of `responses` in `TxnResponse`, and of `prev_kvs` in `DeleteRangeResponse`.
@@ -40,7 +41,8 @@ pub enum Response<T> {
 pub(super) type Ranged = (RangeResponse, Option<(EncodedKvs, BackendView)>);
 
 pub struct LongResponse {
-    node: Arc<Node>,
+    clock: Clock,
+    healing: Arc<Healing>,
     /// `None` if the response was ended to free its memory.
     unsent: Arc<Mutex<Option<Encoder>>>,
     length: usize,
@@ -211,12 +213,25 @@ impl Encoder {
 }
 
 impl LongResponse {
-    pub(super) fn new(node: Arc<Node>, encoder: Encoder, reservation: Reservation) -> Self {
+    pub(super) fn new(
+        encoder: Encoder,
+        reservation: Reservation,
+        clock: Clock,
+        healing: Arc<Healing>,
+    ) -> Self {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();
-        reservation.begin_sending(node.clock.now(), move || drop(evicted.lock().take()));
-        LongResponse { node, unsent, length, count, reservation, ended: Error::read_too_slowly }
+        reservation.begin_sending(clock.now(), move || drop(evicted.lock().take()));
+        LongResponse {
+            clock,
+            healing,
+            unsent,
+            length,
+            count,
+            reservation,
+            ended: Error::read_too_slowly,
+        }
     }
 
     /// The length of all pieces together, in bytes.
@@ -238,9 +253,9 @@ impl LongResponse {
             Err(_) if encoder.view.as_ref().is_some_and(BackendView::is_revoked) => {
                 return Err(Error::read_too_slowly());
             }
-            piece => self.node.or_stop(piece)?,
+            piece => self.healing.or_stop(piece)?,
         };
-        self.reservation.sent(encoder.memory(), self.node.clock.now());
+        self.reservation.sent(encoder.memory(), self.clock.now());
         Ok((!piece.is_empty()).then(|| piece.into()))
     }
 }

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 
-use super::Node;
+use super::inspect::Inspector;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::Event;
 use crate::error::{Code, Error};
 use crate::lease::LeaseView;
 
-impl Node {
+impl Inspector {
     /// Reads keys of this member's store. Also returns the revision of the last compaction, or 0 if
     /// there was none.
     pub fn look_at_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {

@@ -20,19 +20,25 @@
 //! One task makes all changes, so a client that gives up does not interrupt one.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::MutexGuard;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_channel::oneshot;
 
-use super::Node;
+use super::clock::ClusterClock;
+use super::hand_over::HandOver;
+use super::handles::{Handles, LostCluster};
+use super::leader::LeaderTracker;
+use super::leadership::Leadership;
+use super::task::probe::Prober;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
+use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
-use crate::raft::{Awaited, Evidence, ProposeError, RaftStatus};
+use crate::raft::{Awaited, Evidence, LogStore, ProposeError, RaftGroup, RaftStatus};
 use crate::sync::Mutex;
 
 /// A command's log index and outcome.
@@ -60,40 +66,59 @@ impl MemberChange {
     }
 }
 
-/// The changes that wait for the membership task.
-#[derive(Default)]
-pub(super) struct MemberChanges {
-    queue: Mutex<VecDeque<Queued>>,
-    /// Notified when a change is queued, and when this member becomes the leader.
-    pub(super) wake: Notify,
-    /// The term in which this leader accepts writes; 0 while Raft's voters may not be the table's.
-    writable_term: AtomicU64,
-}
-
 struct Queued {
     command: Bytes,
     change: MemberChange,
     done: oneshot::Sender<Proposed>,
 }
 
-impl MemberChanges {
-    fn queue(&self) -> MutexGuard<'_, VecDeque<Queued>> {
-        self.queue.lock()
-    }
-
-    /// Tells the callers of all waiting changes to try again.
-    pub(super) fn refuse_all(&self) {
-        for queued in self.queue().drain(..) {
-            // Fails if the caller has given up.
-            let _ = queued.done.send(Err(ProposeError::NotAccepted));
-        }
-    }
-}
-
 /// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
 const LEARNER_READY_PERCENT: u64 = 90;
 
-impl Node {
+/// Admits the leader's proposals to Raft, and serializes those that change the members.
+pub(super) struct MemberChanges {
+    leader: Arc<LeaderTracker>,
+    cluster_clock: Arc<ClusterClock>,
+    prober: Arc<Prober>,
+    members: Arc<Members>,
+    identity: MemberIdentity,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    leadership: Arc<Leadership>,
+    hand_over: Arc<HandOver>,
+    lost_cluster: Arc<LostCluster>,
+    /// The changes that wait for the membership task.
+    queue: Mutex<VecDeque<Queued>>,
+    /// Notified when a change is queued, and when this member becomes the leader.
+    wake: Notify,
+    /// The term in which this leader accepts writes; 0 while Raft's voters may not be the table's.
+    writable_term: AtomicU64,
+}
+
+impl MemberChanges {
+    pub(super) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        cluster_clock: &Arc<ClusterClock>,
+        prober: &Arc<Prober>,
+    ) -> Arc<Self> {
+        Arc::new(MemberChanges {
+            leader: leader.clone(),
+            cluster_clock: cluster_clock.clone(),
+            prober: prober.clone(),
+            members: handles.state.members.clone(),
+            identity: handles.identity,
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            leadership: handles.leadership.clone(),
+            hand_over: handles.hand_over.clone(),
+            lost_cluster: handles.lost_cluster.clone(),
+            queue: Mutex::default(),
+            wake: Notify::default(),
+            writable_term: AtomicU64::new(0),
+        })
+    }
+
     /// Proposes a command on the leader. `change` is what it does to the members; such a command is
     /// always awaited until it is applied.
     pub(super) async fn submit(
@@ -105,36 +130,37 @@ impl Node {
         if !self.is_writable() {
             return Err(ProposeError::NotAccepted);
         }
-        let command = self.stamped(command);
+        let command = self.cluster_clock.stamped(command);
         let Some(change) = change else { return self.consensus.propose(command, awaited).await };
         let (done, outcome) = oneshot::channel();
         {
-            let mut queue = self.member_changes.queue();
+            let mut queue = self.queue.lock();
             if queue.len() >= MAX_QUEUED_MEMBER_CHANGES {
                 return Err(ProposeError::NotAccepted);
             }
             queue.push_back(Queued { command, change, done });
         }
-        self.member_changes.wake.notify();
+        self.wake.notify();
         outcome.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
     pub(super) fn is_writable(&self) -> bool {
-        let term = self.member_changes.writable_term.load(Ordering::Acquire);
+        let term = self.writable_term.load(Ordering::Acquire);
         term != 0 && term == self.leadership.term()
     }
 
     pub(super) fn refuse_writes(&self) {
-        self.member_changes.writable_term.store(0, Ordering::Release);
+        self.writable_term.store(0, Ordering::Release);
     }
 
     /// One round of the leader of `term`: derives Raft's membership, and makes one waiting change.
     pub(super) async fn lead_membership(&self, term: u64) {
+        assert!(term > 0, "term 0 has no leader, and stands for refused writes");
         if !self.is_writable() {
-            self.compare_clocks().await;
+            self.prober.compare_clocks().await;
         }
-        self.while_leading(term, self.follow_table(term, false)).await;
-        let Some(Queued { command, change, done }) = self.member_changes.queue().pop_front() else {
+        self.leader.while_leading(term, self.follow_table(term, false)).await;
+        let Some(Queued { command, change, done }) = self.queue.lock().pop_front() else {
             return;
         };
         if done.is_canceled() {
@@ -154,7 +180,7 @@ impl Node {
                 }
             }
         };
-        self.while_leading(term, changing).await;
+        self.leader.while_leading(term, changing).await;
         // Fails if the caller has given up.
         let _ = done.send(outcome);
     }
@@ -201,7 +227,7 @@ impl Node {
             MemberChange::Learner => true,
             MemberChange::Remove(_) => false,
         };
-        let unrecorded = self.state.members.unrecorded_seeds();
+        let unrecorded = self.members.unrecorded_seeds();
         is_further && unrecorded.iter().any(|first| status.voters.contains(&first.id))
     }
 
@@ -213,7 +239,7 @@ impl Node {
                 return;
             }
         }
-        if self.state.members.is_removed(self.identity.member_id) {
+        if self.members.is_removed(self.identity.member_id) {
             return self.refuse_writes();
         }
         let status = self.consensus.status();
@@ -235,7 +261,7 @@ impl Node {
             self.append_membership(voters.clone(), members).await;
         }
         if has_voters(&self.consensus.status()) && !self.is_writable() {
-            self.member_changes.writable_term.store(term, Ordering::Release);
+            self.writable_term.store(term, Ordering::Release);
             self.leadership.wake();
         }
     }
@@ -243,9 +269,9 @@ impl Node {
     /// The voters and all members that Raft should have.
     fn listed_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
         let in_raft = &status.voters | &status.learners;
-        let mut listed = self.state.members.list();
+        let mut listed = self.members.list();
         // A member that has joined knows first members that the log has not recorded yet.
-        listed.extend(in_raft.iter().filter_map(|id| self.state.members.get(*id)));
+        listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
         let voters = listed.iter().filter(|member| !member.is_learner);
         let voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
         // After `--force-new-cluster`, the table still has the lost members.
@@ -269,12 +295,30 @@ impl Node {
     }
 
     /// Whether learner `id` has stored enough of this leader's log.
-    pub(in crate::node) fn check_learner_ready(&self, id: u64) -> Result<(), Error> {
+    pub(super) fn check_learner_ready(&self, id: u64) -> Result<(), Error> {
         let status = self.consensus.status();
         let matched = status.matched.get(&id).copied().unwrap_or(0);
         if matched * 100 < status.last_log_index * LEARNER_READY_PERCENT {
             return Err(Error::LearnerNotReady);
         }
         Ok(())
+    }
+
+    /// Tells the callers of all waiting changes to try again.
+    pub(super) fn refuse_all(&self) {
+        for queued in self.queue.lock().drain(..) {
+            // Fails if the caller has given up.
+            let _ = queued.done.send(Err(ProposeError::NotAccepted));
+        }
+    }
+
+    /// Has the membership task start a round, because this member has become the leader.
+    pub(super) fn request_round(&self) {
+        self.wake.notify();
+    }
+
+    /// Waits until a change is queued, or a round is requested.
+    pub(super) fn round_requested(&self) -> impl Future<Output = ()> {
+        self.wake.notified()
     }
 }

@@ -1,15 +1,20 @@
-//! A running member: [`Node`] has a method for each request of etcd's API, and every host calls
-//! those.
+//! A running member. [`Node`] starts its parts, stops them, and hands them out to the host.
 //!
-//! A node owns the replicated state (key space, leases, members, alarms), its Raft group, and tasks
-//! of its own (`task`), which run on the runtime on which [`Node::start`] was called. The methods
-//! for etcd's API are in `service`; they may be called from any thread.
+//! Each part is a struct with one job. It holds only the handles that it uses, and never the node.
+//! The layers, from the bottom:
 //!
-//! A write: [`Node::put`] validates it, `propose` encodes it once and has Raft replicate it,
-//! `raft::storage::state_machine` applies it, and the proposal returns the outcome. A read:
-//! `read_index` confirms the leader, then the store is read on the caller's own thread.
+//! | layer | content |
+//! |---|---|
+//! | `handles` | the host, Raft, the log and the replicated state |
+//! | `request_path` | proposals, linearizable reads, authentication, membership, calls to peers |
+//! | `service`, `task` | one struct for each of etcd's services, and for each background task |
+//! | `api` | etcd's API as methods of [`Node`] |
+//!
+//! The tasks run on the runtime on which [`Node::start`] was called. Requests may come from any
+//! thread, and run on it.
 
 mod admission;
+mod api;
 mod append_entries;
 mod authenticator;
 mod backup;
@@ -22,6 +27,7 @@ mod contacts;
 mod forward;
 mod forwarded;
 mod hand_over;
+mod handles;
 mod header;
 mod healing;
 mod incoming;
@@ -41,6 +47,7 @@ mod propose;
 mod quota;
 mod read_index;
 mod report;
+mod request_path;
 mod response_budget;
 mod service;
 mod sleep;
@@ -51,144 +58,291 @@ mod superseded;
 mod task;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
-use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
 
-use self::comparison::Comparison;
-use self::forward::ForwardQueue;
-use self::hand_over::HandOver;
-use self::healing::{Healing, Source};
-use self::incoming::IncomingSnapshot;
-use self::leadership::Leadership;
-use self::member_change::MemberChanges;
-use self::read_index::ReadIndexQueue;
-use self::response_budget::ResponseBudget;
-use self::service::keep_alive::Renewing;
-use self::space::SpaceKeeper;
-use self::stop::StopSignal;
-use self::task::commit_stall::CommitStall;
-use self::task::leader_link::LeaderLink;
-use crate::api::etcdserverpb::Member;
-use crate::apply::Applier;
-use crate::cluster::MemberIdentity;
-use crate::lease::{GrantThrottle, Lessor};
+use self::admission::WriteAdmission;
+use self::append_entries::AppendReceiver;
+use self::forwarded::ForwardReceiver;
+use self::handles::Handles;
+use self::incoming::SnapshotReceiver;
+use self::peer::PeerService;
+use self::request_path::RequestPath;
+use self::service::auth::AuthService;
+use self::service::cluster::ClusterService;
+use self::service::concurrency::WaitQueue;
+use self::service::election::ElectionService;
+use self::service::lease::LeaseService;
+use self::service::lock::LockService;
+use self::service::maintenance::MaintenanceService;
+use self::service::watch::WatchService;
+use self::superseded::ClusterIdMonitor;
+use self::task::commit_stall::CommitMonitor;
+use self::task::compaction::Compactor;
+use self::task::initial_members::InitialMembers;
+use self::task::leases::LeaseExpirer;
+use self::task::publish::Publisher;
+use self::task::role::RoleMonitor;
+use self::task::version::VersionMonitor;
+use crate::api::coraclepb::{PeerRequest, PeerResponse};
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::lease::Lessor;
 use crate::meters::Meters;
-use crate::platform::{Clock, Platform, Runtime, Transport, on_worker};
-use crate::raft::{LogStore, RaftGroup, StateMachineShared};
-use crate::trace::Trace;
+use crate::platform::{Platform, on_worker};
 
+pub use authenticator::Authenticator;
+pub use backup::BackupSource;
 pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
+pub use clock::ClusterClock;
 pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REFUSAL, REPLACE_FILE, Standing};
 pub use config::{InitialClusterState, Limits, NodeConfig};
 pub use contacts::Contact;
 pub use healing::{MEMBER_FILE, MissingState, Repair};
 pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
+pub use inspect::Inspector;
 pub use leadership::LeaderLoss;
 pub use long_response::{LongResponse, Response};
+pub use quota::QuotaGuard;
+pub use report::Reporter;
 pub use service::election::NodeObserver;
 pub use service::keep_alive::{KeepAliveStep, NodeKeepAlive};
+pub use service::kv::KvService;
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
+pub use sleep::Hibernation;
 pub use superseded::OTHER_CLUSTER_REMEDY;
 pub use task::auto_compaction::AutoCompaction;
+pub use task::corruption::CorruptionChecker;
 
 /// A running member.
 pub struct Node {
-    platform: Arc<dyn Platform>,
-    clock: Clock,
-    /// Compares the members' data with each request.
-    transport: Arc<dyn Transport>,
-    config: Arc<NodeConfig>,
-    identity: MemberIdentity,
-    state: Arc<Applier>,
+    handles: Handles,
+    path: RequestPath,
 
-    // Raft.
-    consensus: Arc<dyn RaftGroup>,
-    log: LogStore,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
-    hand_over: Arc<HandOver>,
-    peer_clocks: clock::PeerClocks,
-    contacts: contacts::Contacts,
-    lost_cluster: LostCluster,
+    // etcd's services.
+    kv: Arc<KvService>,
+    watch: Arc<WatchService>,
+    lease: Arc<LeaseService>,
+    cluster: Arc<ClusterService>,
+    maintenance: Arc<MaintenanceService>,
+    auth: Arc<AuthService>,
+    lock: Arc<LockService>,
+    election: Arc<ElectionService>,
+    queue: Arc<WaitQueue>,
 
-    // Work in progress.
-    read_index: ReadIndexQueue,
-    forwards: ForwardQueue,
-    grant_throttle: GrantThrottle,
-    incoming: IncomingSnapshot,
-    member_changes: MemberChanges,
-    leader_link: LeaderLink,
-    response_budget: Arc<ResponseBudget>,
-    stop: Arc<StopSignal>,
+    // Requests of other members.
+    peer_service: Arc<PeerService>,
+    forward_receiver: Arc<ForwardReceiver>,
+    snapshot_receiver: Arc<SnapshotReceiver>,
 
-    // Parts that hold only the handles which they use.
-    healing: Arc<Healing>,
-    source: Source,
-    space: SpaceKeeper,
-    comparison: Arc<Comparison>,
+    // Requests of the host.
+    reporter: Arc<Reporter>,
+    inspector: Arc<Inspector>,
+    backup: Arc<BackupSource>,
+    hibernation: Arc<Hibernation>,
+    cluster_id_monitor: Arc<ClusterIdMonitor>,
 
-    // Measurements.
-    trace: Trace,
-    counters: Counters,
-    commit_stall: CommitStall,
-    meters: Arc<Meters>,
-    /// When the node was started, by `clock`.
-    started: Duration,
-    runtime: Runtime,
-}
-
-/// What remains of the former cluster after `--force-new-cluster`.
-struct LostCluster {
-    /// Whether this member still has to remove the other members.
-    has_members: AtomicBool,
-    /// The initial members that its log had not recorded yet.
-    seeds: Vec<Member>,
-}
-
-#[derive(Default)]
-struct Counters {
-    /// The newest revision whose compaction was reported as finished.
-    finished_compaction: AtomicI64,
-    proposals_pending: AtomicU64,
-    /// Messages with forwarded writes that this member has not answered yet.
-    forwarded_messages: AtomicU64,
-    /// Requests for a lease's time to live that the leader has not answered yet.
-    forwarded_ttl_requests: AtomicU64,
-    renewing: Renewing,
-    proposals_failed: AtomicU64,
+    // Tasks that other parts call too.
+    commit_monitor: Arc<CommitMonitor>,
+    compactor: Arc<Compactor>,
+    corruption_checker: Arc<CorruptionChecker>,
+    lease_expirer: Arc<LeaseExpirer>,
+    publisher: Arc<Publisher>,
+    quota_guard: Arc<QuotaGuard>,
+    role_monitor: Arc<RoleMonitor>,
+    versions: Arc<VersionMonitor>,
 }
 
 impl Node {
+    fn new(handles: Handles) -> Node {
+        let request_path = RequestPath::new(&handles);
+        let (base, path) = (&handles, &request_path);
+        let admission = WriteAdmission::new(base, path);
+        let quota_guard = QuotaGuard::new(base, path);
+        let compactor = Compactor::new(base);
+        let kv = KvService::new(base, path, &admission, &quota_guard, &compactor);
+        let watch = WatchService::new(base, path);
+        let lease = LeaseService::new(base, path, &quota_guard);
+        let queue = WaitQueue::new(base, &kv, &watch, &lease);
+        let commit_monitor = CommitMonitor::new(base);
+        let reporter = Reporter::new(base, path, &commit_monitor);
+        let versions = VersionMonitor::new(base, path);
+        let corruption_checker = CorruptionChecker::new(base, path);
+        let lease_expirer = LeaseExpirer::new(base, path);
+        let forward_receiver = ForwardReceiver::new(base, path);
+        let snapshot_receiver = SnapshotReceiver::new(base);
+        let append_receiver = AppendReceiver::new(base, &commit_monitor);
+        Node {
+            cluster: ClusterService::new(base, path),
+            maintenance: MaintenanceService::new(
+                base,
+                path,
+                &reporter,
+                &versions,
+                &corruption_checker,
+            ),
+            auth: AuthService::new(base, path),
+            lock: LockService::new(&kv, &queue),
+            election: ElectionService::new(&kv, &watch, &queue),
+            peer_service: PeerService::new(
+                base,
+                path,
+                &forward_receiver,
+                &lease,
+                &corruption_checker,
+                &snapshot_receiver,
+                &append_receiver,
+            ),
+            inspector: Inspector::new(base, path),
+            backup: BackupSource::new(base, path),
+            hibernation: Hibernation::new(base, path, &lease_expirer),
+            cluster_id_monitor: ClusterIdMonitor::new(base, path),
+            role_monitor: RoleMonitor::new(base, path, &InitialMembers::new(base, path, &versions)),
+            publisher: Publisher::new(base, path),
+            kv,
+            watch,
+            lease,
+            queue,
+            forward_receiver,
+            snapshot_receiver,
+            reporter,
+            commit_monitor,
+            compactor,
+            corruption_checker,
+            lease_expirer,
+            quota_guard,
+            versions,
+            path: request_path,
+            handles,
+        }
+    }
+
+    pub fn kv(&self) -> &Arc<KvService> {
+        &self.kv
+    }
+
+    pub fn authenticator(&self) -> &Authenticator {
+        &self.path.authenticator
+    }
+
+    pub fn cluster_clock(&self) -> &ClusterClock {
+        &self.path.cluster_clock
+    }
+
+    pub fn reporter(&self) -> &Reporter {
+        &self.reporter
+    }
+
+    pub fn inspector(&self) -> &Inspector {
+        &self.inspector
+    }
+
+    pub fn backup(&self) -> &BackupSource {
+        &self.backup
+    }
+
+    pub fn hibernation(&self) -> &Hibernation {
+        &self.hibernation
+    }
+
+    pub fn corruption_checker(&self) -> &CorruptionChecker {
+        &self.corruption_checker
+    }
+
+    pub fn quota_guard(&self) -> &QuotaGuard {
+        &self.quota_guard
+    }
+
+    /// This node's view of itself and its cluster.
+    pub fn info(&self) -> NodeInfo {
+        self.reporter.info()
+    }
+
+    /// Its position in Raft and in the store; cheap enough to ask for after every step.
+    pub fn progress(&self) -> NodeProgress {
+        self.reporter.progress()
+    }
+
+    /// Every member of the cluster but this one.
+    pub fn others(&self) -> Vec<u64> {
+        self.path.peers.others()
+    }
+
+    /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
+    pub fn has_leader(&self) -> bool {
+        self.path.leader.has_leader()
+    }
+
+    /// Returns once the leader is lost; see [`LeaderLoss`].
+    pub fn leader_lost(&self) -> impl Future<Output = ()> {
+        self.path.leader.leader_lost()
+    }
+
+    /// The error for all reads and writes, while this member may have the wrong data.
+    pub fn refusal(&self) -> Option<Error> {
+        self.handles.comparison.refusal()
+    }
+
+    /// Answers a request of member `from` (0 for a process that has not joined yet).
+    pub fn handle_peer(
+        &self,
+        from: u64,
+        request: PeerRequest,
+    ) -> impl Future<Output = PeerResponse> {
+        self.peer_service.handle_peer(from, request)
+    }
+
+    /// A host calls this when all connections with `member` have closed, in both directions, and
+    /// its address refuses a new one. If it was the leader, the election then begins at once.
+    pub fn peer_ended(&self, member: u64) {
+        self.handles.consensus.note_ended(member);
+    }
+
+    /// Grants the lease for a lock or an election whose client brings none. A host that counts its
+    /// clients' leases calls this first, with an `id` of its choice.
+    pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
+        self.queue.grant_session(by, id).await
+    }
+
+    /// Waits until this member may serve clients: the member table has its name and client URLs.
+    pub async fn published(&self) {
+        self.publisher.published().await;
+    }
+
+    /// Stops this member once another cluster answers in place of a majority of the voters. Hosts
+    /// whose members are restored one by one run this as a task.
+    pub async fn stop_if_superseded(&self) {
+        self.cluster_id_monitor.stop_if_superseded().await;
+    }
+
     pub fn member_id(&self) -> u64 {
-        self.identity.member_id
+        self.handles.identity.member_id
     }
 
     pub fn cluster_id(&self) -> u64 {
-        self.identity.cluster_id
+        self.handles.identity.cluster_id
     }
 
     pub fn platform(&self) -> &dyn Platform {
-        &*self.platform
+        &*self.handles.platform
     }
 
     /// This node's metrics.
     pub fn meters(&self) -> &Meters {
-        &self.meters
+        &self.handles.meters
     }
 
     /// Stands for election now, without waiting for the election timer.
     pub async fn campaign(&self) {
-        self.consensus.elect().await;
+        self.handles.consensus.elect().await;
     }
 
     /// Waits until the node has stopped; returns the reason.
     pub async fn stopped(&self) -> StopReason {
-        self.stop.wait().await
+        self.handles.stop.wait().await
     }
 
     /// Transfers leadership if this member leads, makes its state durable and stops.
@@ -202,57 +356,48 @@ impl Node {
     /// As [`Node::shutdown`]. The node serves until `drained` has ended, which it polls once
     /// another member leads.
     pub async fn shutdown_after(&self, drained: BoxFuture<'_, ()>) {
-        let is_damaged = matches!(self.stop.reason(), Some(StopReason::Damaged(_)));
+        let is_damaged = matches!(self.handles.stop.reason(), Some(StopReason::Damaged(_)));
         if !is_damaged {
-            self.hand_over.to_any_voter().await;
-            join(drained, self.refuse_last_writes()).await;
+            self.handles.hand_over.to_any_voter().await;
+            join(drained, self.forward_receiver.refuse_last_writes()).await;
         }
-        self.stop.stop(StopReason::Shutdown);
-        self.state.hub.close();
-        self.consensus.shutdown().await;
-        if let Err(error) = self.log.flush().await
+        self.handles.stop.stop(StopReason::Shutdown);
+        self.handles.state.hub.close();
+        self.handles.consensus.shutdown().await;
+        if let Err(error) = self.handles.log.flush().await
             && !is_damaged
         {
             crate::log!(error, %error, "the log could not be flushed");
         }
-        let backend = self.state.backend.clone();
+        let backend = self.handles.state.backend.clone();
         if is_damaged {
-            self.log.wait_until_idle().await;
+            self.handles.log.wait_until_idle().await;
             return backend.abandon();
         }
-        let closed = on_worker(&self.shared.worker, move || backend.close()).await;
+        let closed = on_worker(&self.handles.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
             crate::log!(error, %fatal, "the state could not be made durable; the WAL holds it");
         }
     }
 
-    fn committed_index(&self) -> u64 {
-        self.consensus.committed()
-    }
-
-    /// How long a request may take before it is answered with a timeout (etcd: `ReqTimeout`).
-    fn request_timeout(&self) -> Duration {
-        self.config.request_timeout()
-    }
-
     /// Frees the memory of the log's entries up to `index`. They can still be read from the disk.
     pub fn release_entries(&self, index: u64) {
-        self.log.release_cached(index);
+        self.handles.log.release_cached(index);
     }
 
     /// Frees the memory of the revisions that were read before the last call, but not since.
     pub async fn release_unread(&self) {
-        let backend = self.state.backend.clone();
+        let backend = self.handles.state.backend.clone();
         let release = move || {
             backend.release_unread();
             Ok(())
         };
         // Fails only if the worker has ended.
-        _ = on_worker(&self.shared.worker, release).await;
+        _ = on_worker(&self.handles.shared.worker, release).await;
     }
 
     pub fn lessor(&self) -> &Lessor {
-        &self.state.lessor
+        &self.handles.state.lessor
     }
 }
 

@@ -1,22 +1,99 @@
 //! Requests from other members.
 
-use super::comparison::{self, Verdict, contradiction, only_asks};
-use super::propose::status;
-use super::{ETCD_VERSION, Node};
+use std::sync::Arc;
+
+use super::append_entries::AppendReceiver;
+use super::comparison::{self, Comparison, Verdict, contradiction, only_asks};
+use super::forwarded::ForwardReceiver;
+use super::handles::Handles;
+use super::healing::Source;
+use super::incoming::SnapshotReceiver;
+use super::peer_client::PeerClient;
+use super::propose::{Proposer, status};
+use super::read_index::Reader;
+use super::request_path::RequestPath;
+use super::service::lease::LeaseService;
+use super::space::SpaceKeeper;
+use super::stop::StopSignal;
+use super::task::corruption::CorruptionChecker;
+use super::{ETCD_VERSION, NodeConfig};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::auth::Identity;
-use crate::cluster::Version;
+use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
 use crate::error::{Code, Error};
-use crate::raft::PeerError;
+use crate::lineage::Lineage;
+use crate::platform::Platform;
 use crate::raft::well_formed::check_request;
+use crate::raft::{LogStore, PeerError, RaftGroup};
 
-impl Node {
+/// Screens each request, and passes it to the part that answers it.
+pub(super) struct PeerService {
+    peers: Arc<PeerClient>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    forward_receiver: Arc<ForwardReceiver>,
+    lease: Arc<LeaseService>,
+    corruption_checker: Arc<CorruptionChecker>,
+    snapshot_receiver: Arc<SnapshotReceiver>,
+    append_receiver: Arc<AppendReceiver>,
+    lineage: Arc<Lineage>,
+    members: Arc<Members>,
+    version: Arc<ClusterVersion>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    platform: Arc<dyn Platform>,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    stop: Arc<StopSignal>,
+    source: Arc<Source>,
+    space: Arc<SpaceKeeper>,
+    comparison: Arc<Comparison>,
+}
+
+impl PeerService {
+    pub(super) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        forward_receiver: &Arc<ForwardReceiver>,
+        lease: &Arc<LeaseService>,
+        corruption_checker: &Arc<CorruptionChecker>,
+        snapshot_receiver: &Arc<SnapshotReceiver>,
+        append_receiver: &Arc<AppendReceiver>,
+    ) -> Arc<Self> {
+        Arc::new(PeerService {
+            peers: path.peers.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            forward_receiver: forward_receiver.clone(),
+            lease: lease.clone(),
+            corruption_checker: corruption_checker.clone(),
+            snapshot_receiver: snapshot_receiver.clone(),
+            append_receiver: append_receiver.clone(),
+            lineage: handles.state.lineage.clone(),
+            members: handles.state.members.clone(),
+            version: handles.state.version.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            platform: handles.platform.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            stop: handles.stop.clone(),
+            source: handles.source.clone(),
+            space: handles.space.clone(),
+            comparison: handles.comparison.clone(),
+        })
+    }
+
     /// Answers a request of member `from` (0 for a process that has not joined yet).
-    pub async fn handle_peer(&self, from: u64, request: pb::PeerRequest) -> pb::PeerResponse {
+    pub(super) async fn handle_peer(
+        &self,
+        from: u64,
+        request: pb::PeerRequest,
+    ) -> pb::PeerResponse {
         let pb::PeerRequest { request, asker, past } = request;
-        if self.state.members.is_removed(from) && !self.may_still_lead(from, &request) {
+        if self.members.is_removed(from) && !self.may_still_lead(from, &request) {
             return pb::PeerResponse::of(Response::Error(PeerError::Removed.to_wire()));
         }
         let response = match request {
@@ -29,7 +106,7 @@ impl Node {
         let mut past = past.filter(|_| from != 0).map(|_| self.comparison.past_for(from));
         // The log of a damaged member may record an earlier commit than the past that it has told.
         if let (Some(past), Response::FetchState(_)) = (&mut past, &response) {
-            let whole = self.state.lineage.state().past_for(0);
+            let whole = self.lineage.state().past_for(0);
             past.applied = whole.applied;
             past.terms = whole.terms;
             past.omits_earlier_terms = whole.omits_earlier_terms;
@@ -45,7 +122,7 @@ impl Node {
         }
         let mut verdict = self.comparison.examine(from, past.filter(|_| from != 0));
         if verdict == Verdict::Accept
-            && let Some(index) = contradiction(request, &self.log, &self.state.lineage)
+            && let Some(index) = contradiction(request, &self.log, &self.lineage)
         {
             self.comparison.note_contradiction(from, past, index);
             verdict = Verdict::Differs;
@@ -75,12 +152,6 @@ impl Node {
         }
     }
 
-    /// A host calls this when all connections with `member` have closed, in both directions, and
-    /// its address refuses a new one. If it was the leader, the election then begins at once.
-    pub fn peer_ended(&self, member: u64) {
-        self.consensus.note_ended(member);
-    }
-
     /// Whether a removed member sends entries as a leader that is still among Raft's voters: it may
     /// have to replicate its own removal.
     fn may_still_lead(&self, from: u64, request: &Option<Request>) -> bool {
@@ -92,9 +163,11 @@ impl Node {
     async fn answer(&self, from: u64, who: &Identity, request: Request) -> Response {
         let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
-            Request::AppendEntries(message) => {
-                self.hear_leader(from, message).await.map_or_else(raft, Response::AppendEntries)
-            }
+            Request::AppendEntries(message) => self
+                .append_receiver
+                .hear_leader(from, message)
+                .await
+                .map_or_else(raft, Response::AppendEntries),
             // A member that stops because it has lost entries must not elect a leader without them.
             Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
             Request::Vote(message) => {
@@ -108,34 +181,39 @@ impl Node {
                 taken.map_or_else(raft, |()| Response::TransferLeader(pb::Empty {}))
             }
             Request::Snapshot(chunk) => {
-                let received = Box::pin(self.receive_snapshot(from, chunk)).await;
+                let received = Box::pin(self.snapshot_receiver.receive_snapshot(from, chunk)).await;
                 received.map_or_else(raft, |vote| {
                     Response::Snapshot(pb::SnapshotResponse { vote: Some(vote) })
                 })
             }
-            Request::Propose(message) => Response::Propose(self.handle_propose(message).await),
+            Request::Propose(message) => {
+                Response::Propose(self.forward_receiver.handle_propose(message).await)
+            }
             Request::ReadIndex(message) => {
-                reply(self.handle_read_index(from, message).await, |index| {
+                reply(self.reader.handle_read_index(from, message).await, |index| {
                     Response::ReadIndex(pb::ReadIndexResponse { index })
                 })
             }
-            Request::LeaseKeepAlive(message) if self.hear_renewal(from, message.id) => {
+            Request::LeaseKeepAlive(message) if self.lease.hear_renewal(from, message.id) => {
                 Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())
             }
             Request::LeaseKeepAlive(message) => reply(
-                Box::pin(self.handle_lease_keep_alive(who, message.id)).await,
+                Box::pin(self.lease.handle_lease_keep_alive(who, message.id)).await,
                 Response::LeaseKeepAlive,
             ),
             Request::LeaseTimeToLive(message) => reply(
-                Box::pin(self.handle_lease_time_to_live(who, &message)).await,
+                Box::pin(self.lease.handle_lease_time_to_live(who, &message)).await,
                 Response::LeaseTimeToLive,
             ),
             Request::Members(_) => Response::Members(self.introduce()),
             // Answers even while the alarm CORRUPT is raised: the hash is needed to find the
             // corrupt member.
             Request::HashKv(message) => {
-                let hash = Box::pin(self.own_hash(message.revision)).await;
-                reply(hash.map(|hash| self.hash_kv_response(hash)), Response::HashKv)
+                let hash = Box::pin(self.corruption_checker.own_hash(message.revision)).await;
+                reply(
+                    hash.map(|hash| self.corruption_checker.hash_kv_response(hash)),
+                    Response::HashKv,
+                )
             }
             Request::Ping(_) => Response::Ping(pb::Empty {}),
             Request::MeasureLinks(message) => {
@@ -147,7 +225,7 @@ impl Node {
                 Response::FetchValues,
             ),
             Request::FetchState(message) => reply(
-                Box::pin(self.source.serve_state(from, message, self)).await,
+                Box::pin(self.source.serve_state(from, message, &self.proposer)).await,
                 Response::FetchState,
             ),
             Request::Space(_) => Response::Space(self.space.own_space()),
@@ -159,12 +237,12 @@ impl Node {
     fn introduce(&self) -> pb::MembersResponse {
         pb::MembersResponse {
             cluster_id: self.identity.cluster_id,
-            members: self.state.members.list(),
-            removed: self.state.members.removed(),
+            members: self.members.list(),
+            removed: self.members.removed(),
             server_version: ETCD_VERSION.to_owned(),
-            cluster_version: self.state.version.get().map(Version::full).unwrap_or_default(),
-            up_millis: self.time_up_here().as_millis() as u64,
-            newest_protocol: self.state.members.protocol.newest(),
+            cluster_version: self.version.get().map(Version::full).unwrap_or_default(),
+            up_millis: self.peers.time_up_here().as_millis() as u64,
+            newest_protocol: self.members.protocol.newest(),
             takes_large_messages: true,
             refuses_clients: self.comparison.has_stopped_serving(),
             unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },

@@ -1,21 +1,56 @@
 //! Requests to other members, apart from Raft's own.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
 
-use super::{Node, StopReason};
+use super::handles::Handles;
+use super::leadership::Leadership;
+use super::stop::StopSignal;
+use super::task::leader_link::LeaderLink;
+use super::{NodeConfig, StopReason};
 use crate::api::coraclepb as pb;
-use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::{Request, Request as PeerMessage};
 use crate::api::coraclepb::peer_response::{Response, Response as PeerAnswer};
 use crate::auth::Identity;
-use crate::platform::{Mismatch, TransportError};
+use crate::cluster::{MemberIdentity, Members};
+use crate::platform::{Clock, Mismatch, Runtime, Transport, TransportError};
 use crate::raft::PeerError;
 use crate::raft::ask::ask_until_answered;
 
-impl Node {
+/// Calls members by their IDs. Stops this member if one answers that it was removed.
+pub(super) struct PeerClient {
+    members: Arc<Members>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    clock: Clock,
+    transport: Arc<dyn Transport>,
+    leadership: Arc<Leadership>,
+    leader_link: Arc<LeaderLink>,
+    stop: Arc<StopSignal>,
+    /// When the node was started, by `clock`.
+    started: Duration,
+}
+
+impl PeerClient {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(PeerClient {
+            members: handles.state.members.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            transport: handles.transport.clone(),
+            leadership: handles.leadership.clone(),
+            leader_link: handles.leader_link.clone(),
+            stop: handles.stop.clone(),
+            started: handles.clock.now(),
+        })
+    }
+
     /// Sends `request` to member `id`, without the identity of a client.
     pub(super) async fn call_peer(
         &self,
@@ -34,7 +69,7 @@ impl Node {
         leader: u64,
         request: Request,
     ) -> Result<Response, TransportError> {
-        let call = pin!(self.call_peer_for(who, leader, request, self.request_timeout()));
+        let call = pin!(self.call_peer_for(who, leader, request, self.config.request_timeout()));
         match select(call, self.leadership.changed()).await {
             Either::Left((answer, _)) => answer,
             Either::Right(_) => Err(TransportError::Broken("the leader has changed".to_owned())),
@@ -49,10 +84,10 @@ impl Node {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, TransportError> {
-        let Some(member) = self.state.members.get(id) else {
+        let Some(member) = self.members.get(id) else {
             return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
         };
-        let target = self.state.members.target(member);
+        let target = self.members.target(member);
         let request = pb::PeerRequest { asker: who.to_asker(), ..pb::PeerRequest::of(request) };
         let is_leader = self.leadership.role().leader == Some(id);
         if is_leader {
@@ -67,7 +102,7 @@ impl Node {
                 if PeerError::from_wire(&status) == PeerError::Removed =>
             {
                 // A member that knows of its removal stops by itself.
-                if !self.state.members.is_removed(self.identity.member_id) {
+                if !self.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }
                 Err(TransportError::Refused(Mismatch::Other(status.message)))
@@ -78,18 +113,18 @@ impl Node {
     }
 
     /// Every member of the cluster but this one.
-    pub fn others(&self) -> Vec<u64> {
-        let members = self.state.members.list().into_iter().map(|member| member.id);
+    pub(super) fn others(&self) -> Vec<u64> {
+        let members = self.members.list().into_iter().map(|member| member.id);
         members.filter(|id| *id != self.identity.member_id).collect()
     }
 
     /// How long member `id` has been up; `None` if it does not answer. It has two election
     /// timeouts: one for the round trip, which may take that long, and one for messages that are
     /// lost.
-    pub(in crate::node) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
+    pub(super) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
         let (pause, timeout) = (self.config.heartbeat_interval, self.config.election_timeout * 2);
         let ask = move || -> BoxFuture<'_, _> {
-            Box::pin(self.call_peer(id, PeerMessage::Members(Members {}), timeout))
+            Box::pin(self.call_peer(id, PeerMessage::Members(pb::Members {}), timeout))
         };
         Box::pin(async move {
             if id == self.identity.member_id {
@@ -102,7 +137,7 @@ impl Node {
         })
     }
 
-    pub(in crate::node) fn time_up_here(&self) -> Duration {
+    pub(super) fn time_up_here(&self) -> Duration {
         self.clock.since(self.started)
     }
 }

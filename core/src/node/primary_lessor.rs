@@ -1,17 +1,42 @@
 //! What the leader's lessor, the primary in etcd's terms, does besides renewals: it starts the lease
 //! clock, and throttles grants while expiry is late.
 
-use super::Node;
-use crate::error::Error;
-use crate::lease::{Admission, LeaseView};
-use crate::limits;
-use crate::trace::{Event, Note};
+use std::sync::Arc;
 
-impl Node {
+use super::NodeConfig;
+use super::handles::Handles;
+use crate::error::Error;
+use crate::lease::{Admission, GrantThrottle, LeaseView, Lessor};
+use crate::limits;
+use crate::platform::{Clock, Runtime};
+use crate::trace::{Event, Note, Trace};
+
+/// Has no effect on a follower, whose lessor has no clock.
+pub(super) struct PrimaryLessor {
+    lessor: Arc<Lessor>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    trace: Trace,
+    grant_throttle: GrantThrottle,
+}
+
+impl PrimaryLessor {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(PrimaryLessor {
+            lessor: handles.state.lessor.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            trace: handles.trace.clone(),
+            grant_throttle: GrantThrottle::new(handles.config.limits.revoke_batch),
+        })
+    }
+
     /// Gives every lease its full time again, because the former leader's clock is not known
     /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
-    pub(in crate::node) fn start_lease_clock(&self, term: u64) {
-        if self.state.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
+    pub(super) fn start_lease_clock(&self, term: u64) {
+        if self.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
             self.trace_leases();
         }
     }
@@ -19,7 +44,7 @@ impl Node {
     /// Traces how much time each lease has under this new leader.
     fn trace_leases(&self) {
         let leases = match self.trace.listens() {
-            true => self.state.lessor.look(self.clock.now()),
+            true => self.lessor.look(self.clock.now()),
             false => return,
         };
         let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
@@ -30,11 +55,11 @@ impl Node {
     }
 
     pub(super) fn is_expiry_late(&self) -> bool {
-        self.state.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
+        self.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
     }
 
     /// Throttles a grant on a leader whose expiry is late. A rejected grant has had no effect.
-    pub(in crate::node) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
+    pub(super) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
         if !self.is_expiry_late() {
             return Ok(());
         }
@@ -50,5 +75,9 @@ impl Node {
         if !self.is_expiry_late() {
             self.grant_throttle.open();
         }
+    }
+
+    pub(super) fn note_revocation(&self) {
+        self.grant_throttle.note_revocation();
     }
 }

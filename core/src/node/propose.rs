@@ -2,25 +2,37 @@
 //! the outcome.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use prost::Message;
 
-use super::member_change::MemberChange;
-use super::{Node, comparison};
+use super::clock::ClusterClock;
+use super::comparison::Comparison;
+use super::forward::Forwarder;
+use super::handles::Handles;
+use super::leader::LeaderTracker;
+use super::leadership::Leadership;
+use super::member_change::{MemberChange, MemberChanges};
+use super::peer_client::PeerClient;
+use super::stop::StopSignal;
+use super::{NodeConfig, comparison};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{Command, ComparisonMark, Members, Status};
 use crate::apply::{Outcome, Reply};
 use crate::auth::Identity;
+use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::limits::PORTABLE_MESSAGE_BYTES;
-use crate::raft::{Awaited, ProposeError};
-use crate::trace::{Event, Note};
+use crate::lineage::Lineage;
+use crate::platform::Runtime;
+use crate::raft::{Awaited, ProposeError, RaftGroup, StateMachineShared};
+use crate::trace::{Event, Note, Trace};
 
 /// The outcome of one attempt.
 pub(super) enum Attempt {
@@ -29,45 +41,57 @@ pub(super) enum Attempt {
     Refused,
 }
 
-/// How the parts of a node that act by themselves propose commands for the cluster.
-pub(super) trait Proposer: Sync {
-    /// See [`Node::propose`].
-    fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome>;
-    /// See [`Node::propose_as_leader`].
-    fn propose_in_term(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome>;
-    /// The same for a command that only carries `mark`.
-    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome>;
-    fn has_leader(&self) -> bool;
+/// The entry point for every command that this member adds to the log.
+pub(super) struct Proposer {
+    leader: Arc<LeaderTracker>,
+    peers: Arc<PeerClient>,
+    cluster_clock: Arc<ClusterClock>,
+    member_changes: Arc<MemberChanges>,
+    forwarder: Arc<Forwarder>,
+    lineage: Arc<Lineage>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    consensus: Arc<dyn RaftGroup>,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    comparison: Arc<Comparison>,
+    trace: Trace,
+    pending: AtomicU64,
+    failed: AtomicU64,
 }
 
-impl Proposer for Node {
-    fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
-        Box::pin(self.propose(&Identity::Internal, request))
+impl Proposer {
+    pub(super) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        peers: &Arc<PeerClient>,
+        cluster_clock: &Arc<ClusterClock>,
+        member_changes: &Arc<MemberChanges>,
+        forwarder: &Arc<Forwarder>,
+    ) -> Arc<Self> {
+        Arc::new(Proposer {
+            leader: leader.clone(),
+            peers: peers.clone(),
+            cluster_clock: cluster_clock.clone(),
+            member_changes: member_changes.clone(),
+            forwarder: forwarder.clone(),
+            lineage: handles.state.lineage.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            consensus: handles.consensus.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            comparison: handles.comparison.clone(),
+            trace: handles.trace.clone(),
+            pending: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+        })
     }
 
-    fn propose_in_term(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome> {
-        Box::pin(self.propose_as_leader(term, request))
-    }
-
-    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome> {
-        let command = Command {
-            id: self.shared.command_ids.next(),
-            // Every release applies this without any effect.
-            request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
-            asker: Identity::Internal.to_asker(),
-            comparison_mark: Some(mark),
-            ..Command::default()
-        };
-        let encoded = command.encode_to_vec().into();
-        Box::pin(self.propose_encoded_as_leader(term, encoded, Awaited::Apply))
-    }
-
-    fn has_leader(&self) -> bool {
-        Node::has_leader(self)
-    }
-}
-
-impl Node {
     /// Replicates and applies `request` for `who`; returns the result of applying it on this
     /// member.
     ///
@@ -82,7 +106,7 @@ impl Node {
         self.propose_up_to(self.config.max_request_bytes, who, request)
     }
 
-    /// As [`Node::propose`], with another limit for the size of the command.
+    /// As [`Proposer::propose`], with another limit for the size of the command.
     pub(super) async fn propose_up_to(
         &self,
         max_bytes: usize,
@@ -133,7 +157,7 @@ impl Node {
     /// How many committed entries wait to be applied. A member that has just installed a snapshot
     /// may have applied more than it knows to be committed.
     pub(super) fn backlog(&self) -> u64 {
-        self.committed_index().saturating_sub(self.shared.applied.get())
+        self.consensus.committed().saturating_sub(self.shared.applied.get())
     }
 
     async fn propose_encoded_as_leader(
@@ -144,14 +168,18 @@ impl Node {
     ) -> Outcome {
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
-            while !self.is_writable() {
+            while !self.member_changes.is_writable() {
                 let role = self.leadership.role();
                 if !role.is_leader || role.term != term {
                     return Err(Error::NotLeader);
                 }
-                self.pause_for_leader().await?;
+                self.leader.pause_for_leader().await?;
             }
-            match self.consensus.propose_in_term(term, self.stamped(encoded), awaited).await {
+            match self
+                .consensus
+                .propose_in_term(term, self.cluster_clock.stamped(encoded), awaited)
+                .await
+            {
                 Ok((_, outcome)) => outcome,
                 Err(ProposeError::NotAccepted) => Err(Error::NotLeader),
                 Err(ProposeError::Unknown) => Err(Error::TimeoutDueToLeaderFail),
@@ -179,7 +207,7 @@ impl Node {
         if command.encoded_len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
-        let offers_origin = self.state.lineage.origin().is_none();
+        let offers_origin = self.lineage.origin().is_none();
         Ok(Command { offers_origin, ..command }.encode_to_vec().into())
     }
 
@@ -188,10 +216,10 @@ impl Node {
         &self,
         proposed: impl Future<Output = Outcome> + Send,
     ) -> Outcome {
-        let _pending = Pending::count(&self.counters.proposals_pending);
-        let outcome = self.runtime.timeout(self.request_timeout(), proposed).await;
+        let _pending = Pending::count(&self.pending);
+        let outcome = self.runtime.timeout(self.config.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
-            self.counters.proposals_failed.fetch_add(1, Ordering::Relaxed);
+            self.failed.fetch_add(1, Ordering::Relaxed);
             Err(Error::Timeout)
         })
     }
@@ -206,7 +234,7 @@ impl Node {
         refused: &AtomicBool,
     ) -> Outcome {
         loop {
-            let leader = self.live_leader();
+            let leader = self.leader.live_leader();
             if let Some(leader) = leader {
                 self.trace.emit(|| Event::Note(Note::Proposed { command: id, leader }));
             }
@@ -214,7 +242,7 @@ impl Node {
                 Some(leader) if leader == self.identity.member_id => {
                     self.propose_here(command.clone(), change).await
                 }
-                Some(leader) => self.forward(leader, id, command.clone()).await,
+                Some(leader) => self.forwarder.forward(leader, id, command.clone()).await,
                 // Raft may still name a leader that lost its quorum. A command that it accepts
                 // waits for that quorum, and is dropped if another leader comes first.
                 None => Attempt::Refused,
@@ -223,7 +251,7 @@ impl Node {
                 Attempt::Done(outcome) => return outcome,
                 Attempt::Refused => {
                     refused.store(true, Ordering::Relaxed);
-                    self.pause_for_leader().await?;
+                    self.leader.pause_for_leader().await?;
                     refused.store(false, Ordering::Relaxed);
                 }
             }
@@ -231,7 +259,7 @@ impl Node {
     }
 
     async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
-        match self.submit(command, change, Awaited::Apply).await {
+        match self.member_changes.submit(command, change, Awaited::Apply).await {
             Ok((_, outcome)) => Attempt::Done(outcome),
             Err(ProposeError::NotAccepted) => Attempt::Refused,
             Err(ProposeError::Unknown) if self.stop.reason().is_none() => {
@@ -246,8 +274,14 @@ impl Node {
     /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
     /// cannot would never get past its entry.
     pub(super) async fn check_large_command(&self) -> Result<(), Error> {
-        let ask = |id| self.call_peer(id, PeerMessage::Members(Members {}), self.request_timeout());
-        let answers = join_all(self.others().into_iter().map(ask)).await;
+        let ask = |id| {
+            self.peers.call_peer(
+                id,
+                PeerMessage::Members(Members {}),
+                self.config.request_timeout(),
+            )
+        };
+        let answers = join_all(self.peers.others().into_iter().map(ask)).await;
         if answers
             .iter()
             .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
@@ -260,6 +294,37 @@ impl Node {
             humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
         );
         Err(Error::Other(Code::FailedPrecondition, text))
+    }
+
+    /// As [`Proposer::propose_as_leader`], for a command that only carries `mark`.
+    pub(super) async fn propose_mark(&self, term: u64, mark: ComparisonMark) -> Outcome {
+        let command = Command {
+            id: self.shared.command_ids.next(),
+            // Every release applies this without any effect.
+            request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
+            asker: Identity::Internal.to_asker(),
+            comparison_mark: Some(mark),
+            ..Command::default()
+        };
+        self.propose_encoded_as_leader(term, command.encode_to_vec().into(), Awaited::Apply).await
+    }
+
+    /// Proposes `request` for the cluster itself, if there is a leader at this moment.
+    pub(super) async fn propose_if_led(&self, request: CommandRequest) -> Outcome {
+        match self.leader.has_leader() {
+            true => self.propose(&Identity::Internal, request).await,
+            false => Err(Error::NoLeader),
+        }
+    }
+
+    /// The proposals that wait for their outcome.
+    pub(super) fn pending(&self) -> u64 {
+        self.pending.load(Ordering::Relaxed)
+    }
+
+    /// The proposals that have timed out since the start.
+    pub(super) fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
     }
 }
 
@@ -275,7 +340,8 @@ impl<'a> Pending<'a> {
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        let pending = self.0.fetch_sub(1, Ordering::Relaxed);
+        assert!(pending > 0, "the gauge counts this guard");
     }
 }
 

@@ -10,18 +10,26 @@ use futures_channel::oneshot;
 use futures_util::future::{BoxFuture, Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::Node;
+use super::NodeConfig;
+use super::comparison::Comparison;
+use super::handles::Handles;
+use super::leader::LeaderTracker;
+use super::leadership::Leadership;
+use super::peer_client::PeerClient;
+use super::stop::{Spawner, StopSignal};
 use crate::api::coraclepb::ReadIndex;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
 use crate::limits::MAX_PIPELINED;
+use crate::meters::Meters;
 use crate::notify::Notify;
+use crate::platform::{Clock, Runtime};
 use crate::raft::ask::ask_until_answered;
-use crate::raft::{Evidence, ProposeError, spacing};
+use crate::raft::{Evidence, ProposeError, RaftGroup, StateMachineShared, spacing};
 use crate::sync::Mutex;
-use crate::trace::{Event, Note};
+use crate::trace::{Event, Note, Trace};
 
 /// A confirmation that takes longer counts as slow, and the leader is asked again, as etcd does.
 const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
@@ -37,7 +45,7 @@ struct Waiter {
 type Confirmed = Result<u64, Error>;
 
 /// The readers that wait for the next confirmation.
-pub(crate) struct ReadIndexQueue {
+struct ReadIndexQueue {
     /// `None` once the node has stopped.
     waiting: Mutex<Option<Vec<Waiter>>>,
     /// Notified when a read joins an empty queue.
@@ -47,7 +55,7 @@ pub(crate) struct ReadIndexQueue {
 }
 
 impl ReadIndexQueue {
-    pub(crate) fn new() -> ReadIndexQueue {
+    fn new() -> ReadIndexQueue {
         ReadIndexQueue {
             waiting: Mutex::new(Some(Vec::new())),
             arrived: Notify::default(),
@@ -92,7 +100,48 @@ impl Drop for CloseOnDrop<'_> {
     }
 }
 
-impl Node {
+/// Makes reads linearizable.
+pub(super) struct Reader {
+    leader: Arc<LeaderTracker>,
+    peers: Arc<PeerClient>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    spawner: Spawner,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    comparison: Arc<Comparison>,
+    trace: Trace,
+    meters: Arc<Meters>,
+    queue: ReadIndexQueue,
+}
+
+impl Reader {
+    pub(super) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        peers: &Arc<PeerClient>,
+    ) -> Arc<Self> {
+        Arc::new(Reader {
+            leader: leader.clone(),
+            peers: peers.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            spawner: handles.spawner.clone(),
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            comparison: handles.comparison.clone(),
+            trace: handles.trace.clone(),
+            meters: handles.meters.clone(),
+            queue: ReadIndexQueue::new(),
+        })
+    }
+
     /// Waits until everything that was committed before this call is applied here.
     pub(super) async fn linearize(&self) -> Result<(), Error> {
         let applied = self.shared.applied.get();
@@ -113,8 +162,8 @@ impl Node {
     }
 
     async fn confirmed(&self, applied: bool) -> Confirmed {
-        let confirmed = self.read_index.push(applied);
-        match self.runtime.timeout(self.request_timeout(), confirmed).await {
+        let confirmed = self.queue.push(applied);
+        match self.runtime.timeout(self.config.request_timeout(), confirmed).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(Error::Stopped),
             Err(_) => Err(Error::Timeout),
@@ -122,12 +171,12 @@ impl Node {
     }
 
     /// Confirms batch after batch, until the node stops.
-    pub(super) async fn confirm_reads(self: &Arc<Self>) {
-        let _open = CloseOnDrop(&self.read_index);
+    pub(super) async fn confirm_reads(self: Arc<Self>) {
+        let _open = CloseOnDrop(&self.queue);
         let mut under_way = FuturesUnordered::new();
         let mut last_begun = Duration::ZERO;
         loop {
-            let mut arrived = pin!(self.read_index.arrived.notified());
+            let mut arrived = pin!(self.queue.arrived.notified());
             while let Either::Left((ended, _)) = select(under_way.next(), arrived.as_mut()).await {
                 if ended.is_none() {
                     arrived.await;
@@ -142,8 +191,9 @@ impl Node {
             if !pause.is_zero() {
                 let _ = self.runtime.timeout(pause, under_way.by_ref().count()).await;
             }
-            let batch = self.read_index.take();
+            let batch = self.queue.take();
             if !batch.is_empty() {
+                assert!(under_way.len() < MAX_PIPELINED, "confirmations in flight are bounded");
                 last_begun = self.clock.now();
                 under_way.push(self.confirm_batch(batch));
             }
@@ -152,23 +202,24 @@ impl Node {
 
     async fn confirm_batch(self: &Arc<Self>, batch: Vec<Waiter>) {
         let start = self.clock.now();
-        let confirm = self.runtime.timeout(self.request_timeout(), self.confirm_read_index());
+        let confirm =
+            self.runtime.timeout(self.config.request_timeout(), self.confirm_read_index());
         let result = confirm.await.unwrap_or(Err(Error::Timeout));
         if self.clock.since(start) > SLOW_READ_INDEX {
             self.meters.read_indexes_slow.add(1);
             let retry_timeout = humanize_duration(SLOW_READ_INDEX);
-            if self.read_index.may_warn(start, self.clock.now()) {
+            if self.queue.may_warn(start, self.clock.now()) {
                 crate::log!(
                     warn,
                     retry_timeout,
                     "waiting for ReadIndex response took too long, retrying"
                 );
                 if result == Err(Error::Timeout) {
-                    let timeout = humanize_duration(self.request_timeout());
+                    let timeout = humanize_duration(self.config.request_timeout());
                     crate::log!(
                         warn,
                         timeout,
-                        "timed out waiting for read index response (local node might have slow \
+                        "timed out waiting for read index response (local this might have slow \
                          network)"
                     );
                 }
@@ -189,10 +240,10 @@ impl Node {
         let (readers, others) = batch.into_iter().partition(|waiter| waiter.applied);
         tell(others, &result);
         // The next confirmation need not wait until this index is applied.
-        self.spawn(|node| async move {
+        self.spawner.spawn_on(self, |this| async move {
             // Without a limit, these tasks would pile up on a member that applies nothing.
-            let applied = node.shared.applied.wait(index);
-            let applied = node.runtime.timeout(node.request_timeout(), applied).await;
+            let applied = this.shared.applied.wait(index);
+            let applied = this.runtime.timeout(this.config.request_timeout(), applied).await;
             tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
         });
     }
@@ -203,6 +254,7 @@ impl Node {
             let role = self.leadership.role();
             let index = match role.leader {
                 _ if role.is_leader => self
+                    .leader
                     .while_leading(role.term, self.read_index_here())
                     .await
                     .unwrap_or(Ok(None))?,
@@ -211,7 +263,7 @@ impl Node {
             };
             match index {
                 Some(index) => return Ok(index),
-                None => self.pause_for_leader().await?,
+                None => self.leader.pause_for_leader().await?,
             }
         }
     }
@@ -235,12 +287,12 @@ impl Node {
         let ask = || -> BoxFuture<'_, _> {
             let term = self.consensus.term_following(leader).unwrap_or(0);
             let question = PeerMessage::ReadIndex(ReadIndex { term });
-            Box::pin(self.call_peer(leader, question, self.request_timeout()))
+            Box::pin(self.peers.call_peer(leader, question, self.config.request_timeout()))
         };
         let answer = Box::pin(ask_until_answered(
             self.runtime,
             SLOW_READ_INDEX,
-            self.request_timeout(),
+            self.config.request_timeout(),
             ask,
         ));
         match select(answer, Box::pin(self.leadership.changed())).await {

@@ -1,31 +1,74 @@
 //! What a member reports about itself, for Maintenance.Status, health checks and metrics.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::comparison::Comparison;
+use super::contacts::Contacts;
+use super::handles::Handles;
+use super::leader::LeaderTracker;
+use super::leadership::Leadership;
+use super::propose::Proposer;
+use super::request_path::RequestPath;
+use super::task::commit_stall::CommitMonitor;
 use super::task::version::{OLDEST_VERSION, OWN_VERSION};
-use super::{Node, NodeInfo, NodeProgress, Standing, comparison};
+use super::{Contact, NodeInfo, NodeProgress, Standing};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
-use crate::cluster::Version;
-use crate::error::Error;
+use crate::apply::Applier;
+use crate::cluster::{MemberIdentity, Version};
 use crate::meters::Histogram;
 use crate::raft::storage::log::LogMetrics;
+use crate::raft::{LogStore, RaftGroup, StateMachineShared};
 
-impl Node {
+/// Reads the state and the counters of this member, without a check of permissions.
+pub struct Reporter {
+    commit_monitor: Arc<CommitMonitor>,
+    contacts: Arc<Contacts>,
+    leader: Arc<LeaderTracker>,
+    proposer: Arc<Proposer>,
+    identity: MemberIdentity,
+    state: Arc<Applier>,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    comparison: Arc<Comparison>,
+}
+
+impl Reporter {
+    pub(super) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        commit_monitor: &Arc<CommitMonitor>,
+    ) -> Arc<Self> {
+        Arc::new(Reporter {
+            commit_monitor: commit_monitor.clone(),
+            contacts: path.contacts.clone(),
+            leader: path.leader.clone(),
+            proposer: path.proposer.clone(),
+            identity: handles.identity,
+            state: handles.state.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            comparison: handles.comparison.clone(),
+        })
+    }
+
     /// This node's view of itself and its cluster.
     pub fn info(&self) -> NodeInfo {
         let role = self.leadership.role();
         let status = self.consensus.status();
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let log = self.log.metrics();
         let watches = self.state.hub.stats();
         let operations = self.state.store.operations();
         NodeInfo {
             member_id: self.identity.member_id,
             cluster_id: self.identity.cluster_id,
-            leader: self.live_leader().unwrap_or(0),
+            leader: self.leader.live_leader().unwrap_or(0),
             term: role.term,
             committed: status.committed,
             applied: self.shared.applied.get(),
@@ -45,8 +88,8 @@ impl Node {
             watchers: watches.watchers as u64,
             watch_streams: watches.streams as u64,
             leader_changes_seen: self.leadership.changes_seen(),
-            proposals_pending: count(&self.counters.proposals_pending),
-            proposals_failed: count(&self.counters.proposals_failed),
+            proposals_pending: self.proposer.pending(),
+            proposals_failed: self.proposer.failed(),
             puts: operations.puts,
             ranges: operations.ranges,
             deletes: operations.deletes,
@@ -66,11 +109,6 @@ impl Node {
     /// The members whose data differs from this one's, and whether it therefore refuses clients.
     pub fn standing(&self) -> Standing {
         self.comparison.standing()
-    }
-
-    /// The error for all reads and writes, while this member may have the wrong data.
-    pub fn refusal(&self) -> Option<Error> {
-        self.comparison.has_stopped_serving().then(comparison::refusal)
     }
 
     /// The members that were removed from the cluster.
@@ -97,6 +135,16 @@ impl Node {
     /// counts them.
     pub fn raft_voters(&self) -> BTreeSet<u64> {
         self.consensus.voters()
+    }
+
+    /// Whether entries have waited for several election timeouts without any commit.
+    pub fn cannot_commit(&self) -> bool {
+        self.commit_monitor.cannot_commit()
+    }
+
+    /// `None` until the first probe of `peer` has ended.
+    pub fn contact(&self, peer: u64) -> Option<Contact> {
+        self.contacts.contact(peer)
     }
 
     pub fn is_learner(&self) -> bool {

@@ -149,6 +149,7 @@ fn evict_stalled(mut state: MutexGuard<'_, State>, now: Duration) {
             && holder.sending.as_ref().is_some_and(|sending| sending.is_too_slow(now))
     };
     let stalled = state.holders.extract_if(.., is_stalled).next();
+    // Ending a response takes its lock, which comes earlier in the lock order.
     drop(state);
     if let Some((_, Holder { bytes, sending: Some(sending) })) = stalled {
         crate::log!(warn, bytes, "ended a response that its client reads too slowly; others wait");

@@ -5,36 +5,86 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Node;
+use super::NodeConfig;
+use super::handles::Handles;
+use super::healing::Healing;
+use super::leadership::Leadership;
+use super::primary_lessor::PrimaryLessor;
+use super::read_index::Reader;
+use super::request_path::RequestPath;
+use super::task::leases::LeaseExpirer;
+use crate::backend::Backend;
 use crate::error::Error;
-use crate::platform::on_worker;
+use crate::lease::Lessor;
+use crate::meters::Meters;
+use crate::mvcc::Store;
+use crate::platform::{Clock, Platform, Worker, on_worker};
+use crate::raft::{LogStore, RaftGroup};
 
-impl Node {
+/// Prepares the member for being unloaded, and resumes it.
+pub struct Hibernation {
+    reader: Arc<Reader>,
+    primary: Arc<PrimaryLessor>,
+    lease_expirer: Arc<LeaseExpirer>,
+    backend: Arc<Backend>,
+    lessor: Arc<Lessor>,
+    store: Arc<Store>,
+    worker: Arc<dyn Worker>,
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    leadership: Arc<Leadership>,
+    healing: Arc<Healing>,
+    meters: Arc<Meters>,
+}
+
+impl Hibernation {
+    pub(super) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        lease_expirer: &Arc<LeaseExpirer>,
+    ) -> Arc<Self> {
+        Arc::new(Hibernation {
+            reader: path.reader.clone(),
+            primary: path.primary.clone(),
+            lease_expirer: lease_expirer.clone(),
+            backend: handles.state.backend.clone(),
+            lessor: handles.state.lessor.clone(),
+            store: handles.state.store.clone(),
+            worker: handles.shared.worker.clone(),
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            leadership: handles.leadership.clone(),
+            healing: handles.healing.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
     /// For the only member: applies its log, sets the stored `deadlines` of its leases, and revokes
     /// those that have passed.
-    pub async fn resume_leases(
-        self: &Arc<Self>,
-        deadlines: BTreeMap<i64, Duration>,
-    ) -> Result<(), Error> {
-        self.linearize().await?;
+    pub async fn resume_leases(&self, deadlines: BTreeMap<i64, Duration>) -> Result<(), Error> {
+        self.reader.linearize().await?;
         // Without a clock, the deadlines would be discarded.
-        self.start_lease_clock(self.leadership.term());
-        self.state.lessor.resume(self.clock.now(), deadlines);
+        self.primary.start_lease_clock(self.leadership.term());
+        self.lessor.resume(self.clock.now(), deadlines);
         loop {
-            let expired =
-                self.state.lessor.expired(self.clock.now(), self.config.limits.revoke_batch);
+            let expired = self.lessor.expired(self.clock.now(), self.config.limits.revoke_batch);
             if expired.is_empty() {
                 return Ok(());
             }
             self.meters.leases_expired.add(expired.len() as u64);
-            self.revoke_all(self.leadership.term(), expired).await;
+            self.lease_expirer.revoke_all(self.leadership.term(), expired).await;
         }
     }
 
     /// Whether the state is on the disk, and no compaction is running.
     pub fn is_settled(&self) -> bool {
-        self.state.backend.pending_bytes() == 0
-            && !self.state.store.is_removing(self.state.store.compact_revision())
+        self.backend.pending_bytes() == 0 && !self.store.is_removing(self.store.compact_revision())
     }
 
     /// For the only member: shortens the log, and prepares the backend so that the next start reads
@@ -43,15 +93,15 @@ impl Node {
         if self.log.size().is_ok_and(|(segments, _)| segments > 1) {
             self.consensus.purge_applied().await;
         }
-        let backend = self.state.backend.clone();
-        self.or_stop(on_worker(&self.shared.worker, move || backend.record_free_pages()).await)
+        let backend = self.backend.clone();
+        self.healing.or_stop(on_worker(&self.worker, move || backend.record_free_pages()).await)
     }
 
     /// Passes a copy of the index to `write`, in the parts that `Platform::index_checkpoint`
     /// should return; nothing if it returns these already. The member must be
-    /// [settled](Node::is_settled).
+    /// [settled](Self::is_settled).
     pub fn index_checkpoint(&self, write: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
         let first = self.platform.index_checkpoint(0);
-        self.or_stop(self.state.store.write_checkpoint(first.as_deref(), write))
+        self.healing.or_stop(self.store.write_checkpoint(first.as_deref(), write))
     }
 }

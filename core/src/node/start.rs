@@ -11,32 +11,29 @@ use std::time::Duration;
 use super::bootstrap::{self, Bootstrap, Directory};
 use super::comparison::{ComparingTransport, Comparison, ComparisonHost, Newness, REPLACE_FILE};
 use super::hand_over::HandOver;
+use super::handles::{Handles, LostCluster};
 use super::healing::{Healing, MemberFile, MissingState, Source};
 use super::leadership::Leadership;
-use super::read_index::ReadIndexQueue;
 use super::response_budget::ResponseBudget;
 use super::space::{Defragmenter, Retention, SpaceKeeper};
-use super::stop::StopSignal;
-use super::{LostCluster, Node, NodeConfig, StartError, StopReason};
+use super::stop::{Spawner, StopSignal};
+use super::{Node, NodeConfig, StartError, StopReason, lease_promise, task};
 use crate::api::etcdserverpb::Member;
 use crate::apply::Applier;
 use crate::backend::{Backend, DefragmentError};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
-use crate::lease::GrantThrottle;
 use crate::limits::CATCHUP_LOG_BYTES;
 use crate::mvcc::{Loaded, Store};
-use crate::platform::Runtime;
-use crate::platform::{Clock, Platform, Transport};
+use crate::platform::{Clock, Platform, Runtime, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
-    Consensus, ConsensusHost, ConsensusOptions, LogStore, SlowApplies, StateMachine,
-    StateMachineShared, force_single_voter,
+    Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplies, StateMachine,
+    StateMachineShared, force_single_voter, runtime,
 };
-use crate::raft::{RaftGroup, runtime};
 use crate::trace::Event;
 use crate::watch::WatchOptions;
 
@@ -99,25 +96,26 @@ impl Node {
         }
         shared.command_ids.begin_at(platform.random());
         let former_promise = *former_promise;
-        let lost_cluster = LostCluster { has_members: AtomicBool::new(forced), seeds };
+        let lost_cluster = Arc::new(LostCluster { has_members: AtomicBool::new(forced), seeds });
         let parts = Parts { consensus: Arc::new(consensus), comparison, transport, lost_cluster };
-        let node = Arc::new(opened.into_node(Arc::new(config), platform, parts));
+        let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
         node.begin().await;
-        node.shorten_promise(former_promise);
+        lease_promise::shorten(&node.handles, former_promise);
         Ok(node)
     }
 
     /// Starts the node's own tasks. A single voter elects itself at once.
-    async fn begin(self: &Arc<Self>) {
-        self.trace.emit(|| Event::Started {
-            member: self.identity.member_id,
-            applied: self.shared.applied.get(),
-            revision: self.state.store.current_revision(),
+    async fn begin(&self) {
+        let Handles { identity, state, consensus, shared, trace, .. } = &self.handles;
+        trace.emit(|| Event::Started {
+            member: identity.member_id,
+            applied: shared.applied.get(),
+            revision: state.store.current_revision(),
         });
-        if self.consensus.status().voters.iter().eq([&self.identity.member_id]) {
-            self.consensus.elect().await;
+        if consensus.status().voters.iter().eq([&identity.member_id]) {
+            consensus.elect().await;
         }
-        self.spawn_tasks();
+        task::spawn_all(self);
     }
 }
 
@@ -126,7 +124,7 @@ struct Parts {
     consensus: Arc<dyn RaftGroup>,
     comparison: Arc<Comparison>,
     transport: Arc<dyn Transport>,
-    lost_cluster: LostCluster,
+    lost_cluster: Arc<LostCluster>,
 }
 
 async fn open<R: AsyncRuntime>(
@@ -197,12 +195,12 @@ impl Opened {
         })
     }
 
-    fn into_node(
+    fn into_handles(
         self,
         config: Arc<NodeConfig>,
         platform: Arc<dyn Platform>,
         Parts { consensus, comparison, transport, lost_cluster }: Parts,
-    ) -> Node {
+    ) -> Handles {
         let leadership = Arc::new(Leadership::default());
         let space = self.space_keeper(&config, &platform, &leadership, &transport);
         let Opened { start, state, log, shared, healing, stop, runtime, .. } = self;
@@ -222,24 +220,15 @@ impl Opened {
             chunk_bytes: config.limits.snapshot_chunk_bytes,
             transfers: Arc::default(),
         };
-        Node {
+        Handles {
             runtime,
             identity: start.identity,
-            started: shared.clock.now(),
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            counters: Default::default(),
-            commit_stall: Default::default(),
             meters: shared.meters.clone(),
             clock: shared.clock.clone(),
-            peer_clocks: Default::default(),
-            contacts: Default::default(),
-            incoming: Default::default(),
             trace: platform.trace(),
-            read_index: ReadIndexQueue::new(),
-            forwards: Default::default(),
-            grant_throttle: GrantThrottle::new(config.limits.revoke_batch),
-            member_changes: Default::default(),
-            leader_link: Default::default(),
+            leader_link: Arc::default(),
+            spawner: Spawner { runtime, stop: stop.clone() },
             hand_over: Arc::new(hand_over),
             state,
             lost_cluster,
@@ -251,8 +240,8 @@ impl Opened {
             log,
             shared,
             healing,
-            source,
-            space,
+            source: Arc::new(source),
+            space: Arc::new(space),
             comparison,
             stop,
         }

@@ -1,8 +1,12 @@
-//! Why and when a node stops: each waiting task is told once.
+//! Why and when a node stops, and the tasks that are cancelled then.
+
+use std::sync::Arc;
 
 use futures_channel::oneshot;
+use futures_util::future::{BoxFuture, select};
 
 use super::StopReason;
+use crate::platform::Runtime;
 use crate::sync::Mutex;
 
 /// Stops once; later reasons are ignored.
@@ -49,5 +53,34 @@ impl StopSignal {
             // Woken or cancelled, the loop checks the reason again.
             let _ = receiver.await;
         }
+    }
+}
+
+/// Starts tasks that are cancelled when the node stops.
+#[derive(Clone)]
+pub(super) struct Spawner {
+    pub runtime: Runtime,
+    pub stop: Arc<StopSignal>,
+}
+
+impl Spawner {
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Starts the task that `task` creates from a clone of `part`.
+    pub(super) fn spawn_on<T: ?Sized, F>(&self, part: &Arc<T>, task: impl FnOnce(Arc<T>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn(task(part.clone()));
+    }
+
+    /// All tasks have one type here, so that this code is compiled once.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        let stop = self.stop.clone();
+        self.runtime.spawn(async move {
+            select(task, Box::pin(stop.wait())).await;
+        });
     }
 }

@@ -45,7 +45,7 @@ pub trait Platform: Any + Send + Sync {
         None
     }
 
-    /// A part of the last [`Node::index_checkpoint`](crate::node::Node::index_checkpoint), if the
+    /// A part of the last [index checkpoint](crate::node::Hibernation::index_checkpoint), if the
     /// host stores these. It may be outdated.
     fn index_checkpoint(&self, _part: usize) -> Option<Vec<u8>> {
         None

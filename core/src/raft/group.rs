@@ -1,5 +1,6 @@
 //! What the rest of the node uses of Raft, without the type of the host's runtime.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ macro_rules! raft_group {
         $(async fn $waiting:ident($($parameter:ident: $kind:ty),*) -> $output:ty;)*
     ) => {
         /// This member's Raft group. [`Consensus`] documents the methods.
-        pub trait RaftGroup: Send + Sync {
+        pub trait RaftGroup: Any + Send + Sync {
             $(fn $plain(&self, $($argument: $type),*) -> $result;)*
             $(fn $waiting<'a>(&'a self, $($parameter: $kind),*) -> BoxFuture<'a, $output>;)*
         }

@@ -206,7 +206,7 @@ async fn read(node: &Node, serializable: bool) -> Result<(), String> {
     let request = RangeRequest { key, limit: 1, serializable, ..RangeRequest::default() };
     let result = node.range(&Caller::Internal, request).await;
     result.map_err(|error| error.message().to_owned())?;
-    match !serializable && node.cannot_commit() {
+    match !serializable && node.reporter().cannot_commit() {
         true => Err(CANNOT_COMMIT.to_owned()),
         false => Ok(()),
     }

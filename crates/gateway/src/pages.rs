@@ -46,7 +46,7 @@ pub fn method_not_allowed() -> Response<Bytes> {
 
 /// The content of the page `/version` for `node`.
 pub fn version_of(node: &Node) -> String {
-    version(node.cluster_version(), &node.storage_version())
+    version(node.reporter().cluster_version(), &node.reporter().storage_version())
 }
 
 /// The cluster's version is "not_decided" until the first leader has recorded it.

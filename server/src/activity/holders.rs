@@ -89,7 +89,7 @@ impl Holders {
             let is_behind = flow.is_waiting.load(Relaxed) && flow.revision.load(Relaxed) < revision;
             *behind_seconds = if is_behind { *behind_seconds + 1 } else { 0 };
         }
-        self.leases.retain(|id, _| member.has_lease(*id));
+        self.leases.retain(|id, _| member.inspector().has_lease(*id));
     }
 
     /// The holder of the lease with this ID in hexadecimal.
@@ -129,8 +129,10 @@ impl Holders {
         let held = self.leases.iter().filter(|(_, (who, ..))| matches(&asked.who, who));
         let mut leases = held.filter_map(|(&number, (who, port, at_ms))| {
             let id = Some(format!("{number:016x}")).filter(|id| id.contains(&asked.lease))?;
-            let key =
-                member.look_at_key_of_lease(number).map(|it| Data::from(shared_prefix(&it, &[])));
+            let key = member
+                .inspector()
+                .look_at_key_of_lease(number)
+                .map(|it| Data::from(shared_prefix(&it, &[])));
             let fits = key.as_deref().unwrap_or_default().starts_with(&asked.prefix);
             fits.then(|| HeldLease { id, who: Who::clone(who), port: *port, at_ms: *at_ms, key })
         });

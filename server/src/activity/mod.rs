@@ -136,7 +136,7 @@ impl Recorder {
     }
 
     pub(crate) fn who(&self, by: &Caller, remote: &Remote) -> Who {
-        let user = self.member().and_then(|member| member.user_of(by));
+        let user = self.member().and_then(|member| member.authenticator().user_of(by));
         let address = remote.address.map(|it| it.ip().to_canonical().to_string());
         Who {
             user: short_name(&user.unwrap_or_default()),

@@ -43,8 +43,11 @@ impl Recorder {
             ]);
         }
         if writes {
-            let stalled =
-                if ended.answer.is_none() { member.log_stalled_for() } else { Duration::ZERO };
+            let stalled = if ended.answer.is_none() {
+                member.inspector().log_stalled_for()
+            } else {
+                Duration::ZERO
+            };
             parts.push(("this member's disk", self.syncs.wait_since(arrived) + stalled));
         }
         let rest = match needs_leader && !member.others().is_empty() {
@@ -72,7 +75,7 @@ impl Recorder {
     /// How long after `since` the leader was elected, and the round trip to it or to its majority.
     fn way_to_leader(&self, member: &Member, since: Instant) -> (Duration, Duration) {
         let (progress, has_leader, voters) =
-            (member.progress(), member.has_leader(), member.raft_voters());
+            (member.progress(), member.has_leader(), member.reporter().raft_voters());
         let latest = self.latest.lock();
         let election = match latest.elected {
             Some((term, at)) if has_leader && term == progress.term => {

@@ -223,7 +223,7 @@ impl Sampler<'_> {
 /// The round trip to `peer` and its progress, if it answers.
 async fn ask(member: &Member, peer: u64) -> (u64, Option<(Duration, Progress)>) {
     let began = Instant::now();
-    let answer = member.ask_host(peer, json(&Question::Progress), TRIP_LIMIT).await;
+    let answer = member.inspector().ask_host(peer, json(&Question::Progress), TRIP_LIMIT).await;
     let measured = answer.ok().map(|answer| {
         let progress = answer.and_then(|json| serde_json::from_slice::<Progress>(&json).ok());
         (began.elapsed(), progress.unwrap_or_default())

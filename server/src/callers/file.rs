@@ -69,7 +69,9 @@ impl LimitsFile {
     }
 
     fn rules_without_users(&self, member: &Member) -> Vec<String> {
-        unused::by_users(&self.rules(), member.auth_enabled(), |name| member.has_user(name))
+        unused::by_users(&self.rules(), member.authenticator().auth_enabled(), |name| {
+            member.inspector().has_user(name)
+        })
     }
 
     /// Logs each such rule once.

@@ -119,7 +119,9 @@ impl Link {
     /// The session of a call with `token`, unless [`Link::identify`] has to find it.
     pub(crate) fn known_session(&self, token: Option<&str>) -> Option<Arc<Session>> {
         let has_name = token.is_some() || !self.anonymous.account.names.certificate.is_empty();
-        if !has_name || !self.callers.member().is_some_and(|member| member.auth_enabled()) {
+        if !has_name
+            || !self.callers.member().is_some_and(|member| member.authenticator().auth_enabled())
+        {
             return Some(self.anonymous.clone());
         }
         let session = self.users.lock().by_token.get(token.unwrap_or_default())?.clone();
@@ -132,10 +134,10 @@ impl Link {
         let (Some(member), Caller::Client(credentials)) = (self.callers.member(), &by) else {
             return self.anonymous.clone();
         };
-        let mut user = member.user_of(&by);
+        let mut user = member.authenticator().user_of(&by);
         // This waits if another member has issued the token a moment ago.
-        if user.is_none() && member.require_user_for_status(&by).await.is_ok() {
-            user = member.user_of(&by);
+        if user.is_none() && member.authenticator().require_user_for_status(&by).await.is_ok() {
+            user = member.authenticator().user_of(&by);
         }
         match user {
             Some(user) => self.session_of(user, credentials.token.clone().unwrap_or_default()),

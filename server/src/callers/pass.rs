@@ -348,7 +348,8 @@ impl Session {
 
     fn is_health_key_large(&self, revision: i64) -> bool {
         let request = RangeRequest { key: HEALTH_KEY.into(), revision, ..Default::default() };
-        let found = self.callers.member().and_then(|member| member.look_at_keys(&request).ok());
+        let found =
+            self.callers.member().and_then(|member| member.inspector().look_at_keys(&request).ok());
         found.is_some_and(|(answer, _)| answer.encoded_len() > LARGEST_HEALTH_CHECK)
     }
 

@@ -66,7 +66,7 @@ impl Callers {
         }
         let mut has_excess = false;
         for account in self.all_accounts() {
-            account.check_leases(|id| self.member().is_none_or(|it| it.has_lease(id)));
+            account.check_leases(|id| self.member().is_none_or(|it| it.inspector().has_lease(id)));
             has_excess |= account.excess_connections.load(Relaxed) > 0;
             if ends_period {
                 account.rotate();

@@ -33,8 +33,8 @@ impl Console {
             };
             Ok::<_, Error>((role, found.perm.iter().map(grant).collect()))
         };
-        let is_admin = member.rights(by).await?.is_none();
-        let mut names = match member.require_user(by).await? {
+        let is_admin = member.inspector().rights(by).await?.is_none();
+        let mut names = match member.authenticator().require_user(by).await? {
             Identity::User { name, .. } if !is_admin => [vec![name.clone()], user(name).await?.1],
             _ => [
                 member.user_list(by, pb::AuthUserListRequest {}).await?.users,

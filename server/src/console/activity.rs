@@ -66,7 +66,7 @@ impl Console {
         asked: GetTimeline,
     ) -> Result<Gathered<Timeline>, Refusal> {
         let mut all: Gathered<Timeline> = self.gather(by, &Question::Timeline(asked)).await?;
-        if self.member.rights(by).await?.is_some() {
+        if self.member.inspector().rights(by).await?.is_some() {
             all.is_restricted = true;
             all.members
                 .iter_mut()
@@ -81,8 +81,8 @@ impl Console {
         by: &Caller,
         mut asked: GetClients,
     ) -> Result<Gathered<Clients>, Refusal> {
-        self.member.require_user(by).await?;
-        let Some(rights) = self.member.rights(by).await? else {
+        self.member.authenticator().require_user(by).await?;
+        let Some(rights) = self.member.inspector().rights(by).await? else {
             return self.gather(by, &Question::Clients(asked)).await;
         };
         asked.who.user = own_name(&self.member, by)?;
@@ -130,7 +130,7 @@ impl Reporter {
         let ask = |pb::Member { id, name, .. }| async move {
             let answer = match id == member.member_id() {
                 true => Ok(Some(self.answer_question(member, question, link))),
-                false => member.ask_host(id, question.clone(), ANSWER_LIMIT).await,
+                false => member.inspector().ask_host(id, question.clone(), ANSWER_LIMIT).await,
             };
             let error = answer.as_ref().err().map(ToString::to_string);
             let read = |json: Bytes| serde_json::from_slice::<Recorded<T>>(&json).ok()?.recorded;
@@ -149,7 +149,7 @@ impl Reporter {
 
 /// The name under which the caller's requests are counted. An empty one would match all callers.
 pub(super) fn own_name(member: &Member, by: &Caller) -> Result<String, Error> {
-    let name = member.user_of(by).filter(|name| !name.is_empty());
+    let name = member.authenticator().user_of(by).filter(|name| !name.is_empty());
     Ok(short_name(&name.ok_or(Error::UserEmpty)?))
 }
 

@@ -42,7 +42,7 @@ impl Console {
 
     /// The names that contain `text`, or else all keys with their values.
     async fn page(&self, by: &Caller, of: Export, text: Option<&[u8]>) -> Result<KeyPage, Refusal> {
-        let ranges = self.member.readable(by, below(&of.prefix)).await?;
+        let ranges = self.member.inspector().readable(by, below(&of.prefix)).await?;
         let revision = if of.revision > 0 { of.revision } else { self.member.progress().revision };
         let rest = (Bytes::from(of.from.unwrap_or_default().0), None);
         let (mut kvs, mut visited, mut bytes) = (Vec::new(), 0, 0);
@@ -106,7 +106,7 @@ impl Console {
         check_batch(edits.len())?;
         let (mut parts, mut skipped) = (vec![&edits[..]], Vec::new());
         while let Some(part) = parts.pop() {
-            match self.member.guarded_write(by, transaction(part)).await {
+            match self.member.kv().guarded_write(by, transaction(part)).await {
                 Ok(response) if response.succeeded => {}
                 Ok(_) | Err(Error::TooManyOps | Error::RequestTooLarge) if part.len() > 1 => {
                     parts.extend(part.rchunks(part.len().div_ceil(2)));

@@ -28,8 +28,8 @@ impl Reporter {
         by: &Caller,
         mut asked: GetCallers,
     ) -> Result<Gathered<Callers>, Error> {
-        member.require_user_for_status(by).await?;
-        if member.rights(by).await?.is_none() {
+        member.authenticator().require_user_for_status(by).await?;
+        if member.inspector().rights(by).await?.is_none() {
             return self.gather(member, by, &Question::Callers(asked), None).await;
         }
         let user = own_name(member, by)?;
@@ -47,8 +47,8 @@ impl Reporter {
         asked: Disconnect,
         link: Option<&Link>,
     ) -> Result<Gathered<Disconnected>, Error> {
-        member.require_user_for_status(by).await?;
-        if member.rights(by).await?.is_some() {
+        member.authenticator().require_user_for_status(by).await?;
+        if member.inspector().rights(by).await?.is_some() {
             return Err(Error::PermissionDenied);
         }
         if asked.who == Who::default() {

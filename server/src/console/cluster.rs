@@ -102,7 +102,7 @@ impl Reporter {
         };
         let mut unreachable = member.others();
         unreachable.retain(|id| !reaches(member, *id));
-        let standing = member.standing();
+        let standing = member.reporter().standing();
         Report {
             refuses_clients: standing.is_refusing,
             differences: standing.differences.into_iter().map(difference).collect(),
@@ -116,7 +116,7 @@ impl Reporter {
             applied: progress.applied,
             revision: progress.revision,
             compact_revision: info.compact_revision.max(0),
-            tail: member.log_tail(TAIL).into_iter().map(entry).collect(),
+            tail: member.inspector().log_tail(TAIL).into_iter().map(entry).collect(),
             unreachable,
             contacts: contacts(member),
             alarms: info.alarms.iter().map(alarm).collect(),
@@ -137,7 +137,7 @@ impl Reporter {
                 free: info.disk_free_bytes,
                 syncs: info.wal_fsync.count,
                 sync_seconds: info.wal_fsync.sum,
-                stalled_ms: member.log_stalled_for().as_millis() as u64,
+                stalled_ms: member.inspector().log_stalled_for().as_millis() as u64,
             },
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
@@ -164,7 +164,7 @@ impl Reporter {
             listed.members.into_iter().map(|it| self.describe(node, it, asked.is_local));
         let mut members = join_all(described).await;
         members.sort_by(|one, other| order(one).cmp(&order(other)));
-        let rights = node.rights(by).await?;
+        let rights = node.inspector().rights(by).await?;
         let is_full = |report: &Report| is_nearly_full(report) || !report.alarms.is_empty();
         if members.iter().flat_map(|it| &it.report).any(is_full)
             && let Some(own) = members.iter_mut().find(|it| it.id == node.member_id())
@@ -193,7 +193,7 @@ impl Reporter {
         let (report, error) = match member.id {
             own if own == node.member_id() => (Some(self.report(node)), None),
             _ if is_local => (None, None),
-            other => match node.report_of(other, REPORT_LIMIT).await {
+            other => match node.inspector().report_of(other, REPORT_LIMIT).await {
                 Ok(json) => (json.and_then(|json| serde_json::from_slice(&json).ok()), None),
                 Err(error) => (None, Some(error.to_string())),
             },

@@ -10,12 +10,12 @@ use crate::rpc::Member;
 pub(crate) fn reaches(member: &Member, peer: u64) -> bool {
     let traffic = Native::of(member).traffic();
     let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
-    is_connected && !member.contact(peer).is_some_and(|contact| contact.is_silent)
+    is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_silent)
 }
 
 pub(super) fn contacts(member: &Member) -> Vec<Contact> {
     let contact = |peer| {
-        let heard = member.contact(peer)?;
+        let heard = member.reporter().contact(peer)?;
         let is_reached = reaches(member, peer);
         Some(Contact {
             peer,

@@ -34,7 +34,7 @@ impl HistoryShare {
                 && is_near(it.keys, info.keys)
         };
         if !last.as_ref().is_some_and(holds) {
-            let usage = member.usage(&Caller::Internal, false).await.ok()?;
+            let usage = member.inspector().usage(&Caller::Internal, false).await.ok()?;
             let history = usage.total.bytes.saturating_sub(usage.current_bytes);
             *last = Some(Estimate {
                 percent: history * 100 / usage.total.bytes.max(1),

@@ -39,7 +39,7 @@ pub(super) const SCAN_PAUSE_MIN: Duration = Duration::from_secs(3);
 
 impl Console {
     pub(super) async fn list_keys(&self, by: &Caller, list: ListKeys) -> Result<KeyList, Refusal> {
-        let ranges = self.member.readable(by, below(&list.prefix)).await?;
+        let ranges = self.member.inspector().readable(by, below(&list.prefix)).await?;
         let (revision, count) = (self.member.progress().revision, self.count(by, &ranges).await?);
         let (mut items, mut bytes) = (Vec::new(), 0);
         // Each item takes one lookup: a folder is skipped, however many keys it has.
@@ -101,7 +101,8 @@ impl Console {
 
     pub(super) async fn history(&self, by: &Caller, get: GetHistory) -> Result<History, Refusal> {
         let before = get.before.unwrap_or(i64::MAX);
-        let mut changes = self.member.changes_of_key(by, &get.key, before, VERSIONS + 1).await?;
+        let mut changes =
+            self.member.inspector().changes_of_key(by, &get.key, before, VERSIONS + 1).await?;
         let compact_revision = self.member.info().compact_revision.max(0);
         // The index has the compacted changes until the compaction reaches their key.
         changes.truncate(changes.partition_point(|it| it.main > compact_revision) + 1);
@@ -119,7 +120,8 @@ impl Console {
 
     pub(super) async fn changes(&self, by: &Caller, get: GetChanges) -> Result<Changes, Refusal> {
         let after = get.after.unwrap_or(i64::MAX);
-        let latest = self.member.latest_events(by, below(&get.prefix), after, EVENTS).await?;
+        let latest =
+            self.member.inspector().latest_events(by, below(&get.prefix), after, EVENTS).await?;
         let event = |event: &mvccpb::Event| {
             let is_deletion = event.r#type() == EventType::Delete;
             Some(Event { is_deletion, kv: listed(event.kv.as_ref()?) })
@@ -131,10 +133,10 @@ impl Console {
     }
 
     pub(super) async fn usage(&self, by: &Caller, get: GetUsage) -> Result<Usage, Refusal> {
-        self.member.require_user(by).await?;
+        self.member.authenticator().require_user(by).await?;
         let _scanning = self.scanning.lock().await;
         let began = Instant::now();
-        let usage = self.member.usage(by, get.is_exact).await?;
+        let usage = self.member.inspector().usage(by, get.is_exact).await?;
         let prefix = |PrefixUsage { prefix, keys, bytes, writes }| Prefix {
             prefix: prefix[..].into(),
             keys,
@@ -172,7 +174,7 @@ impl Console {
 
     pub(super) async fn edit(&self, by: &Caller, edit: Edit) -> Result<Edited, Refusal> {
         let response =
-            self.member.guarded_write(by, transaction(std::slice::from_ref(&edit))).await?;
+            self.member.kv().guarded_write(by, transaction(std::slice::from_ref(&edit))).await?;
         if response.succeeded {
             return Ok(Edited::Done { revision: response.header.unwrap_or_default().revision });
         }

@@ -55,8 +55,8 @@ impl Reporter {
         by: &Caller,
         asked: ListLocks,
     ) -> Result<Locks, Error> {
-        member.require_user(by).await?;
-        let rights = member.rights(by).await?;
+        member.authenticator().require_user(by).await?;
+        let rights = member.inspector().rights(by).await?;
         let finding = self.finding_locks.lock().await;
         let began = Instant::now();
         let names = names(member, &asked.prefix, rights.as_deref()).await;
@@ -88,7 +88,7 @@ impl Reporter {
         }
         let leases = contenders.iter().filter_map(|it| it.lease.clone()).collect();
         let question = json(&Question::LeaseHolders(leases));
-        let ask = |id| member.ask_host(id, question.clone(), REPORT_LIMIT);
+        let ask = |id| member.inspector().ask_host(id, question.clone(), REPORT_LIMIT);
         let answers = join_all(member.others().into_iter().map(ask)).await;
         let own = self.answer_question(member, &question, None);
         let read =
@@ -184,7 +184,13 @@ async fn read_lock(member: &Member, by: &Caller, name: &[u8]) -> Result<Option<L
 }
 
 fn seconds_since(member: &Member, revision: i64) -> Option<u64> {
-    Some(member.cluster_time().saturating_sub(member.time_of(revision).ok()?) / 1_000)
+    Some(
+        member
+            .cluster_clock()
+            .cluster_time()
+            .saturating_sub(member.cluster_clock().time_of(revision).ok()?)
+            / 1_000,
+    )
 }
 
 /// Finds by bisection when the last of the `older` keys was deleted, which gave the holder the
@@ -199,7 +205,8 @@ async fn first_revision_without(
         RangeRequest { revision: revisions.start, keys_only: true, limit: 1, ..older };
     while !revisions.is_empty() {
         // A revision that was compacted meanwhile counts as too early.
-        match member.look_at_keys(&request).is_ok_and(|(found, _)| found.kvs.is_empty()) {
+        match member.inspector().look_at_keys(&request).is_ok_and(|(found, _)| found.kvs.is_empty())
+        {
             true => revisions.end = request.revision,
             false => revisions.start = request.revision + 1,
         }

@@ -109,7 +109,9 @@ impl Console {
     async fn route(&self, call: Call) -> Result<Bytes, Refusal> {
         let by = &caller(&call);
         let writes = WRITES.contains(&call.name.as_str());
-        if (writes || VOTERS_ONLY.contains(&call.name.as_str())) && self.member.is_learner() {
+        if (writes || VOTERS_ONLY.contains(&call.name.as_str()))
+            && self.member.reporter().is_learner()
+        {
             return Err(Error::NotSupportedForLearner.into());
         }
         if (writes || call.name == Disconnect::NAME) && !self.settings.can_write {
@@ -160,11 +162,12 @@ impl Console {
     }
 
     async fn session(&self, by: &Caller) -> Result<Session, Refusal> {
-        let user = match self.member.require_user_for_status(by).await {
+        let user = match self.member.authenticator().require_user_for_status(by).await {
             Ok(Identity::User { name, .. }) => Some(name),
             _ => None,
         };
-        let (auth_enabled, can_write) = (self.member.auth_enabled(), self.settings.can_write);
+        let (auth_enabled, can_write) =
+            (self.member.authenticator().auth_enabled(), self.settings.can_write);
         let max_put_bytes = Some(self.settings.max_put_bytes);
         Ok(Session { auth_enabled, user, can_write, is_demo: false, max_put_bytes })
     }

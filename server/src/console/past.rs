@@ -16,14 +16,14 @@ const REVISIONS: usize = 100;
 
 impl Console {
     pub(super) async fn past(&self, by: &Caller, get: GetPast) -> Result<Past, Refusal> {
-        self.member.require_user(by).await?;
+        self.member.authenticator().require_user(by).await?;
         let _scanning = self.scanning.lock().await;
         let current = self.member.progress().revision;
         let revision = match get.time {
             Some(time) => {
                 let unix_millis = Some((time.max(0) as u64).saturating_mul(1_000));
                 let request = MomentRequest { unix_millis, serializable: true, revision: 0 };
-                self.member.moment(by, request).await?.revision
+                self.member.inspector().moment(by, request).await?.revision
             }
             None => get.revision.unwrap_or(current).clamp(1, current.max(1)),
         };
@@ -31,7 +31,7 @@ impl Console {
         let sought = Sought::Around { revision, earlier, later };
         let found = match earlier + later {
             0 => Vec::new(),
-            _ => self.member.past(by, below(&get.prefix), sought).await?,
+            _ => self.member.inspector().past(by, below(&get.prefix), sought).await?,
         };
         Ok(Past {
             revision,
@@ -46,14 +46,16 @@ impl Console {
         by: &Caller,
         get: GetDeletions,
     ) -> Result<Deletions, Refusal> {
-        self.member.require_user(by).await?;
+        self.member.authenticator().require_user(by).await?;
         let _scanning = self.scanning.lock().await;
         let (began, mut changes) = (Instant::now(), Vec::new());
-        for mut summary in self.member.past(by, below(&get.prefix), Sought::Deletions).await? {
+        for mut summary in
+            self.member.inspector().past(by, below(&get.prefix), Sought::Deletions).await?
+        {
             // `/a/item1` and `/a/item2` are reported as `/a/` if that folder has no keys left.
             if let Some(slash) = summary.prefix.iter().rposition(|byte| *byte == b'/') {
                 let folder = below(&summary.prefix[..=slash]);
-                let readable = self.member.readable(by, folder.clone()).await?;
+                let readable = self.member.inspector().readable(by, folder.clone()).await?;
                 if readable == [folder] && self.count(by, &readable).await? == 0 {
                     summary.prefix.truncate(get.prefix.len().max(slash + 1));
                 }
@@ -66,7 +68,7 @@ impl Console {
 
     /// When `revision` was made, in seconds since 1970.
     pub(super) fn time_of(&self, revision: i64) -> Option<i64> {
-        self.member.time_of(revision).ok().map(|millis| (millis / 1_000) as i64)
+        self.member.cluster_clock().time_of(revision).ok().map(|millis| (millis / 1_000) as i64)
     }
 
     fn past_change(&self, summary: Summary) -> PastChange {

@@ -26,7 +26,7 @@ impl Console {
     pub(super) async fn plan_undo(&self, by: &Caller, plan: PlanUndo) -> Result<UndoPlan, Refusal> {
         let (keys, next) = self.keys_then_or_now(by, &plan).await?;
         let (mut steps, mut leases) = (Vec::new(), Leases::new());
-        let rights = self.member.rights(by).await?;
+        let rights = self.member.inspector().rights(by).await?;
         let is_denied =
             |key: &[u8]| rights.as_ref().is_some_and(|it| !it.may_write(&KeyRange::Key(key)));
         for key in keys {
@@ -106,7 +106,7 @@ impl Console {
 
     /// Returns the key if it was left alone.
     async fn carry_out(&self, by: &Caller, step: Step) -> Result<Option<Data>, Error> {
-        match self.member.guarded_write(by, step.txn()).await {
+        match self.member.kv().guarded_write(by, step.txn()).await {
             Ok(response) if step.outcome(&response) != Outcome::WrittenMeanwhile => Ok(None),
             Ok(_)
             | Err(Error::LeaseNotFound | Error::PermissionDenied | Error::RequestTooLarge) => {

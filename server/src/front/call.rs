@@ -42,7 +42,6 @@ pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
 use crate::callers::{Demand, Link, Pass, Session};
-use crate::platform::TurnRuntime;
 use crate::rpc::{credentials, token};
 use crate::traces::{CallTrace, Traced};
 
@@ -190,7 +189,7 @@ impl Call {
     where
         Q: Message + Default + 'static,
         A: Message + 'static,
-        F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
+        F: Future<Output = Result<Response<A>, Error>>,
     {
         let body = self.first_message().await;
         let size = body.as_ref().map_or(0, Bytes::len);
@@ -253,7 +252,7 @@ impl Call {
     where
         Q: Message + Default + Traced + 'static,
         A: Message + 'static,
-        F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
+        F: Future<Output = Result<Response<A>, Error>>,
     {
         let trace = self.counters.trace.clone();
         self.respond_to(async move |request| {

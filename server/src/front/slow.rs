@@ -20,7 +20,6 @@ use prost::Message;
 
 use super::call::Call;
 use crate::activity::{Ended, Recorder};
-use crate::platform::TurnRuntime;
 use crate::rpc::{credentials, token};
 
 /// The number of slow calls that are kept.
@@ -111,11 +110,7 @@ impl Watched {
     }
 
     /// Called when `call` has ended; without `answer` it has failed.
-    pub(super) fn ended<A: Message + 'static>(
-        self,
-        call: &Call,
-        answer: Option<&Response<A, TurnRuntime>>,
-    ) {
+    pub(super) fn ended<A: Message + 'static>(self, call: &Call, answer: Option<&Response<A>>) {
         let spent = self.began.elapsed();
         if spent <= self.log.limit && self.log.recorder.is_none() {
             return;

@@ -147,7 +147,8 @@ impl Pages {
         }
         // The JSON gateway cannot identify a user by certificate, so such a client must not be
         // treated as anonymous.
-        let by_certificate = remote.common_name.is_some() && self.member.auth_enabled();
+        let by_certificate =
+            remote.common_name.is_some() && self.member.authenticator().auth_enabled();
         let is_json = self.gateway.is_some() && request.uri().path().starts_with("/v3/");
         let text = "CommonName of client sending a request against gateway will be ignored and \
                     not used as expected";

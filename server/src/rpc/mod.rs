@@ -36,7 +36,6 @@ use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::unknown_method;
-use crate::platform::TurnRuntime;
 use crate::traces::Traces;
 pub(crate) use watch::WatchSends;
 
@@ -207,7 +206,9 @@ impl Router {
             Some(self.traces.as_ref()?.call(method.service, method.name, headers))
         });
         let outlook = *self.outlook.borrow();
-        if outlook.is_learner && self.member.is_learner() && !LEARNERS_SERVE.contains(&method.path)
+        if outlook.is_learner
+            && self.member.reporter().is_learner()
+            && !LEARNERS_SERVE.contains(&method.path)
         {
             return Err((call, Error::NotSupportedForLearner.into()));
         }
@@ -271,7 +272,7 @@ pub(crate) fn token(call: &Call) -> Option<&str> {
 impl Context {
     /// The client's credentials, which are not read while authentication is disabled.
     fn caller(&self, call: &Call) -> Caller {
-        match self.member.auth_enabled() {
+        match self.member.authenticator().auth_enabled() {
             true => credentials(call),
             false => Caller::anonymous(),
         }
@@ -319,7 +320,7 @@ impl Context {
 
     fn is_learner(&self) -> bool {
         // The outlook may be from before the promotion.
-        self.outlook.borrow().is_learner && self.member.is_learner()
+        self.outlook.borrow().is_learner && self.member.reporter().is_learner()
     }
 }
 
@@ -346,7 +347,7 @@ pub(crate) async fn keep_looking(
     loop {
         looks.tick().await;
         let has_leader = member.has_leader();
-        let (leader_lost, is_learner) = (loss.look(has_leader), member.is_learner());
+        let (leader_lost, is_learner) = (loss.look(has_leader), member.reporter().is_learner());
         let seen = Outlook { has_leader, leader_lost, is_learner };
         outlook.send_if_modified(|former| std::mem::replace(former, seen) != seen);
     }

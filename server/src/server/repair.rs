@@ -19,17 +19,11 @@ pub(super) async fn run(error: &StartError, restart: &Restart) -> Result<bool, S
     let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
     let ports = PeerPorts::bind(&config)?;
     let native = Arc::new(Native::new(disk, ports.transport.clone(), secrets, journal));
-    let Some(repair) = Repair::after::<TurnRuntime>(error, config.node, native).map(Arc::new) else {
+    let Some(repair) = Repair::after::<TurnRuntime>(error, config.node, native).map(Arc::new)
+    else {
         return Ok(false);
     };
-    ports
-        .serve_during(
-            repair.identity(),
-            repair.protocol(),
-            repair.clone(),
-            repair.run(),
-        )
-        .await
+    ports.serve_during(repair.identity(), repair.protocol(), repair.clone(), repair.run()).await
 }
 
 impl Responder for Repair {

@@ -19,7 +19,7 @@ const LEADERS_TURN: Duration = Duration::from_secs(2);
 pub(super) async fn ensure(member: Arc<Member>, password: String) {
     let mut waiting = Waiting::new("waiting to turn authentication on before serving clients");
     let began = Instant::now();
-    while !member.auth_enabled() {
+    while !member.authenticator().auth_enabled() {
         if !member.info().is_leader && began.elapsed() < LEADERS_TURN {
             waiting.pause().await;
         } else if let Err(error) = enable(&member, &password).await {
@@ -40,7 +40,7 @@ async fn enable(member: &Member, password: &str) -> Result<(), Error> {
     let users = member.user_list(&Internal, pb::AuthUserListRequest {}).await?.users;
     if !users.contains(&user.name) {
         member.user_add(&Internal, user).await?;
-    } else if !member.auth_enabled() {
+    } else if !member.authenticator().auth_enabled() {
         let pb::AuthUserAddRequest { name, password, .. } = user;
         let change = pb::AuthUserChangePasswordRequest { name, password, ..<_>::default() };
         member.user_change_password(&Internal, change).await?;

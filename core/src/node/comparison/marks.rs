@@ -41,7 +41,7 @@ struct Own {
 
 impl Marks {
     /// On the leader: proposes a mark whenever one is needed.
-    pub(in crate::node) async fn propose(&self, proposer: &dyn Proposer) {
+    pub(in crate::node) async fn propose(&self, proposer: &Proposer) {
         let mut earlier = self.own();
         let mut has_led = false;
         loop {

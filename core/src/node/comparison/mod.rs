@@ -217,6 +217,11 @@ impl Comparison {
         Ok(())
     }
 
+    /// The error for all reads and writes, while this member may have the wrong data.
+    pub(super) fn refusal(&self) -> Option<Error> {
+        self.has_stopped_serving().then(refusal)
+    }
+
     pub(super) fn standing(&self) -> Standing {
         let is_refusing = self.has_stopped_serving();
         Standing { is_refusing, differences: self.state.lock().ledger.differences.clone() }

@@ -121,6 +121,11 @@ impl Healing {
         Error::Other(Code::Unavailable, text.to_owned())
     }
 
+    /// After a failed read of the storage, stops the node or has it repair the damage.
+    pub(super) fn or_stop<T>(&self, result: Result<T, Fatal>) -> Result<T, Error> {
+        result.map_err(|fatal| self.report(fatal))
+    }
+
     pub(super) fn worker_seen(&self) -> Option<Duration> {
         *self.worker_seen.lock()
     }

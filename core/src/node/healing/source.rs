@@ -74,7 +74,7 @@ impl Source {
         &self,
         from: u64,
         request: FetchState,
-        proposer: &dyn Proposer,
+        proposer: &Proposer,
     ) -> Result<FetchedState, Error> {
         self.healing.members.get(from).ok_or(Error::MemberNotFound)?;
         if request.chunk == 0 {
@@ -97,7 +97,7 @@ impl Source {
         &self,
         from: u64,
         request: FetchState,
-        proposer: &dyn Proposer,
+        proposer: &Proposer,
     ) -> Result<(), Error> {
         // This member may be the one whose state differs.
         if self.alarms.is_raised(AlarmType::Corrupt) {
@@ -152,9 +152,9 @@ impl Source {
 
 /// Commits and applies an entry that changes nothing; [`Repair`](super::Repair) explains why.
 /// Leaders of all releases know the command, which lists the alarms.
-async fn commit_barrier(proposer: &dyn Proposer) -> Result<(), Error> {
+async fn commit_barrier(proposer: &Proposer) -> Result<(), Error> {
     let barrier = CommandRequest::Alarm(AlarmRequest::default());
-    if !proposer.has_leader() || proposer.propose_to_leader(barrier).await.is_err() {
+    if proposer.propose_if_led(barrier).await.is_err() {
         return Err(unavailable("the other members cannot commit without this one"));
     }
     Ok(())

@@ -10,37 +10,68 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{AuthCommand, Authenticate};
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
-use crate::auth::{Caller, Identity, SimpleTokens, password_not_possible};
+use crate::auth::{AuthStore, Caller, Identity, SimpleTokens, password_not_possible};
 use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
-use crate::node::Node;
-use crate::node::propose::mismatch;
-use crate::platform::Passwords;
+use crate::mvcc::Store;
+use crate::node::authenticator::Authenticator;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::node::stop::StopSignal;
+use crate::platform::{Passwords, Platform};
 
-impl Node {
+/// Hashes passwords, and proposes changes of the auth store.
+pub(in crate::node) struct AuthService {
+    headers: Arc<Headers>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    auth: Arc<AuthStore>,
+    store: Arc<Store>,
+    platform: Arc<dyn Platform>,
+    stop: Arc<StopSignal>,
+}
+
+impl AuthService {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(AuthService {
+            headers: path.headers.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            auth: handles.state.auth.clone(),
+            store: handles.state.store.clone(),
+            platform: handles.platform.clone(),
+            stop: handles.stop.clone(),
+        })
+    }
+
     /// Proposes a change of the auth store.
     async fn change_auth(&self, by: &Caller, request: AuthRequest) -> Result<(), Error> {
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         self.propose_auth(&who, request).await
     }
 
     async fn propose_auth(&self, who: &Identity, request: AuthRequest) -> Result<(), Error> {
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
-        match self.propose(who, command).await? {
+        match self.proposer.propose(who, command).await? {
             Reply::AuthChanged => Ok(()),
             other => Err(mismatch(other)),
         }
     }
 
     fn auth_header(&self) -> Option<pb::ResponseHeader> {
-        Some(self.header(self.state.store.current_revision()))
+        Some(self.headers.at(self.store.current_revision()))
     }
 
     /// Hashes a password for storage. Hashing is slow on purpose, so the caller's rights are
     /// checked first. AUTH-10.
     async fn hash_password(&self, by: &Caller, password: String) -> Result<String, Error> {
-        self.linearize().await?;
-        self.require_admin(by).await?;
+        self.reader.linearize().await?;
+        self.authenticator.require_admin(by).await?;
         if password.len() > MAX_PASSWORD_BYTES {
             let text = format!("bcrypt: password length exceeds {MAX_PASSWORD_BYTES} bytes");
             return Err(Error::Other(Code::Unknown, text));
@@ -50,13 +81,13 @@ impl Node {
 
     /// Decodes a password that the client has already hashed (base64).
     async fn take_hash(&self, by: &Caller, user: &str, hashed: &str) -> Result<String, Error> {
-        self.linearize().await?;
-        self.require_admin(by).await?;
+        self.reader.linearize().await?;
+        self.authenticator.require_admin(by).await?;
         self.passwords()?;
         match STANDARD.decode(hashed).ok().and_then(|hash| String::from_utf8(hash).ok()) {
             Some(hash) => Ok(hash),
             // An unknown user is reported before a malformed hash.
-            None => self.state.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
+            None => self.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
         }
     }
 
@@ -71,9 +102,9 @@ impl Node {
 /// Methods that propose their request unchanged and answer with a header.
 macro_rules! changes {
     ($($(#[$doc:meta])* $method:ident $command:ident $request:ident $response:ident;)*) => {
-        impl Node {$(
+        impl AuthService {$(
             $(#[$doc])*
-            pub async fn $method(
+            pub(in crate::node) async fn $method(
                 &self,
                 by: &Caller,
                 request: pb::$request,
@@ -109,18 +140,18 @@ changes! {
 }
 
 /// Methods that do more than propose their request.
-impl Node {
+impl AuthService {
     /// Auth.AuthStatus; needs no authentication. AUTH-04.
-    pub async fn auth_status(
+    pub(in crate::node) async fn auth_status(
         &self,
         _by: &Caller,
         _request: pb::AuthStatusRequest,
     ) -> Result<pb::AuthStatusResponse, Error> {
-        self.linearize().await?;
+        self.reader.linearize().await?;
         Ok(pb::AuthStatusResponse {
             header: self.auth_header(),
-            enabled: self.state.auth.is_enabled(),
-            auth_revision: self.state.auth.revision(),
+            enabled: self.auth.is_enabled(),
+            auth_revision: self.auth.revision(),
         })
     }
 
@@ -128,7 +159,7 @@ impl Node {
     ///
     /// Comparing the password takes a while. If users or roles change meanwhile, the password may
     /// have changed too, so it is compared again.
-    pub async fn authenticate(
+    pub(in crate::node) async fn authenticate(
         &self,
         _by: &Caller,
         request: pb::AuthenticateRequest,
@@ -147,10 +178,10 @@ impl Node {
         &self,
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
-        self.linearize().await?;
+        self.reader.linearize().await?;
         let passwords = self.passwords()?;
         loop {
-            let known = self.state.auth.password_hash(&request.name);
+            let known = self.auth.password_hash(&request.name);
             // An unknown name must not be answered faster than a wrong password.
             let hash = match &known {
                 Ok((hash, _)) => Some(hash.clone()),
@@ -167,7 +198,7 @@ impl Node {
                 Some(signer) => signer.sign(&request.name, revision)?,
                 None => self.give_out_token(&request.name).await?,
             };
-            if self.state.auth.revision() == revision {
+            if self.auth.revision() == revision {
                 return Ok(pb::AuthenticateResponse { header: self.auth_header(), token });
             }
         }
@@ -177,14 +208,14 @@ impl Node {
         let letters = SimpleTokens::letters(|| self.platform.random());
         let request = AuthRequest::Authenticate(Authenticate { name: name.to_owned(), letters });
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
-        match self.propose(&Identity::Anonymous, command).await? {
+        match self.proposer.propose(&Identity::Anonymous, command).await? {
             Reply::Token(token) => Ok(token.0),
             other => Err(mismatch(other)),
         }
     }
 
     /// Auth.UserAdd.
-    pub async fn user_add(
+    pub(in crate::node) async fn user_add(
         &self,
         by: &Caller,
         mut request: pb::AuthUserAddRequest,
@@ -199,7 +230,7 @@ impl Node {
     }
 
     /// Auth.UserChangePassword.
-    pub async fn user_change_password(
+    pub(in crate::node) async fn user_change_password(
         &self,
         by: &Caller,
         mut request: pb::AuthUserChangePasswordRequest,
@@ -217,7 +248,7 @@ impl Node {
     }
 
     /// Auth.UserGet: users may read their own record; other records need the role root. AUTH-06.
-    pub async fn user_get(
+    pub(in crate::node) async fn user_get(
         &self,
         by: &Caller,
         request: pb::AuthUserGetRequest,
@@ -225,54 +256,52 @@ impl Node {
         let roles = self.ask_auth(by, |who| {
             let own = matches!(who, Identity::User { name, .. } if *name == request.name);
             if !own {
-                self.state.auth.check_admin(who)?;
+                self.auth.check_admin(who)?;
             }
-            self.state.auth.user_roles(&request.name)
+            self.auth.user_roles(&request.name)
         });
         let roles = roles.await?;
         Ok(pb::AuthUserGetResponse { header: self.auth_header(), roles })
     }
 
     /// Auth.UserList.
-    pub async fn user_list(
+    pub(in crate::node) async fn user_list(
         &self,
         by: &Caller,
         _request: pb::AuthUserListRequest,
     ) -> Result<pb::AuthUserListResponse, Error> {
-        let users = self
-            .ask_auth(by, |who| self.state.auth.check_admin(who).map(|()| self.state.auth.users()));
+        let users = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.users()));
         let users = users.await?;
         Ok(pb::AuthUserListResponse { header: self.auth_header(), users })
     }
 
     /// Auth.RoleGet: users may read the roles that they have; other roles need the role root.
     /// AUTH-06.
-    pub async fn role_get(
+    pub(in crate::node) async fn role_get(
         &self,
         by: &Caller,
         request: pb::AuthRoleGetRequest,
     ) -> Result<pb::AuthRoleGetResponse, Error> {
         let permissions = self.ask_auth(by, |who| {
             let own = matches!(
-                who, Identity::User { name, .. } if self.state.auth.has_role(name, &request.role)
+                who, Identity::User { name, .. } if self.auth.has_role(name, &request.role)
             );
             if !own {
-                self.state.auth.check_admin(who)?;
+                self.auth.check_admin(who)?;
             }
-            self.state.auth.role_permissions(&request.role)
+            self.auth.role_permissions(&request.role)
         });
         let perm = permissions.await?;
         Ok(pb::AuthRoleGetResponse { header: self.auth_header(), perm })
     }
 
     /// Auth.RoleList.
-    pub async fn role_list(
+    pub(in crate::node) async fn role_list(
         &self,
         by: &Caller,
         _request: pb::AuthRoleListRequest,
     ) -> Result<pb::AuthRoleListResponse, Error> {
-        let roles = self
-            .ask_auth(by, |who| self.state.auth.check_admin(who).map(|()| self.state.auth.roles()));
+        let roles = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.roles()));
         let roles = roles.await?;
         Ok(pb::AuthRoleListResponse { header: self.auth_header(), roles })
     }
@@ -284,7 +313,7 @@ impl Node {
         by: &Caller,
         answer: impl Fn(&Identity) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.linearize().await?;
-        answer(&self.identify(by).await?)
+        self.reader.linearize().await?;
+        answer(&self.authenticator.identify(by).await?)
     }
 }

@@ -2,6 +2,7 @@
 //! (see `member_change`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -11,15 +12,60 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
-use crate::cluster::member_id;
+use crate::cluster::{MemberIdentity, Members, member_id};
 use crate::error::Error;
-use crate::node::Node;
-use crate::node::propose::mismatch;
-use crate::platform::parse_peer_url;
+use crate::meters::Meters;
+use crate::node::NodeConfig;
+use crate::node::authenticator::Authenticator;
+use crate::node::comparison::Comparison;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::leadership::Leadership;
+use crate::node::member_change::MemberChanges;
+use crate::node::peer_client::PeerClient;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::platform::{Platform, parse_peer_url};
 
-impl Node {
+/// Checks changes of members as etcd does, and proposes them.
+pub(in crate::node) struct ClusterService {
+    headers: Arc<Headers>,
+    peers: Arc<PeerClient>,
+    reader: Arc<Reader>,
+    member_changes: Arc<MemberChanges>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    members: Arc<Members>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    platform: Arc<dyn Platform>,
+    leadership: Arc<Leadership>,
+    comparison: Arc<Comparison>,
+    meters: Arc<Meters>,
+}
+
+impl ClusterService {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(ClusterService {
+            headers: path.headers.clone(),
+            peers: path.peers.clone(),
+            reader: path.reader.clone(),
+            member_changes: path.member_changes.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            members: handles.state.members.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            platform: handles.platform.clone(),
+            leadership: handles.leadership.clone(),
+            comparison: handles.comparison.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
     /// Cluster.MemberAdd. CL-01. It returns at once, before the new member's process runs.
-    pub async fn member_add(
+    pub(in crate::node) async fn member_add(
         &self,
         by: &Caller,
         mut request: pb::MemberAddRequest,
@@ -29,7 +75,7 @@ impl Node {
         }
         check_peer_urls(&request.peer_ur_ls)?;
         request.peer_ur_ls.sort_unstable();
-        let who = self.require_admin(by).await?;
+        let who = self.authenticator.require_admin(by).await?;
         self.check_started(&request)?;
         self.check_quorum_with_one_more(request.is_learner).await?;
         let added_at = self.platform.unix_millis() / 1000;
@@ -45,13 +91,17 @@ impl Node {
         let add = MemberAdd { member: Some(member.clone()), max_learners };
         let command = CommandRequest::MemberAdd(add);
         let members = self.propose_member_change(&who, command).await?;
-        Ok(pb::MemberAddResponse { header: Some(self.header(0)), member: Some(member), members })
+        Ok(pb::MemberAddResponse {
+            header: Some(self.headers.at(0)),
+            member: Some(member),
+            members,
+        })
     }
 
     /// Makes etcd's checks of a new member in etcd's order: its identifier is new, its URLs are
     /// free, and there are not too many learners.
     fn check_new(&self, member: &pb::Member) -> Result<(), Error> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         if members.iter().any(|other| other.id == member.id) {
             return Err(Error::MemberExist);
         }
@@ -69,7 +119,7 @@ impl Node {
 
     /// With `--strict-reconfig-check`, a quorum of the enlarged cluster must have started.
     fn check_started(&self, request: &pb::MemberAddRequest) -> Result<(), Error> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         if !self.config.strict_reconfig_check || request.is_learner {
             return Ok(());
         }
@@ -85,21 +135,21 @@ impl Node {
     }
 
     /// Cluster.MemberRemove. CL-03.
-    pub async fn member_remove(
+    pub(in crate::node) async fn member_remove(
         &self,
         by: &Caller,
         request: pb::MemberRemoveRequest,
     ) -> Result<pb::MemberRemoveResponse, Error> {
-        let who = self.require_admin(by).await?;
+        let who = self.authenticator.require_admin(by).await?;
         self.check_remove(request.id)?;
         self.check_quorum_without(request.id).await?;
         let command = CommandRequest::MemberRemove(request);
         let members = self.propose_member_change(&who, command).await?;
-        Ok(pb::MemberRemoveResponse { header: Some(self.header(0)), members })
+        Ok(pb::MemberRemoveResponse { header: Some(self.headers.at(0)), members })
     }
 
     fn check_remove(&self, id: u64) -> Result<(), Error> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         let Some(leaving) = members.iter().find(|member| member.id == id) else {
             return Err(Error::MemberNotFound);
         };
@@ -121,7 +171,7 @@ impl Node {
     /// may always get a second. etcd checks how long its connections have existed; here each voter
     /// is asked.
     async fn check_quorum_with_one_more(&self, is_learner: bool) -> Result<(), Error> {
-        let voters = self.voters();
+        let voters = self.members.voter_ids();
         if !self.config.strict_reconfig_check || voters.len() == 1 {
             return Ok(());
         }
@@ -135,7 +185,7 @@ impl Node {
     /// A voter that answers may be removed only if the others that answer are a quorum of the rest.
     /// A voter that is down may always be removed.
     async fn check_quorum_without(&self, id: u64) -> Result<(), Error> {
-        let voters = self.voters();
+        let voters = self.members.voter_ids();
         if !self.config.strict_reconfig_check || !voters.contains(&id) {
             return Ok(());
         }
@@ -149,15 +199,10 @@ impl Node {
         Ok(())
     }
 
-    pub(in crate::node) fn voters(&self) -> BTreeSet<u64> {
-        let members = self.state.members.list();
-        members.into_iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
-    }
-
     /// The members of `ids` that answer now, and how long each has been up. This member always
     /// counts.
     async fn reachable(&self, ids: &BTreeSet<u64>) -> BTreeMap<u64, Duration> {
-        let asked: Vec<_> = ids.iter().map(|id| self.time_up(*id)).collect();
+        let asked: Vec<_> = ids.iter().map(|id| self.peers.time_up(*id)).collect();
         let answers = join_all(asked).await;
         ids.iter().zip(answers).filter_map(|(id, up)| Some((*id, up?))).collect()
     }
@@ -166,7 +211,8 @@ impl Node {
     /// for the health interval, if this one has been up as long. etcd asks the same of its
     /// connections (`HealthInterval`).
     fn steady(&self, reachable: &BTreeMap<u64, Duration>) -> usize {
-        let is_steady = |up: Duration| up.min(self.time_up_here()) >= self.config.health_interval;
+        let is_steady =
+            |up: Duration| up.min(self.peers.time_up_here()) >= self.config.health_interval;
         reachable
             .iter()
             .filter(|(id, up)| **id == self.identity.member_id || is_steady(**up))
@@ -175,35 +221,35 @@ impl Node {
 
     /// Cluster.MemberUpdate: new peer URLs. CL-03. etcd accepts any text as a URL; here malformed
     /// ones are rejected, because other members could not reach a member with such a URL.
-    pub async fn member_update(
+    pub(in crate::node) async fn member_update(
         &self,
         by: &Caller,
         request: pb::MemberUpdateRequest,
     ) -> Result<pb::MemberUpdateResponse, Error> {
-        let who = self.require_admin(by).await?;
-        if self.state.members.get(request.id).is_none() {
+        let who = self.authenticator.require_admin(by).await?;
+        if self.members.get(request.id).is_none() {
             return Err(Error::MemberNotFound);
         }
         check_peer_urls(&request.peer_ur_ls)?;
         let command = CommandRequest::MemberUpdate(request);
         let members = self.propose_member_change(&who, command).await?;
-        Ok(pb::MemberUpdateResponse { header: Some(self.header(0)), members })
+        Ok(pb::MemberUpdateResponse { header: Some(self.headers.at(0)), members })
     }
 
     /// Cluster.MemberPromote: a learner that caught up becomes a voter. CL-04.
-    pub async fn member_promote(
+    pub(in crate::node) async fn member_promote(
         &self,
         by: &Caller,
         request: pb::MemberPromoteRequest,
     ) -> Result<pb::MemberPromoteResponse, Error> {
-        let who = self.require_admin(by).await?;
-        match self.state.members.get(request.id) {
+        let who = self.authenticator.require_admin(by).await?;
+        match self.members.get(request.id) {
             None => return Err(Error::MemberNotFound),
             Some(member) if !member.is_learner => return Err(Error::MemberNotLearner),
             Some(_) => {}
         }
         if self.leadership.role().is_leader
-            && let Err(error) = self.check_learner_ready(request.id)
+            && let Err(error) = self.member_changes.check_learner_ready(request.id)
         {
             self.meters.learner_promotions_failed.add(1);
             return Err(error);
@@ -213,23 +259,23 @@ impl Node {
         if self.leadership.role().is_leader {
             self.meters.learner_promotions.add(1);
         }
-        Ok(pb::MemberPromoteResponse { header: Some(self.header(0)), members })
+        Ok(pb::MemberPromoteResponse { header: Some(self.headers.at(0)), members })
     }
 
     /// Cluster.MemberList: linearizable unless asked otherwise. CL-05.
-    pub async fn member_list(
+    pub(in crate::node) async fn member_list(
         &self,
         by: &Caller,
         request: pb::MemberListRequest,
     ) -> Result<pb::MemberListResponse, Error> {
         // Clients find the other members through this list, so a member that refuses them has it.
-        if request.linearizable && self.refusal().is_none() {
-            self.linearize().await?;
+        if request.linearizable && self.comparison.refusal().is_none() {
+            self.reader.linearize().await?;
         }
-        self.require_user_for_status(by).await?;
+        self.authenticator.require_user_for_status(by).await?;
         Ok(pb::MemberListResponse {
-            header: Some(self.header(0)),
-            members: self.state.members.list(),
+            header: Some(self.headers.at(0)),
+            members: self.members.list(),
         })
     }
 
@@ -238,7 +284,7 @@ impl Node {
         who: &Identity,
         command: CommandRequest,
     ) -> Result<Vec<pb::Member>, Error> {
-        match self.propose(who, command).await? {
+        match self.proposer.propose(who, command).await? {
             Reply::Members(members) => Ok(members),
             other => Err(mismatch(other)),
         }

@@ -17,6 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 
+use super::kv::KvService;
+use super::lease::LeaseService;
+use super::watch::WatchService;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -27,14 +30,17 @@ use crate::api::mvccpb::KeyValue;
 use crate::api::mvccpb::event::EventType;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
-use crate::node::{Node, NodeWatch};
+use crate::node::NodeWatch;
+use crate::node::handles::Handles;
+use crate::platform::Runtime;
 
 /// TTL in seconds of the lease for a client that brings none. The server does not renew it. LK-01.
 const SESSION_TTL: i64 = 60;
 
 /// A key in the queue, which is deleted on drop unless [`Place::keep`] was called.
 pub(in crate::node) struct Place {
-    node: Arc<Node>,
+    kv: Arc<KvService>,
+    runtime: Runtime,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
     pub(in crate::node) revision: i64,
@@ -60,16 +66,38 @@ impl Drop for Place {
         if self.kept || self.former.is_some() {
             return;
         }
-        let (node, leave) = (self.node.clone(), leave(&self.key, self.revision));
-        self.node.runtime.spawn(async move {
+        let (kv, leave) = (self.kv.clone(), leave(&self.key, self.revision));
+        self.runtime.spawn(async move {
             // If this fails, the key is deleted when its lease ends. It is not tried again: the
             // session may have queued up again meanwhile, and hold the lock with the same key.
-            let _ = node.txn(&Caller::Internal, leave).await;
+            let _ = kv.txn(&Caller::Internal, leave).await;
         });
     }
 }
 
-impl Node {
+/// Enters queues and waits in them, as a client of the other services would.
+pub(in crate::node) struct WaitQueue {
+    kv: Arc<KvService>,
+    watch: Arc<WatchService>,
+    lease: Arc<LeaseService>,
+    runtime: Runtime,
+}
+
+impl WaitQueue {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        kv: &Arc<KvService>,
+        watch: &Arc<WatchService>,
+        lease: &Arc<LeaseService>,
+    ) -> Arc<Self> {
+        Arc::new(WaitQueue {
+            kv: kv.clone(),
+            watch: watch.clone(),
+            lease: lease.clone(),
+            runtime: handles.runtime,
+        })
+    }
+
     /// The lease of a session: the client's own, or a new one.
     pub(in crate::node) async fn session(&self, by: &Caller, lease: i64) -> Result<i64, Error> {
         if lease != 0 {
@@ -78,10 +106,10 @@ impl Node {
         self.grant_session(by, 0).await
     }
 
-    /// Grants the lease for a lock or an election whose client brings none. A host that counts its
-    /// clients' leases calls this first, with an `id` of its choice.
-    pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
-        let granted = self.lease_grant(by, pb::LeaseGrantRequest { ttl: SESSION_TTL, id }).await;
+    /// With `id` 0, the lease gets a random one.
+    pub(in crate::node) async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
+        let granted =
+            self.lease.lease_grant(by, pb::LeaseGrantRequest { ttl: SESSION_TTL, id }).await;
         granted.map(|granted| granted.id).map_err(as_its_client_says)
     }
 
@@ -96,18 +124,18 @@ impl Node {
         value: Bytes,
         lease: i64,
     ) -> Result<Place, Error> {
-        let (node, by) = (self.clone(), by.clone());
+        let (this, by) = (self.clone(), by.clone());
         let (key, first) = (session_key(name, lease), first_of(name));
         let (sender, receiver) = oneshot::channel();
         self.runtime.spawn(async move {
             // If the caller is gone, sending fails, and the dropped place deletes its key.
-            let _ = sender.send(node.take_place(&by, key, value, lease, first).await);
+            let _ = sender.send(this.take_place(&by, key, value, lease, first).await);
         });
         receiver.await.unwrap_or(Err(Error::Stopped))
     }
 
     async fn take_place(
-        self: Arc<Self>,
+        &self,
         by: &Caller,
         key: Bytes,
         value: Bytes,
@@ -122,7 +150,7 @@ impl Node {
             success: vec![op(OpRequest::RequestPut(put)), first.clone()],
             failure: vec![op(OpRequest::RequestRange(get)), first],
         };
-        let response = self.txn(by, request).await?;
+        let response = self.kv.txn(by, request).await?;
         let mut found = response.responses.into_iter().map(only_kv);
         let (own, owner) = (found.next().flatten(), found.next().flatten());
         let revision = match &own {
@@ -130,7 +158,8 @@ impl Node {
             None => response.header.map_or(0, |header| header.revision),
         };
         Ok(Place {
-            node: self,
+            kv: self.kv.clone(),
+            runtime: self.runtime,
             key,
             revision,
             former: own.map(|kv| kv.value),
@@ -143,7 +172,7 @@ impl Node {
     /// Waits until `place` is the first in the queue. Returns the header of a read that found its
     /// key, or `None` if the key is gone.
     pub(in crate::node) async fn wait_turn(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         name: &[u8],
         place: &Place,
@@ -154,7 +183,7 @@ impl Node {
                 max_create_revision: place.revision - 1,
                 ..first_of(name)
             };
-            let response = self.range(by, before).await?;
+            let response = self.kv.range(by, before).await?;
             let Some(predecessor) = response.kvs.into_iter().next() else { break };
             let from = response.header.map_or(0, |header| header.revision) + 1;
             self.wait_deleted(by, [predecessor.key, place.key.clone()], from).await?;
@@ -172,7 +201,7 @@ impl Node {
         place: &Place,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         let get = pb::RangeRequest { key: place.key.clone(), ..Default::default() };
-        let response = self.range(by, get).await?;
+        let response = self.kv.range(by, get).await?;
         let kv = response.kvs.first();
         let is_there = kv.is_some_and(|kv| kv.create_revision == place.revision);
         Ok(response.header.filter(|_| is_there))
@@ -180,12 +209,12 @@ impl Node {
 
     /// Returns when one of `keys` was deleted at `revision` or later, or may have been.
     async fn wait_deleted(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         keys: [Bytes; 2],
         revision: i64,
     ) -> Result<(), Error> {
-        let mut watch = self.watch(by.clone()).await;
+        let mut watch = self.watch.watch(by.clone()).await;
         for key in keys {
             watch_key(&mut watch, key, Bytes::new(), revision);
         }

@@ -17,11 +17,10 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::lease::LeaderBehind;
+use super::lease::{LeaderBehind, LeaseService};
 use crate::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::node::Node;
 
 /// For each renewal that a stream may have under way, this many answers may wait behind an earlier
 /// one.
@@ -30,7 +29,7 @@ const ANSWERS_PER_RENEWAL: usize = 16;
 type Answer = Result<LeaseKeepAliveResponse, Error>;
 
 pub struct NodeKeepAlive<'a> {
-    node: &'a Node,
+    service: &'a LeaseService,
     by: &'a Caller,
     running: FuturesUnordered<BoxFuture<'a, Renewed>>,
     /// One for each unanswered request, in their order.
@@ -75,11 +74,11 @@ pub enum KeepAliveStep {
     End,
 }
 
-impl Node {
+impl LeaseService {
     /// Opens a stream of renewals.
-    pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
+    pub(in crate::node) fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
         NodeKeepAlive {
-            node: self,
+            service: self,
             by,
             running: FuturesUnordered::new(),
             answers: VecDeque::new(),
@@ -123,6 +122,7 @@ impl NodeKeepAlive<'_> {
             {
                 self.answers[(number - self.answered) as usize].answer = Some(answer);
             }
+            assert!(self.running.len() <= self.answers.len(), "each renewal has a slot");
             self.count(self.running.len());
             let first = self.answers.pop_front_if(|first| first.answer.is_some());
             let Some(Slot { lease, answer: Some(answer) }) = first else { break };
@@ -146,8 +146,8 @@ impl NodeKeepAlive<'_> {
 
     /// The streams with running renewals share the member's limit equally. Each may have one.
     fn has_room(&self) -> bool {
-        let Renewing { streams, renewals } = &self.node.counters.renewing;
-        let limit = self.node.config.limits.overlapping_renewals;
+        let Renewing { streams, renewals } = &self.service.renewing;
+        let limit = self.service.config.limits.overlapping_renewals;
         let share = (limit / streams.load(Relaxed).max(1)).max(1);
         let may_overlap = self.running.len() < share && renewals.load(Relaxed) < limit;
         !self.has_last_request
@@ -158,7 +158,7 @@ impl NodeKeepAlive<'_> {
     fn take(&mut self, request: Option<Result<LeaseKeepAliveRequest, Error>>) {
         match request {
             Some(Ok(request)) => {
-                let (node, by) = (self.node, self.by);
+                let (service, by) = (self.service, self.by);
                 let number = self.answered + self.answers.len() as u64;
                 self.answers.push_back(Slot { lease: request.id, answer: None });
                 self.has_several_leases |=
@@ -169,7 +169,7 @@ impl NodeKeepAlive<'_> {
                     LeaderBehind::Retry
                 };
                 self.running.push(Box::pin(async move {
-                    Renewed { number, answer: node.renew(by, request, behind).await }
+                    Renewed { number, answer: service.renew(by, request, behind).await }
                 }));
             }
             Some(Err(error)) => {
@@ -181,7 +181,7 @@ impl NodeKeepAlive<'_> {
     }
 
     fn count(&mut self, running: usize) {
-        let Renewing { streams, renewals } = &self.node.counters.renewing;
+        let Renewing { streams, renewals } = &self.service.renewing;
         let former = std::mem::replace(&mut self.counted, running);
         if former != running {
             // Adding a wrapped difference subtracts.

@@ -1,17 +1,84 @@
 //! The writes of the KV service, which go through the log.
 
-use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::etcdserverpb as pb;
-use crate::api::validate;
-use crate::apply::{self, Reply};
-use crate::auth::Caller;
-use crate::error::{Error, Fatal};
-use crate::node::Node;
-use crate::node::propose::mismatch;
-use crate::node::response_budget::Reservation;
-use crate::quota::{put_cost, txn_cost};
+use std::sync::Arc;
 
-impl Node {
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::{etcdserverpb as pb, validate};
+use crate::apply::{self, Reply};
+use crate::auth::{AuthStore, Caller};
+use crate::backend::Backend;
+use crate::error::Error;
+use crate::meters::Meters;
+use crate::mvcc::Store;
+use crate::node::NodeConfig;
+use crate::node::admission::WriteAdmission;
+use crate::node::authenticator::Authenticator;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::healing::Healing;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::quota::QuotaGuard;
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::node::response_budget::{Reservation, ResponseBudget};
+use crate::node::task::compaction::Compactor;
+use crate::platform::{Clock, Runtime};
+use crate::quota::{put_cost, txn_cost};
+use crate::raft::StateMachineShared;
+use crate::trace::Trace;
+
+/// The KV service. Its reads are in `range.rs` and `range_stream.rs`.
+pub struct KvService {
+    pub(super) headers: Arc<Headers>,
+    pub(super) reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    pub(super) authenticator: Arc<Authenticator>,
+    admission: Arc<WriteAdmission>,
+    quota_guard: Arc<QuotaGuard>,
+    compactor: Arc<Compactor>,
+    pub(super) auth: Arc<AuthStore>,
+    pub(super) backend: Arc<Backend>,
+    pub(super) store: Arc<Store>,
+    pub(super) config: Arc<NodeConfig>,
+    pub(super) runtime: Runtime,
+    pub(super) clock: Clock,
+    pub(super) shared: Arc<StateMachineShared>,
+    pub(super) response_budget: Arc<ResponseBudget>,
+    pub(super) healing: Arc<Healing>,
+    pub(super) trace: Trace,
+    pub(super) meters: Arc<Meters>,
+}
+
+impl KvService {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        admission: &Arc<WriteAdmission>,
+        quota_guard: &Arc<QuotaGuard>,
+        compactor: &Arc<Compactor>,
+    ) -> Arc<Self> {
+        Arc::new(KvService {
+            headers: path.headers.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            admission: admission.clone(),
+            quota_guard: quota_guard.clone(),
+            compactor: compactor.clone(),
+            auth: handles.state.auth.clone(),
+            backend: handles.state.backend.clone(),
+            store: handles.state.store.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            shared: handles.shared.clone(),
+            response_budget: handles.response_budget.clone(),
+            healing: handles.healing.clone(),
+            trace: handles.trace.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
     /// KV.Put. PUT-01 to PUT-04.
     pub async fn put(
         &self,
@@ -19,11 +86,11 @@ impl Node {
         request: pb::PutRequest,
     ) -> Result<pb::PutResponse, Error> {
         validate::check_put(&request)?;
-        self.check_quota(put_cost(&request)).await?;
-        let who = self.identify(by).await?;
-        match self.propose(&who, CommandRequest::Put(request)).await? {
+        self.quota_guard.check_quota(put_cost(&request)).await?;
+        let who = self.authenticator.identify(by).await?;
+        match self.proposer.propose(&who, CommandRequest::Put(request)).await? {
             Reply::Put(mut response) => {
-                response.header = Some(self.header(revision_of(&response.header)));
+                response.header = Some(self.headers.at(revision_of(&response.header)));
                 Ok(response)
             }
             other => Err(mismatch(other)),
@@ -46,11 +113,12 @@ impl Node {
         request: pb::DeleteRangeRequest,
     ) -> Result<(pb::DeleteRangeResponse, Option<Reservation>), Error> {
         validate::check_delete_range(&request)?;
-        let (who, request) = (self.identify(by).await?, CommandRequest::DeleteRange(request));
-        let share = self.admit(&who, &request).await?;
-        match self.propose(&who, request).await? {
+        let (who, request) =
+            (self.authenticator.identify(by).await?, CommandRequest::DeleteRange(request));
+        let share = self.admission.admit(&who, &request).await?;
+        match self.proposer.propose(&who, request).await? {
             Reply::DeleteRange(mut response) => {
-                response.header = Some(self.header(revision_of(&response.header)));
+                response.header = Some(self.headers.at(revision_of(&response.header)));
                 Ok((response, share))
             }
             other => Err(mismatch(other)),
@@ -95,13 +163,13 @@ impl Node {
         // A transaction without puts may free space, so it passes without this check (MNT-02).
         let cost = txn_cost(&request);
         if cost > 0 {
-            self.check_quota(cost).await?;
+            self.quota_guard.check_quota(cost).await?;
         }
-        let (who, request) = (self.identify(by).await?, CommandRequest::Txn(request));
-        let share = self.admit(&who, &request).await?;
-        match self.propose_up_to(max_bytes, &who, request).await? {
+        let (who, request) = (self.authenticator.identify(by).await?, CommandRequest::Txn(request));
+        let share = self.admission.admit(&who, &request).await?;
+        match self.proposer.propose_up_to(max_bytes, &who, request).await? {
             Reply::Txn(mut response) => {
-                response.header = Some(self.header(revision_of(&response.header)));
+                response.header = Some(self.headers.at(revision_of(&response.header)));
                 Ok((response, share))
             }
             other => Err(mismatch(other)),
@@ -115,21 +183,17 @@ impl Node {
         request: pb::CompactionRequest,
     ) -> Result<pb::CompactionResponse, Error> {
         let physical = request.physical;
-        let who = self.identify(by).await?;
-        let mut response = match self.propose(&who, CommandRequest::Compaction(request)).await? {
-            Reply::Compaction(response) => response,
-            other => return Err(mismatch(other)),
-        };
+        let who = self.authenticator.identify(by).await?;
+        let mut response =
+            match self.proposer.propose(&who, CommandRequest::Compaction(request)).await? {
+                Reply::Compaction(response) => response,
+                other => return Err(mismatch(other)),
+            };
         if physical {
-            self.finish_compaction().await?;
+            self.compactor.finish_compaction().await?;
         }
-        response.header = Some(self.header(revision_of(&response.header)));
+        response.header = Some(self.headers.at(revision_of(&response.header)));
         Ok(response)
-    }
-
-    /// After a failed read of the storage, stops the node or has it repair the damage.
-    pub(in crate::node) fn or_stop<T>(&self, result: Result<T, Fatal>) -> Result<T, Error> {
-        result.map_err(|fatal| self.healing.report(fatal))
     }
 }
 

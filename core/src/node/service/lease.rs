@@ -4,29 +4,43 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 
+use super::keep_alive::Renewing;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{LeaseKeepAliveReply, LeaseTimeToLiveReply, Status};
 use crate::api::etcdserverpb as pb;
-use crate::apply::Reply;
+use crate::apply::{Applier, Reply};
 use crate::auth::{Caller, Identity};
+use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
 use crate::lease::Renewal;
 use crate::limits;
-use crate::node::Node;
-use crate::node::propose::{Pending, mismatch};
-use crate::platform::{TransportError, yield_now};
+use crate::meters::Meters;
+use crate::node::NodeConfig;
+use crate::node::authenticator::Authenticator;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::leader::LeaderTracker;
+use crate::node::leadership::Leadership;
+use crate::node::peer_client::PeerClient;
+use crate::node::primary_lessor::PrimaryLessor;
+use crate::node::propose::{Pending, Proposer, mismatch};
+use crate::node::quota::QuotaGuard;
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::platform::{Clock, Platform, Runtime, TransportError, yield_now};
 use crate::quota::LEASE_COST;
-use crate::raft::Role;
-use crate::trace::Event;
+use crate::raft::{RaftGroup, Role, StateMachineShared};
+use crate::trace::{Event, Trace};
 
 /// How long a renewal waits for the entry that may have granted its lease (etcd: `applyTimeout`).
 const APPLY_LIMIT: Duration = Duration::from_secs(1);
@@ -42,15 +56,71 @@ pub(super) enum LeaderBehind {
     Report,
 }
 
-impl Node {
+/// Serves clients and, on the leader, the followers. Its streams are in `keep_alive.rs`.
+pub(in crate::node) struct LeaseService {
+    headers: Arc<Headers>,
+    leader: Arc<LeaderTracker>,
+    peers: Arc<PeerClient>,
+    reader: Arc<Reader>,
+    primary: Arc<PrimaryLessor>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    quota_guard: Arc<QuotaGuard>,
+    pub(super) config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    platform: Arc<dyn Platform>,
+    runtime: Runtime,
+    clock: Clock,
+    state: Arc<Applier>,
+    consensus: Arc<dyn RaftGroup>,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    trace: Trace,
+    meters: Arc<Meters>,
+    /// Requests for a lease's time to live that the leader has not answered yet.
+    forwarded_ttl_requests: AtomicU64,
+    pub(super) renewing: Renewing,
+}
+
+impl LeaseService {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        quota_guard: &Arc<QuotaGuard>,
+    ) -> Arc<Self> {
+        Arc::new(LeaseService {
+            headers: path.headers.clone(),
+            leader: path.leader.clone(),
+            peers: path.peers.clone(),
+            reader: path.reader.clone(),
+            primary: path.primary.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            quota_guard: quota_guard.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            platform: handles.platform.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            state: handles.state.clone(),
+            consensus: handles.consensus.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            trace: handles.trace.clone(),
+            meters: handles.meters.clone(),
+            forwarded_ttl_requests: AtomicU64::new(0),
+            renewing: Renewing::default(),
+        })
+    }
+
     /// Lease.LeaseGrant. LEASE-01, LEASE-02.
-    pub async fn lease_grant(
+    pub(in crate::node) async fn lease_grant(
         &self,
         by: &Caller,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
         // As in etcd, alarms are reported before faults of the request.
-        self.check_quota(LEASE_COST).await?;
+        self.quota_guard.check_quota(LEASE_COST).await?;
         if request.ttl > limits::MAX_LEASE_TTL {
             return Err(Error::LeaseTTLTooLarge);
         }
@@ -59,11 +129,11 @@ impl Node {
         }
         // The log carries the final TTL, so that members with other timers agree.
         request.ttl = request.ttl.max(self.min_lease_ttl());
-        let who = self.identify(by).await?;
-        self.admit_grant(true).await?;
-        match self.propose(&who, CommandRequest::LeaseGrant(request)).await? {
+        let who = self.authenticator.identify(by).await?;
+        self.primary.admit_grant(true).await?;
+        match self.proposer.propose(&who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
-                response.header = Some(self.header(self.state.store.current_revision()));
+                response.header = Some(self.headers.at(self.state.store.current_revision()));
                 Ok(response)
             }
             other => Err(mismatch(other)),
@@ -71,16 +141,16 @@ impl Node {
     }
 
     /// Lease.LeaseRevoke. LEASE-04.
-    pub async fn lease_revoke(
+    pub(in crate::node) async fn lease_revoke(
         &self,
         by: &Caller,
         request: pb::LeaseRevokeRequest,
     ) -> Result<pb::LeaseRevokeResponse, Error> {
-        let who = self.identify(by).await?;
-        match self.propose(&who, CommandRequest::LeaseRevoke(request)).await? {
+        let who = self.authenticator.identify(by).await?;
+        match self.proposer.propose(&who, CommandRequest::LeaseRevoke(request)).await? {
             Reply::LeaseRevoke(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
-                response.header = Some(self.header(revision));
+                response.header = Some(self.headers.at(revision));
                 Ok(response)
             }
             other => Err(mismatch(other)),
@@ -88,7 +158,7 @@ impl Node {
     }
 
     /// One request of Lease.LeaseKeepAlive: TTL 0 says that the lease is gone. LEASE-05.
-    pub async fn lease_keep_alive(
+    pub(in crate::node) async fn lease_keep_alive(
         &self,
         by: &Caller,
         request: pb::LeaseKeepAliveRequest,
@@ -103,12 +173,12 @@ impl Node {
         behind: LeaderBehind,
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
         // etcd takes the header's revision before it renews.
-        let header = Some(self.header(self.state.store.current_revision()));
-        let who = self.identify(by).await?;
+        let header = Some(self.headers.at(self.state.store.current_revision()));
+        let who = self.authenticator.identify(by).await?;
         let renew = self.renew_on_leader(&who, request.id, behind);
         let ttl = self
             .runtime
-            .timeout(self.request_timeout(), renew)
+            .timeout(self.config.request_timeout(), renew)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
@@ -130,11 +200,13 @@ impl Node {
             };
             match renewed {
                 Ok(reply) => return Ok(reply.ttl),
-                Err(Error::NotLeader | Error::LeaderChanged) => self.pause_for_leader().await?,
+                Err(Error::NotLeader | Error::LeaderChanged) => {
+                    self.leader.pause_for_leader().await?
+                }
                 Err(Error::TimeoutWaitAppliedIndex)
                     if !role.is_leader && behind == LeaderBehind::Retry =>
                 {
-                    self.pause_for_leader().await?;
+                    self.leader.pause_for_leader().await?;
                 }
                 Err(error) => return Err(error),
             }
@@ -144,7 +216,7 @@ impl Node {
     /// Turns a timeout into `NoLeader` if there is no leader.
     fn no_leader_after_timeout(&self, error: Error) -> Error {
         match error {
-            Error::Timeout if self.live_leader().is_none() => Error::NoLeader,
+            Error::Timeout if self.leader.live_leader().is_none() => Error::NoLeader,
             other => other,
         }
     }
@@ -156,7 +228,7 @@ impl Node {
         id: i64,
     ) -> Result<LeaseKeepAliveReply, Error> {
         let message = PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
-        match self.call_leader(who, leader, message).await {
+        match self.peers.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseKeepAlive(reply)) => Ok(reply),
             // The request arrived when this member had become the leader; see `hear_renewal`.
             Ok(PeerAnswer::LeaseTimeToLive(_)) => Err(Error::NotLeader),
@@ -182,12 +254,12 @@ impl Node {
                 return Err(Error::NotLeader);
             }
             let hold = |limit| {
-                if self.permit(who).lease_change(id).is_ok() {
+                if self.authenticator.permit(who).lease_change(id).is_ok() {
                     self.state.lessor.hold(id, self.clock.now(), limit);
                 }
             };
-            hold(self.request_timeout());
-            let committed = self.confirm_leader().await?;
+            hold(self.config.request_timeout());
+            let committed = self.reader.confirm_leader().await?;
             let has_caught_up = self.consensus.has_applied_this_term();
             if !self.config.fast_lease_keep_alive || !self.state.lessor.exists(id) || !has_caught_up
             {
@@ -198,8 +270,8 @@ impl Node {
                     return Err(Error::TimeoutWaitAppliedIndex);
                 }
             }
-            self.start_lease_clock(term);
-            self.permit(who).lease_change(id)?;
+            self.primary.start_lease_clock(term);
+            self.authenticator.permit(who).lease_change(id)?;
             match self.state.lessor.renew(id, self.clock.now()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
                     if clear_checkpoint && self.state.lessor.records_renewals() {
@@ -223,8 +295,8 @@ impl Node {
     /// because a forwarded renewal occupies a slot of the follower's connection.
     async fn await_revocation(&self, id: i64) -> Result<(), Error> {
         let (begun, mut settled) = (self.clock.now(), pin!(self.state.lessor.settled(id)));
-        while self.clock.since(begun) < self.request_timeout() {
-            let (applied, has_backlog) = (self.shared.applied.get(), self.backlog() > 0);
+        while self.clock.since(begun) < self.config.request_timeout() {
+            let (applied, has_backlog) = (self.shared.applied.get(), self.proposer.backlog() > 0);
             if self.runtime.timeout(APPLY_LIMIT, settled.as_mut()).await.is_ok() {
                 return Ok(());
             }
@@ -237,7 +309,10 @@ impl Node {
 
     /// The commit suffices, because the next leader applies the entry before it starts its clock.
     async fn clear_checkpoint(&self, term: u64, id: i64) -> Result<(), Error> {
-        self.commit_as_leader(term, cleared_checkpoint(id)).await.map_err(ask_next_leader)?;
+        self.proposer
+            .commit_as_leader(term, cleared_checkpoint(id))
+            .await
+            .map_err(ask_next_leader)?;
         self.state.lessor.note_cleared(id);
         Ok(())
     }
@@ -252,14 +327,16 @@ impl Node {
                 self.state.members.list().into_iter().filter(|it| it.id != self.identity.member_id);
             let message = || PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
             let limit = self.config.heartbeat_interval;
-            let answers = join_all(others.map(|it| self.call_peer(it.id, message(), limit))).await;
+            let answers =
+                join_all(others.map(|it| self.peers.call_peer(it.id, message(), limit))).await;
             let are_recorded =
                 answers.iter().all(|answer| matches!(answer, Ok(PeerAnswer::LeaseTimeToLive(_))));
             if are_recorded && self.leadership.term() == term {
                 return Ok(());
             }
         }
-        self.propose_as_leader(term, cleared_checkpoint(id))
+        self.proposer
+            .propose_as_leader(term, cleared_checkpoint(id))
             .await
             .map(drop)
             .map_err(ask_next_leader)
@@ -273,27 +350,27 @@ impl Node {
     }
 
     /// Lease.LeaseTimeToLive: an unknown lease is no error but TTL -1. LEASE-06.
-    pub async fn lease_time_to_live(
+    pub(in crate::node) async fn lease_time_to_live(
         &self,
         by: &Caller,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
         let (id, keys) = (request.id, request.keys);
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         // Only the time comes from the leader. The keys may be many, and this member has them too.
         let ask = self.time_to_live_on_leader(&who, pb::LeaseTimeToLiveRequest { id, keys: false });
         let mut reply = self
             .runtime
-            .timeout(self.request_timeout(), ask)
+            .timeout(self.config.request_timeout(), ask)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
         if keys {
-            self.linearize().await?;
+            self.reader.linearize().await?;
             reply = self.with_keys(&who, id, reply).await?;
         }
         Ok(pb::LeaseTimeToLiveResponse {
-            header: Some(self.header(self.state.store.current_revision())),
+            header: Some(self.headers.at(self.state.store.current_revision())),
             id,
             ttl: reply.ttl,
             granted_ttl: reply.granted_ttl,
@@ -314,7 +391,7 @@ impl Node {
                 None => Err(Error::NotLeader),
             };
             match reply {
-                Err(Error::NotLeader) => self.pause_for_leader().await?,
+                Err(Error::NotLeader) => self.leader.pause_for_leader().await?,
                 other => return other,
             }
         }
@@ -326,14 +403,14 @@ impl Node {
         leader: u64,
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
-        let unanswered = &self.counters.forwarded_ttl_requests;
+        let unanswered = &self.forwarded_ttl_requests;
         if unanswered.load(Ordering::Relaxed) >= limits::FORWARDED_TTL_REQUESTS {
             // The caller retries. Renewals need the rest of the connection.
             return Err(Error::NotLeader);
         }
         let _unanswered = Pending::count(unanswered);
         let message = PeerMessage::LeaseTimeToLive(*request);
-        match self.call_leader(who, leader, message).await {
+        match self.peers.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseTimeToLive(reply)) => Ok(reply),
             Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
             Ok(_) => Err(Error::Other(Code::Internal, "unexpected answer of the leader".into())),
@@ -349,11 +426,11 @@ impl Node {
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
         let term = self.leadership.term();
-        self.linearize().await?;
+        self.reader.linearize().await?;
         if !self.leadership.role().is_leader {
             return Err(Error::NotLeader);
         }
-        self.start_lease_clock(term);
+        self.primary.start_lease_clock(term);
         // As in etcd, a lease never shows its full TTL: the time of a new lease begins now, and it
         // is read a nanosecond later.
         let now = self.clock.now();
@@ -393,17 +470,17 @@ impl Node {
         }
         let exists = reply != NO_LEASE && lessor.exists(id);
         // The check covers exactly the keys that are returned. AUTH-07.
-        self.permit(who).tell_keys(if exists { &keys } else { &[] })?;
+        self.authenticator.permit(who).tell_keys(if exists { &keys } else { &[] })?;
         Ok(if exists { LeaseTimeToLiveReply { keys, ..reply } } else { NO_LEASE })
     }
 
     /// Lease.LeaseLeases: this member's list. LEASE-07.
-    pub async fn lease_leases(
+    pub(in crate::node) async fn lease_leases(
         &self,
         by: &Caller,
         _request: pb::LeaseLeasesRequest,
     ) -> Result<pb::LeaseLeasesResponse, Error> {
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         self.state.auth.check_user(&who)?;
         // Unlike a sort, a heap can be filled and emptied in steps.
         let mut sorted = BinaryHeap::with_capacity(self.state.lessor.count());
@@ -412,7 +489,7 @@ impl Node {
             let mut places = Vec::new();
             from = self.state.lessor.list(first, &mut places);
             for place in places {
-                self.permit(&who).lease_keys(place.id)?;
+                self.authenticator.permit(&who).lease_keys(place.id)?;
                 sorted.push(Reverse(place));
             }
             if from.is_some() {
@@ -427,7 +504,7 @@ impl Node {
             }
         }
         Ok(pb::LeaseLeasesResponse {
-            header: Some(self.header(self.state.store.current_revision())),
+            header: Some(self.headers.at(self.state.store.current_revision())),
             leases,
         })
     }

@@ -12,19 +12,31 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
-use crate::apply::Reply;
+use crate::apply::{Applier, Reply};
 use crate::auth::{Caller, Identity};
-use crate::cluster::Version;
-use crate::error::{Code, Error, Fatal};
+use crate::cluster::{MemberIdentity, Version};
+use crate::error::{Code, Error};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
 use crate::meters::Meters;
 use crate::mvcc::HashSteps;
-use crate::node::Node;
+use crate::node::NodeConfig;
+use crate::node::authenticator::Authenticator;
+use crate::node::comparison::Comparison;
+use crate::node::hand_over::HandOver;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
 use crate::node::healing::Healing;
-use crate::node::propose::mismatch;
-use crate::node::space::HeldHistory;
-use crate::platform::{Clock, Worker, in_steps, on_worker};
+use crate::node::leader::LeaderTracker;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::read_index::Reader;
+use crate::node::report::Reporter;
+use crate::node::request_path::RequestPath;
+use crate::node::space::{Defragmenter, HeldHistory};
+use crate::node::task::corruption::CorruptionChecker;
+use crate::node::task::version::VersionMonitor;
+use crate::platform::{Clock, Runtime, Worker, in_steps, on_worker};
+use crate::raft::RaftGroup;
 use crate::snapshot::{Export, Piece};
 
 /// The release of etcd that Coracle reports and behaves as. Clients gate features on it.
@@ -32,46 +44,101 @@ pub const ETCD_VERSION: &str = "3.7.1";
 /// The storage version reported beside it, which has no patch number of its own.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-impl Node {
+/// Serves `etcdserverpb.Maintenance`.
+pub(in crate::node) struct MaintenanceService {
+    headers: Arc<Headers>,
+    leader: Arc<LeaderTracker>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    reporter: Arc<Reporter>,
+    versions: Arc<VersionMonitor>,
+    corruption_checker: Arc<CorruptionChecker>,
+    worker: Arc<dyn Worker>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    clock: Clock,
+    state: Arc<Applier>,
+    consensus: Arc<dyn RaftGroup>,
+    hand_over: Arc<HandOver>,
+    healing: Arc<Healing>,
+    comparison: Arc<Comparison>,
+    meters: Arc<Meters>,
+    defragmenter: Defragmenter,
+}
+
+impl MaintenanceService {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        reporter: &Arc<Reporter>,
+        versions: &Arc<VersionMonitor>,
+        corruption_checker: &Arc<CorruptionChecker>,
+    ) -> Arc<Self> {
+        Arc::new(MaintenanceService {
+            headers: path.headers.clone(),
+            leader: path.leader.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            reporter: reporter.clone(),
+            versions: versions.clone(),
+            corruption_checker: corruption_checker.clone(),
+            worker: handles.shared.worker.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            state: handles.state.clone(),
+            consensus: handles.consensus.clone(),
+            hand_over: handles.hand_over.clone(),
+            healing: handles.healing.clone(),
+            comparison: handles.comparison.clone(),
+            meters: handles.meters.clone(),
+            defragmenter: handles.space.defragmenter.clone(),
+        })
+    }
+
     /// Maintenance.Alarm. MNT-01.
-    pub async fn alarm(
+    pub(in crate::node) async fn alarm(
         &self,
         by: &Caller,
         request: pb::AlarmRequest,
     ) -> Result<pb::AlarmResponse, Error> {
         // A member that refuses clients cannot use the log, but must still show this alarm.
         let is_local = request.action() == AlarmAction::Get
-            && self.refusal().is_some()
+            && self.comparison.refusal().is_some()
             && self.state.alarms.is_raised(AlarmType::Corrupt);
         let alarms = if is_local {
-            self.require_user_for_status(by).await?;
+            self.authenticator.require_user_for_status(by).await?;
             self.state.alarms.list(request.alarm())
         } else {
-            let who = self.identify(by).await?;
-            match self.propose(&who, CommandRequest::Alarm(request)).await? {
+            let who = self.authenticator.identify(by).await?;
+            match self.proposer.propose(&who, CommandRequest::Alarm(request)).await? {
                 Reply::Alarm(response) => response.alarms,
                 other => return Err(mismatch(other)),
             }
         };
         Ok(pb::AlarmResponse {
-            header: Some(self.header(self.state.store.current_revision())),
+            header: Some(self.headers.at(self.state.store.current_revision())),
             alarms,
         })
     }
 
     /// Maintenance.Status. MNT-04.
-    pub async fn status(
+    pub(in crate::node) async fn status(
         &self,
         by: &Caller,
         _request: pb::StatusRequest,
     ) -> Result<pb::StatusResponse, Error> {
-        self.require_user_for_status(by).await?;
-        let info = self.info();
+        self.authenticator.require_user_for_status(by).await?;
+        let info = self.reporter.info();
         let mut errors = Vec::new();
         if info.leader == 0 {
             errors.push(Error::NoLeader.message().to_owned());
         }
-        errors.extend(self.refusal().map(|refusal| refusal.message().to_owned()));
+        errors.extend(self.comparison.refusal().map(|refusal| refusal.message().to_owned()));
         errors.extend(info.alarms.iter().map(|alarm| {
             // Formatted as Go prints the message, which leaves out fields with default values.
             let member = match alarm.member_id {
@@ -81,7 +148,7 @@ impl Node {
             format!("{member}alarm:{} ", alarm.alarm().as_str_name())
         }));
         Ok(pb::StatusResponse {
-            header: Some(self.header(info.revision)),
+            header: Some(self.headers.at(info.revision)),
             version: ETCD_VERSION.to_owned(),
             db_size: info.db_size as i64,
             leader: info.leader,
@@ -91,96 +158,94 @@ impl Node {
             errors,
             db_size_in_use: info.db_size_in_use as i64,
             is_learner: info.is_learner,
-            storage_version: self.storage_version(),
+            storage_version: self.reporter.storage_version(),
             db_size_quota: info.db_quota,
-            downgrade_info: Some(self.downgrade_info()),
+            downgrade_info: Some(self.state.version.downgrade()),
         })
     }
 
     /// Maintenance.Defragment: frees unused space without stopping reads or writes for long. etcd
     /// answers it without a header. MNT-05.
-    pub async fn defragment(
+    pub(in crate::node) async fn defragment(
         &self,
         by: &Caller,
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
-        self.require_admin(by).await?;
-        self.space.defragmenter.run(self.state.backend.options(), HeldHistory::Await).await?;
+        self.authenticator.require_admin(by).await?;
+        self.defragmenter.run(self.state.backend.options(), HeldHistory::Await).await?;
         Ok(pb::DefragmentResponse { header: None })
     }
 
     /// Maintenance.Hash: a hash of the whole backend. MNT-06.
-    pub async fn hash(
+    pub(in crate::node) async fn hash(
         &self,
         by: &Caller,
         _request: pb::HashRequest,
     ) -> Result<pb::HashResponse, Error> {
-        self.require_admin(by).await?;
+        self.authenticator.require_admin(by).await?;
         let backend = self.state.backend.clone();
         let start = self.clock.now();
         let hash = async {
-            let view = on_worker(&self.shared.worker, move || backend.view()).await?;
+            let view = on_worker(&self.worker, move || backend.view()).await?;
             let mut steps = HashSteps::new(view);
-            in_steps(&self.shared.worker, move || steps.step()).await
+            in_steps(&self.worker, move || steps.step()).await
         };
         let hash = hash.await;
         self.meters.hash.took(self.clock.since(start));
-        let hash = self.or_stop(hash)?;
+        let hash = self.healing.or_stop(hash)?;
         Ok(pb::HashResponse {
-            header: Some(self.header(self.state.store.current_revision())),
+            header: Some(self.headers.at(self.state.store.current_revision())),
             hash,
         })
     }
 
     /// Maintenance.HashKV: equal on all members at the same revision. MNT-06.
-    pub async fn hash_kv(
+    pub(in crate::node) async fn hash_kv(
         &self,
         by: &Caller,
         request: pb::HashKvRequest,
     ) -> Result<pb::HashKvResponse, Error> {
-        self.state.auth.check_admin(&self.identify_for_status(by).await?)?;
+        self.state.auth.check_admin(&self.authenticator.identify_for_status(by).await?)?;
         let start = self.clock.now();
         let hash = match self.state.store.hash_before_compaction(request.revision) {
             Some(hash) => Ok(hash),
-            None => self.own_hash(request.revision).await,
+            None => self.corruption_checker.own_hash(request.revision).await,
         };
         self.meters.hash_kv.took(self.clock.since(start));
-        hash.map(|hash| self.hash_kv_response(hash))
+        hash.map(|hash| self.corruption_checker.hash_kv_response(hash))
     }
 
     /// Maintenance.MoveLeader: only the leader serves it. MNT-08.
-    pub async fn move_leader(
+    pub(in crate::node) async fn move_leader(
         &self,
         by: &Caller,
         request: pb::MoveLeaderRequest,
     ) -> Result<pb::MoveLeaderResponse, Error> {
-        self.require_admin(by).await?;
-        if self.live_leader() != Some(self.identity.member_id) {
+        self.authenticator.require_admin(by).await?;
+        if self.leader.live_leader() != Some(self.identity.member_id) {
             return Err(Error::NotLeader);
         }
         if !self.consensus.status().voters.contains(&request.target_id) {
             return Err(Error::BadLeaderTransferee);
         }
         if request.target_id != self.identity.member_id {
-            self.hand_over.to_one_of(&[request.target_id], self.request_timeout()).await?;
+            self.hand_over.to_one_of(&[request.target_id], self.config.request_timeout()).await?;
         }
         Ok(pb::MoveLeaderResponse { header: None })
     }
 
     /// Maintenance.Snapshot: a consistent copy of the state as an etcd database file, then its
     /// SHA-256. MNT-07.
-    pub async fn snapshot(&self, by: &Caller) -> Result<MaintenanceSnapshot, Error> {
-        self.require_admin(by).await?;
+    pub(in crate::node) async fn snapshot(
+        &self,
+        by: &Caller,
+    ) -> Result<MaintenanceSnapshot, Error> {
+        self.authenticator.require_admin(by).await?;
         let backend = self.state.backend.clone();
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
-        let export = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
+        let export = self.healing.or_stop(on_worker(&self.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
-        self.runtime.spawn(send_export(
-            export,
-            self.shared.worker.clone(),
-            self.healing.clone(),
-            sender,
-        ));
+        self.runtime.spawn(send_export(export, self.worker.clone(), self.healing.clone(), sender));
 
         Ok(MaintenanceSnapshot {
             blobs,
@@ -191,33 +256,28 @@ impl Node {
         })
     }
 
-    /// Stops the node because of a failure, which is logged once.
-    pub(in crate::node) fn fail(&self, fatal: Fatal) {
-        (self.shared.on_fatal)(fatal);
-    }
-
     /// Maintenance.Downgrade: one minor version down, or back again. The change is replicated and
     /// survives restarts; the reply names the cluster's current version.
-    pub async fn downgrade(
+    pub(in crate::node) async fn downgrade(
         &self,
         by: &Caller,
         request: pb::DowngradeRequest,
     ) -> Result<pb::DowngradeResponse, Error> {
-        let who = self.require_admin(by).await?;
+        let who = self.authenticator.require_admin(by).await?;
         match DowngradeAction::try_from(request.action) {
             Ok(DowngradeAction::Validate) => {
                 self.check_downgrade(&request.version).await?;
             }
             Ok(DowngradeAction::Enable) => {
                 let target = self.check_downgrade(&request.version).await?;
-                self.set_downgrade(&who, true, target.full()).await?;
+                self.versions.set_downgrade(&who, true, target.full()).await?;
             }
             Ok(DowngradeAction::Cancel) => self.cancel_downgrade(&who).await?,
             Err(_) => return Err(unknown_method()),
         }
-        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
+        let version = self.state.version.get().ok_or(Error::ClusterVersionUnavailable)?;
         Ok(pb::DowngradeResponse {
-            header: Some(self.header(self.state.store.current_revision())),
+            header: Some(self.headers.at(self.state.store.current_revision())),
             version: version.to_string(),
         })
     }
@@ -225,12 +285,12 @@ impl Node {
     /// Parses the version to downgrade to. Fails if the cluster cannot go there now.
     async fn check_downgrade(&self, text: &str) -> Result<Version, Error> {
         let target: Version = text.parse().map_err(|_| Error::WrongDowngradeVersionFormat)?;
-        self.linearize().await?;
-        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
+        self.reader.linearize().await?;
+        let version = self.state.version.get().ok_or(Error::ClusterVersionUnavailable)?;
         if version.one_lower() != Some(target) {
             return Err(Error::InvalidDowngradeTargetVersion);
         }
-        if self.downgrade_info().enabled {
+        if self.state.version.downgrade().enabled {
             return Err(Error::DowngradeInProcess);
         }
         Ok(target)
@@ -238,12 +298,12 @@ impl Node {
 
     /// As in etcd, cancelling a downgrade that never began succeeds, with a warning in the log.
     async fn cancel_downgrade(&self, who: &Identity) -> Result<(), Error> {
-        self.linearize().await?;
-        if !self.downgrade_info().enabled {
+        self.reader.linearize().await?;
+        if !self.state.version.downgrade().enabled {
             crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
             return Ok(());
         }
-        self.set_downgrade(who, false, String::new()).await
+        self.versions.set_downgrade(who, false, String::new()).await
     }
 }
 

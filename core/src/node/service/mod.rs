@@ -1,14 +1,13 @@
-//! The methods of a node for each service of etcd's API, one file per service.
+//! One struct for each service of etcd's API.
 
-mod auth;
-mod cluster;
-mod concurrency;
+pub(super) mod auth;
+pub(super) mod cluster;
+pub(super) mod concurrency;
 pub(super) mod election;
-mod encoded;
 pub(super) mod keep_alive;
-mod kv;
-mod lease;
-mod lock;
+pub(super) mod kv;
+pub(super) mod lease;
+pub(super) mod lock;
 pub(super) mod maintenance;
 mod range;
 pub(super) mod range_stream;

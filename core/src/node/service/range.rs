@@ -2,16 +2,15 @@
 //! the local store, after a read index unless they are serializable. A long one is read in steps,
 //! between which other requests run.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
 
-use crate::api::etcdserverpb as pb;
+use super::kv::KvService;
 use crate::api::etcdserverpb::range_request::SortTarget;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
-use crate::api::{loggable, validate};
+use crate::api::{etcdserverpb as pb, loggable, validate};
 use crate::apply;
 use crate::auth::Caller;
 use crate::error::Error;
@@ -20,7 +19,6 @@ use crate::limits::{
     BUDGET_RETRY, LARGEST_RESPONSE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
 };
 use crate::mvcc::{RangeReader, View};
-use crate::node::Node;
 use crate::node::long_response::{Encoder, LongResponse, Ranged, Response};
 use crate::node::response_budget::{
     Reservation, budget_exhausted, too_large, write_read_too_slowly,
@@ -58,7 +56,7 @@ impl Reading {
     }
 }
 
-impl Node {
+impl KvService {
     /// KV.Range. KV-01 to KV-10.
     pub async fn range(
         &self,
@@ -68,23 +66,25 @@ impl Node {
         Ok(self.timed_range(by, &request, &mut Reading::new(false)).await?.0)
     }
 
-    /// [`Node::range`] for a host that can send a response in pieces.
+    /// [`KvService::range`] for a host that can send a response in pieces.
     pub async fn range_in_pieces(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         request: pb::RangeRequest,
     ) -> Result<Response<pb::RangeResponse>, Error> {
         let mut reading = Reading::new(true);
         let ranged = self.timed_range(by, &request, &mut reading).await?;
         Ok(match self.reservation_if_long(reading, ranged.1.is_some()) {
-            Some(reservation) => self.long_response(Encoder::of_range(ranged), reservation),
+            Some(reservation) => {
+                Response::Long(self.long_response(Encoder::of_range(ranged), reservation))
+            }
             None => Response::Whole(ranged.0),
         })
     }
 
-    /// [`Node::txn`] for a host that can send a response in pieces.
+    /// [`KvService::txn`] for a host that can send a response in pieces.
     pub async fn txn_in_pieces(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         request: pb::TxnRequest,
     ) -> Result<Response<pb::TxnResponse>, Error> {
@@ -96,14 +96,16 @@ impl Node {
         let (response, ranges) = self.timed_txn(by, &request, &mut reading).await?;
         let has_rest = ranges.iter().any(|(_, rest)| rest.is_some());
         Ok(match self.reservation_if_long(reading, has_rest) {
-            Some(reservation) => self.long_response(Encoder::of_txn(response, ranges), reservation),
+            Some(reservation) => {
+                Response::Long(self.long_response(Encoder::of_txn(response, ranges), reservation))
+            }
             None => Response::Whole(with_ranges(response, ranges)),
         })
     }
 
-    /// [`Node::delete_range`] for a host that can send a response in pieces.
+    /// [`KvService::delete_range`] for a host that can send a response in pieces.
     pub async fn delete_range_in_pieces(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         request: pb::DeleteRangeRequest,
     ) -> Result<Response<pb::DeleteRangeResponse>, Error> {
@@ -112,7 +114,7 @@ impl Node {
 
     /// The response to a write.
     fn written<T: Message>(
-        self: &Arc<Self>,
+        &self,
         (response, share): (T, Option<Reservation>),
         encode: fn(T) -> Encoder,
     ) -> Response<T> {
@@ -120,9 +122,9 @@ impl Node {
             return Response::Whole(response);
         }
         let share = share.unwrap_or_else(|| self.response_budget.reserve());
-        let mut long = LongResponse::new(self.clone(), encode(response), share);
+        let mut long = self.long_response(encode(response), share);
         long.ended = write_read_too_slowly;
-        Response::Long(Box::new(long))
+        Response::Long(long)
     }
 
     /// Answers a transaction that [`apply::is_read_only`].
@@ -140,8 +142,8 @@ impl Node {
         (has_rest || reading.bytes > RANGE_STEP_BYTES).then(reservation)
     }
 
-    fn long_response<T>(self: &Arc<Self>, encoder: Encoder, share: Reservation) -> Response<T> {
-        Response::Long(Box::new(LongResponse::new(self.clone(), encoder, share)))
+    fn long_response(&self, encoder: Encoder, share: Reservation) -> Box<LongResponse> {
+        Box::new(LongResponse::new(encoder, share, self.clock.clone(), self.healing.clone()))
     }
 
     async fn timed_range(
@@ -174,15 +176,15 @@ impl Node {
         reading: &mut Reading,
     ) -> Result<Ranged, Error> {
         if !request.serializable {
-            self.linearize().await?;
+            self.reader.linearize().await?;
         }
-        let who = self.identify(by).await?;
-        self.state.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
+        let who = self.authenticator.identify(by).await?;
+        self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let start = self.clock.now();
-        self.state.store.count_ranges(1);
+        self.store.count_ranges(1);
         let mut attempts = 1;
         let ranged = loop {
-            match self.read_at(self.state.store.view(), request, reading).await {
+            match self.read_at(self.store.view(), request, reading).await {
                 // A compaction has overtaken a read of the newest state.
                 Err(Error::Compacted) if request.revision <= 0 && attempts < READ_ATTEMPTS => {}
                 ranged => break ranged,
@@ -191,10 +193,10 @@ impl Node {
         };
         self.meters.ranged(ranged.is_ok(), self.clock.since(start));
         let (mut response, rest) = ranged?;
-        self.state.auth.check_unchanged(&who)?;
+        self.auth.check_unchanged(&who)?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         self.trace.emit(|| Event::Read { serializable: request.serializable, revision });
-        response.header = Some(self.header(revision));
+        response.header = Some(self.headers.at(revision));
         Ok((response, rest))
     }
 
@@ -227,14 +229,14 @@ impl Node {
         reading: &mut Reading,
     ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
         if !is_serializable(request) {
-            self.linearize().await?;
+            self.reader.linearize().await?;
         }
-        let who = self.identify(by).await?;
-        self.permit(&who).txn(request)?;
+        let who = self.authenticator.identify(by).await?;
+        self.authenticator.permit(&who).txn(request)?;
         let is_newest = ranges(request).all(|range| range.is_some_and(|range| range.revision == 0));
         let mut attempts = 1;
         let answer = loop {
-            match self.read_txn_at(self.state.store.view(), request, reading).await {
+            match self.read_txn_at(self.store.view(), request, reading).await {
                 Err(Error::Compacted) if is_newest && attempts < READ_ATTEMPTS => {
                     (reading.bytes, reading.length) = (0, 0)
                 }
@@ -242,7 +244,7 @@ impl Node {
             }
             attempts += 1;
         };
-        self.state.auth.check_unchanged(&who)?;
+        self.auth.check_unchanged(&who)?;
         Ok(answer)
     }
 
@@ -255,7 +257,7 @@ impl Node {
         let held = self.count_holding(view, &request.compare).await?;
         let succeeded = held == request.compare.len();
         let requests =
-            self.or_stop(apply::choose_reads(&self.state.store, view, request, held))??;
+            self.healing.or_stop(apply::choose_reads(&self.store, view, request, held))??;
         reading.is_buffered = requests.len() > 1;
         let mut ranges = Vec::with_capacity(requests.len());
         for request in requests {
@@ -265,7 +267,7 @@ impl Node {
             }
             ranges.push(self.read_at(view, request, reading).await?);
         }
-        let header = Some(self.header(view.revision()));
+        let header = Some(self.headers.at(view.revision()));
         Ok((pb::TxnResponse { header, succeeded, responses: Vec::new() }, ranges))
     }
 
@@ -277,7 +279,7 @@ impl Node {
     ) -> Result<usize, Error> {
         let (mut held, mut comparison) = (0, apply::Comparison::default());
         while let Some(compare) = compares.get(held) {
-            match self.or_stop(comparison.step(&view, compare))?? {
+            match self.healing.or_stop(comparison.step(&view, compare))?? {
                 Some(true) => (held, comparison) = (held + 1, Default::default()),
                 Some(false) => break,
                 None => {}
@@ -298,9 +300,9 @@ impl Node {
     ) -> Result<Ranged, Error> {
         let mut reader = RangeReader::new(view, request)?;
         reading.is_buffered |= request.sort_target() == SortTarget::Value;
-        while !self.or_stop(reader.step(&self.state.store, request))?? {
+        while !self.healing.or_stop(reader.step(&self.store, request))?? {
             if reading.in_pieces {
-                reader.encode_rest(request, || self.state.backend.client_view());
+                reader.encode_rest(request, || self.backend.client_view());
             }
             // Boxed, so that the future of a short read stays small.
             Box::pin(self.pause(reading, Some(&mut reader))).await?;

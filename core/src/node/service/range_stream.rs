@@ -2,24 +2,23 @@
 
 use std::sync::Arc;
 
-use crate::api::etcdserverpb as pb;
-use crate::api::validate;
+use super::kv::KvService;
+use crate::api::{etcdserverpb as pb, validate};
 use crate::auth::{Caller, Identity};
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::mvcc::RangeCursor;
-use crate::node::Node;
 use crate::trace::Event;
 
 /// A range that is being read; the store is read only as far as the client has asked.
 pub struct NodeRangeStream {
-    node: Arc<Node>,
+    kv: Arc<KvService>,
     cursor: RangeCursor,
     /// The caller; `None` after an error, which ends the stream.
     who: Option<Identity>,
 }
 
-impl Node {
+impl KvService {
     /// KV.RangeStream: everything is read at the revision that the store has now.
     pub async fn range_stream(
         self: &Arc<Self>,
@@ -29,7 +28,7 @@ impl Node {
         self.range_stream_of(by, request, self.config.max_request_bytes).await
     }
 
-    /// As [`Node::range_stream`], with messages of about `piece_bytes`.
+    /// As [`KvService::range_stream`], with messages of about `piece_bytes`.
     pub async fn range_stream_of(
         self: &Arc<Self>,
         by: &Caller,
@@ -39,36 +38,36 @@ impl Node {
         validate::check_range(&request)?;
         validate::check_range_stream(&request)?;
         if !request.serializable {
-            self.linearize().await?;
+            self.reader.linearize().await?;
         }
-        let who = self.identify(by).await?;
-        self.state.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
+        let who = self.authenticator.identify(by).await?;
+        self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let serializable = request.serializable;
-        let cursor = RangeCursor::open(&self.state.store, request, piece_bytes)?;
+        let cursor = RangeCursor::open(&self.store, request, piece_bytes)?;
         // Rights may have changed between the check and the opening of the cursor.
-        self.state.auth.check_unchanged(&who)?;
+        self.auth.check_unchanged(&who)?;
         let revision = cursor.current_revision();
         self.trace.emit(|| Event::Read { serializable, revision });
-        Ok(NodeRangeStream { node: self.clone(), cursor, who: Some(who) })
+        Ok(NodeRangeStream { kv: self.clone(), cursor, who: Some(who) })
     }
 }
 
 impl NodeRangeStream {
     /// The header of the last message.
     pub fn header(&self) -> pb::ResponseHeader {
-        self.node.header(self.cursor.current_revision())
+        self.kv.headers.at(self.cursor.current_revision())
     }
 
     /// The next message of the stream; `None` after the last one or an error.
     #[allow(clippy::should_implement_trait)] // The other streams have an asynchronous `next`.
     pub fn next(&mut self) -> Option<Result<pb::RangeStreamResponse, Error>> {
         let who = self.who.as_ref()?;
-        let answer = self.cursor.next(&self.node.state.store)?;
+        let answer = self.cursor.next(&self.kv.store)?;
         // As for every read, the rights must still hold after it. AUTH-07.
-        let permitted = self.node.state.auth.check_unchanged(who);
-        let piece = self.node.or_stop(answer).and_then(|piece| piece);
+        let permitted = self.kv.auth.check_unchanged(who);
+        let piece = self.kv.healing.or_stop(answer).and_then(|piece| piece);
         let piece = permitted.and(piece).map(|mut piece| {
-            piece.header = piece.header.map(|header| self.node.header(header.revision));
+            piece.header = piece.header.map(|header| self.kv.headers.at(header.revision));
             pb::RangeStreamResponse { range_response: Some(piece) }
         });
         if piece.is_err() {

@@ -6,17 +6,23 @@ use std::time::Duration;
 
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
-use crate::auth::Caller;
+use crate::auth::{AuthStore, Caller};
 use crate::error::Error;
 use crate::key_range::KeyRange;
-use crate::node::Node;
-use crate::platform::Sleep;
-use crate::trace::Event;
-use crate::watch::{SavedStream, WatchStream};
+use crate::node::NodeConfig;
+use crate::node::authenticator::Authenticator;
+use crate::node::comparison::Comparison;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::healing::Healing;
+use crate::node::request_path::RequestPath;
+use crate::platform::{Clock, Platform, Runtime, Sleep};
+use crate::trace::{Event, Trace};
+use crate::watch::{Hub, SavedStream, WatchStream};
 
 /// A watch stream: takes requests, returns responses.
 pub struct NodeWatch {
-    node: Arc<Node>,
+    service: Arc<WatchService>,
     stream: WatchStream,
     by: Caller,
     /// When the watchers that asked for progress notifications get the next ones. WATCH-13.
@@ -41,14 +47,45 @@ impl SavedWatch {
     }
 }
 
-impl Node {
+/// Opens watch streams, and has what they share.
+pub(in crate::node) struct WatchService {
+    headers: Arc<Headers>,
+    authenticator: Arc<Authenticator>,
+    auth: Arc<AuthStore>,
+    hub: Arc<Hub>,
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    runtime: Runtime,
+    clock: Clock,
+    healing: Arc<Healing>,
+    comparison: Arc<Comparison>,
+    trace: Trace,
+}
+
+impl WatchService {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(WatchService {
+            headers: path.headers.clone(),
+            authenticator: path.authenticator.clone(),
+            auth: handles.state.auth.clone(),
+            hub: handles.state.hub.clone(),
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            healing: handles.healing.clone(),
+            comparison: handles.comparison.clone(),
+            trace: handles.trace.clone(),
+        })
+    }
+
     /// Opens a watch stream. WATCH-01.
-    pub async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch {
+    pub(in crate::node) async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch {
         // Waits until a new token has arrived here. Whether it is valid is checked for each
         // watcher.
-        let _ = self.identify(&by).await;
+        let _ = self.authenticator.identify(&by).await;
         let (progress, progress_at) = self.progress_sleep();
-        NodeWatch { node: self.clone(), stream: self.state.hub.stream(), by, progress, progress_at }
+        NodeWatch { service: self.clone(), stream: self.hub.stream(), by, progress, progress_at }
     }
 
     fn progress_sleep(&self) -> (Sleep, u64) {
@@ -74,20 +111,20 @@ impl NodeWatch {
     /// A watcher needs the right to read its whole range when it is created. It does not end if
     /// that right is lost later. WATCH-17.
     fn check_create(&self, request: &pb::WatchCreateRequest) -> Result<(), Error> {
-        let node = &self.node;
+        let service = &self.service;
         if request.start_revision < 0 {
             // The stream rejects this for every caller.
             return Ok(());
         }
         let who = match &self.by {
             Caller::Internal => return Ok(()),
-            Caller::Client(_) if !node.state.auth.is_enabled() => return Ok(()),
+            Caller::Client(_) if !service.auth.is_enabled() => return Ok(()),
             Caller::Client(credentials) => {
-                node.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)?
+                service.authenticator.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)?
             }
         };
         let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
-        node.state.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
+        service.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
     }
 
     /// Answers a request to create a watcher that the host does not pass on.
@@ -103,7 +140,7 @@ impl NodeWatch {
     /// Leaves the stream empty. Dropping the result removes the watchers, which takes a while if
     /// they are many.
     pub fn take_watchers(&mut self) -> WatchStream {
-        std::mem::replace(&mut self.stream, self.node.state.hub.stream())
+        std::mem::replace(&mut self.stream, self.service.hub.stream())
     }
 
     /// Whether the caller should take responses before it passes more requests.
@@ -119,8 +156,8 @@ impl NodeWatch {
     /// See [`WatchStream::resume`]. The rights were checked when the watchers were created.
     pub fn resume(&mut self, saved: SavedWatch) {
         self.stream.resume(saved.stream);
-        let left = saved.progress_at.saturating_sub(self.node.platform.unix_millis());
-        self.progress = self.node.runtime.sleep(Duration::from_millis(left));
+        let left = saved.progress_at.saturating_sub(self.service.platform.unix_millis());
+        self.progress = self.service.runtime.sleep(Duration::from_millis(left));
         self.progress_at = saved.progress_at;
     }
 
@@ -146,28 +183,28 @@ impl NodeWatch {
 
     /// Records that the client has read more, for a host that buffers a long response.
     pub fn note_reading(&self) {
-        self.stream.note_reading(self.node.clock.now());
+        self.stream.note_reading(self.service.clock.now());
     }
 
     /// See [`WatchStream::next_piece`].
     pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
         self.note_reading();
-        self.node.or_stop(self.stream.next_piece())?
+        self.service.healing.or_stop(self.stream.next_piece())?
     }
 
     /// Why the stream has ended.
     pub fn end(&self) -> Error {
-        self.node.refusal().unwrap_or(Error::Stopped)
+        self.service.comparison.refusal().unwrap_or(Error::Stopped)
     }
 
     /// The next response; `None` when the node stops, or [refuses](Node::refusal) its clients.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
-        if self.node.comparison.has_stopped_serving() {
+        if self.service.comparison.has_stopped_serving() {
             return Poll::Ready(None);
         }
         while self.progress.as_mut().poll(context).is_ready() {
             self.stream.progress_tick();
-            (self.progress, self.progress_at) = self.node.progress_sleep();
+            (self.progress, self.progress_at) = self.service.progress_sleep();
         }
         self.note_reading();
         match self.stream.poll_next(context) {
@@ -175,16 +212,16 @@ impl NodeWatch {
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Ready(Some(Ok(mut response))) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
-                response.header = Some(self.node.header(revision));
-                if self.node.trace.listens()
+                response.header = Some(self.service.headers.at(revision));
+                if self.service.trace.listens()
                     && let Some(event) = Event::of_watch(&response)
                 {
-                    self.node.trace.emit(|| event);
+                    self.service.trace.emit(|| event);
                 }
                 Poll::Ready(Some(response))
             }
             Poll::Ready(Some(Err(fatal))) => {
-                self.node.healing.report(fatal);
+                self.service.healing.report(fatal);
                 Poll::Ready(None)
             }
         }

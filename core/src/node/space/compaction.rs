@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::{Defragmenter, SpaceKeeper};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::CompactionRequest;
+use crate::auth::Identity;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
@@ -51,7 +52,7 @@ fn surplus(revisions: i64, in_use: u64, quota: u64) -> i64 {
 }
 
 impl SpaceKeeper {
-    pub(in crate::node) async fn compact(&self, retention: Duration, proposer: &dyn Proposer) {
+    pub(in crate::node) async fn compact(&self, retention: Duration, proposer: &Proposer) {
         let Defragmenter { store, backend, worker, healing, .. } = &self.defragmenter;
         let quota = self.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
         let mut notes = Notes { retention, notes: VecDeque::new() };
@@ -83,7 +84,8 @@ impl SpaceKeeper {
             let revision = allowed.min(compacted + surplus(current - compacted, in_use, quota));
             let request =
                 CommandRequest::Compaction(CompactionRequest { revision, physical: false });
-            if revision > compacted && proposer.propose_to_leader(request).await.is_ok() {
+            if revision > compacted && proposer.propose(&Identity::Internal, request).await.is_ok()
+            {
                 let [in_use, quota] = [in_use, quota].map(humanize_bytes);
                 let text =
                     format!("compacted to revision {revision}, with {in_use} of {quota} in use");

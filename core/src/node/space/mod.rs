@@ -203,7 +203,7 @@ impl SpaceKeeper {
     }
 
     /// A silent member that returns full raises the alarm again at the next write.
-    pub(super) async fn disarm_no_space(&self, proposer: &dyn Proposer) {
+    pub(super) async fn disarm_no_space(&self, proposer: &Proposer) {
         loop {
             self.runtime.sleep(self.config.election_timeout).await;
             let (role, alarms) = (self.leadership.role(), self.alarms.list(AlarmType::Nospace));
@@ -218,7 +218,10 @@ impl SpaceKeeper {
             for AlarmMember { member_id, alarm } in alarms {
                 let disarm =
                     AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
-                if proposer.propose_in_term(role.term, CommandRequest::Alarm(disarm)).await.is_ok()
+                if proposer
+                    .propose_as_leader(role.term, CommandRequest::Alarm(disarm))
+                    .await
+                    .is_ok()
                 {
                     let text = format!("disarmed the alarm NOSPACE of member {member_id:x}");
                     journal::record(&*self.platform, Action::Disarm, text);

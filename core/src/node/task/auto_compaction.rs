@@ -19,7 +19,14 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::CompactionRequest;
 use crate::auth::Identity;
 use crate::error::Error;
-use crate::node::Node;
+use crate::mvcc::Store;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::leadership::Leadership;
+use crate::node::propose::Proposer;
+use crate::node::request_path::RequestPath;
+use crate::node::space::SpaceKeeper;
+use crate::platform::{Clock, Runtime};
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// Notes taken within the shorter of the retention and an hour.
@@ -97,20 +104,43 @@ impl Schedule {
     }
 }
 
-impl Node {
-    pub(in crate::node) async fn compact_automatically(self: &Arc<Self>) {
+/// Proposes the compactions that `--auto-compaction-mode` asks for.
+pub(in crate::node) struct AutoCompactor {
+    proposer: Arc<Proposer>,
+    store: Arc<Store>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    leadership: Arc<Leadership>,
+    space: Arc<SpaceKeeper>,
+}
+
+impl AutoCompactor {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(AutoCompactor {
+            proposer: path.proposer.clone(),
+            store: handles.state.store.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            leadership: handles.leadership.clone(),
+            space: handles.space.clone(),
+        })
+    }
+
+    pub(super) async fn run(self: Arc<Self>) {
         let Some(mode) = self.config.auto_compaction else { return };
         if let AutoCompaction::Space(retention) = mode {
-            return self.space.compact(retention, &**self).await;
+            return self.space.compact(retention, &self.proposer).await;
         }
         let mut schedule = Schedule::new(mode, self.clock.now());
         loop {
-            schedule.note(self.state.store.current_revision());
+            schedule.note(self.store.current_revision());
             self.runtime.sleep(schedule.interval()).await;
             if !self.leadership.role().is_leader {
                 continue;
             }
-            let current = self.state.store.current_revision();
+            let current = self.store.current_revision();
             let Some(revision) = schedule.due(self.clock.now(), current) else {
                 continue;
             };
@@ -127,7 +157,7 @@ impl Node {
         crate::log!(info, revision, "starting auto {mode} compaction");
         let request = CompactionRequest { revision, physical: false };
         let compacted =
-            self.propose(&Identity::Internal, CommandRequest::Compaction(request)).await;
+            self.proposer.propose(&Identity::Internal, CommandRequest::Compaction(request)).await;
         let now = self.clock.now();
         let took = format!("{:?}", now.saturating_sub(begin));
         match compacted {

@@ -1,37 +1,72 @@
 //! Removes compacted revisions from the backend.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use crate::backend::Backend;
 use crate::error::Error;
 use crate::humanize::humanize_bytes;
-use crate::mvcc::CompactionStep;
-use crate::node::Node;
-use crate::node::space::HELD_PAUSE;
-use crate::platform::on_worker;
+use crate::meters::Meters;
+use crate::mvcc::{CompactionStep, Store};
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::healing::Healing;
+use crate::node::space::{HELD_PAUSE, Retention};
+use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
 
-impl Node {
+/// Runs the steps of a compaction on the backend's worker.
+pub(in crate::node) struct Compactor {
+    backend: Arc<Backend>,
+    store: Arc<Store>,
+    worker: Arc<dyn Worker>,
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    runtime: Runtime,
+    clock: Clock,
+    healing: Arc<Healing>,
+    meters: Arc<Meters>,
+    retention: Arc<Retention>,
+    /// The newest revision whose compaction was reported as finished.
+    reported: AtomicI64,
+}
+
+impl Compactor {
+    pub(in crate::node) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Compactor {
+            backend: handles.state.backend.clone(),
+            store: handles.state.store.clone(),
+            worker: handles.shared.worker.clone(),
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            healing: handles.healing.clone(),
+            meters: handles.meters.clone(),
+            retention: handles.space.defragmenter.retention.clone(),
+            reported: AtomicI64::new(0),
+        })
+    }
+
     /// Frees the space of compacted revisions, batch by batch.
-    pub(super) async fn compact_physically(self: &Arc<Self>) {
+    pub(super) async fn run(self: Arc<Self>) {
         while self.finish_compaction().await.is_ok() {
-            self.state.store.compaction_due().await;
+            self.store.compaction_due().await;
         }
     }
 
     /// Waits until this member's backend holds nothing that is compacted at this moment. CMP-02.
     pub(in crate::node) async fn finish_compaction(&self) -> Result<(), Error> {
-        let compact_revision = self.state.store.compact_revision();
-        if !self.state.store.is_removing(compact_revision) {
+        let compact_revision = self.store.compact_revision();
+        if !self.store.is_removing(compact_revision) {
             return Ok(());
         }
         let begun = self.clock.now();
-        while self.state.store.is_removing(compact_revision) {
-            let (retention, meters) =
-                (self.space.defragmenter.retention.clone(), self.meters.clone());
-            let (backend, batch) = (self.state.backend.clone(), self.config.compaction_batch_limit);
+        while self.store.is_removing(compact_revision) {
+            let (retention, meters) = (self.retention.clone(), self.meters.clone());
+            let (backend, batch) = (self.backend.clone(), self.config.compaction_batch_limit);
             let clock = self.clock.clone();
-            let step = on_worker(&self.shared.worker, move || {
+            let step = on_worker(&self.worker, move || {
                 let start = clock.now();
                 let step = retention.compact_step(batch)?;
                 if step == CompactionStep::Held {
@@ -47,7 +82,7 @@ impl Node {
                 Ok(CompactionStep::Held) => HELD_PAUSE,
                 Ok(_) => self.config.compaction_sleep_interval,
                 Err(fatal) => {
-                    self.fail(fatal);
+                    self.healing.fail(fatal);
                     return Err(Error::Stopped);
                 }
             };
@@ -55,12 +90,11 @@ impl Node {
         }
         // Requests with `physical` wait here too, beside the task that does the work; only one of
         // them reports.
-        let reported =
-            self.counters.finished_compaction.fetch_max(compact_revision, Ordering::Relaxed);
+        let reported = self.reported.fetch_max(compact_revision, Ordering::Relaxed);
         if reported >= compact_revision {
             return Ok(());
         }
-        let (size, in_use) = (self.state.backend.size(), self.state.backend.size_in_use());
+        let (size, in_use) = (self.backend.size(), self.backend.size_in_use());
         crate::log!(
             info,
             compact_revision,

@@ -26,10 +26,22 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmType, HashKvRequest, HashKvResponse};
 use crate::auth::Identity;
+use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
-use crate::mvcc::{HashKv, HashKvSteps};
-use crate::node::{Node, StartError};
-use crate::platform::in_steps;
+use crate::mvcc::{HashKv, HashKvSteps, Store};
+use crate::node::comparison::Comparison;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::healing::Healing;
+use crate::node::leadership::Leadership;
+use crate::node::peer_client::PeerClient;
+use crate::node::propose::Proposer;
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::node::stop::StopSignal;
+use crate::node::{NodeConfig, StartError};
+use crate::platform::{Runtime, in_steps};
+use crate::raft::StateMachineShared;
 
 /// How long a peer may take to hash all that it holds.
 const PEER_HASH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,7 +59,44 @@ struct PeerHash {
     compact_revision: i64,
 }
 
-impl Node {
+/// Hashes this member's data, and compares it with the peers'.
+pub struct CorruptionChecker {
+    headers: Arc<Headers>,
+    peers: Arc<PeerClient>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    members: Arc<Members>,
+    store: Arc<Store>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    healing: Arc<Healing>,
+    comparison: Arc<Comparison>,
+}
+
+impl CorruptionChecker {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(CorruptionChecker {
+            headers: path.headers.clone(),
+            peers: path.peers.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            members: handles.state.members.clone(),
+            store: handles.state.store.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            healing: handles.healing.clone(),
+            comparison: handles.comparison.clone(),
+        })
+    }
+
     /// With the gate `InitialCorruptCheck`, compares this member's data with its peers'. The host
     /// calls it when it serves peers but no clients yet. Peers that do not answer or have another
     /// compact revision are skipped, and a member without data has nothing to compare.
@@ -55,7 +104,7 @@ impl Node {
         if !self.config.initial_corrupt_check || self.shared.applied.get() == 0 {
             return Ok(());
         }
-        let (id, timeout) = (self.identity.member_id, self.request_timeout());
+        let (id, timeout) = (self.identity.member_id, self.config.request_timeout());
         crate::log!(info, local_member_id = format!("{id:x}"), "starting initial corruption check");
         let own = self.own_hash(0).await.map_err(|error| StartError::Config(error.to_string()))?;
         let peers = self.peer_hashes(own.hash_revision, timeout).await;
@@ -75,7 +124,7 @@ impl Node {
                 "found different hash values from remote peer"
             );
         }
-        let blamed = blame_minority(&comparable(id, own, &peers), self.state.members.list().len());
+        let blamed = blame_minority(&comparable(id, own, &peers), self.members.list().len());
         if blamed.contains(&id) || blamed.contains(&0) {
             return Err(StartError::Config(format!("{id:x} found data inconsistency with peers")));
         }
@@ -88,7 +137,7 @@ impl Node {
     }
 
     /// On the leader: compares its data with its peers' every `--corrupt-check-time`.
-    pub(in crate::node) async fn check_corruption_periodically(self: &Arc<Self>) {
+    pub(in crate::node) async fn check_corruption_periodically(self: Arc<Self>) {
         let interval = self.config.corrupt_check_time;
         if interval.is_zero() {
             return;
@@ -105,18 +154,18 @@ impl Node {
     }
 
     async fn check_corruption_now(&self) -> Result<(), Error> {
-        self.linearize().await?;
+        self.reader.linearize().await?;
         let first = self.own_hash(0).await?;
         let peers = self.peer_hashes(first.hash_revision, PEER_HASH_TIMEOUT).await;
-        self.linearize().await?;
+        self.reader.linearize().await?;
         let second = self.own_hash(0).await?;
-        let members = self.state.members.list().len();
+        let members = self.members.list().len();
         let blamed = blame_of_one_moment(self.identity.member_id, first, second, &peers, members);
         for member in &blamed {
             self.raise_corrupt(*member).await;
         }
         // A member that is known to differ gets no more entries, so it may lack that revision.
-        let differing = self.standing().differences.into_iter().map(|it| it.member.id);
+        let differing = self.comparison.standing().differences.into_iter().map(|it| it.member.id);
         for member in differing.filter(|id| peers.iter().all(|peer| peer.member != *id)) {
             if let Some(peer) = self.peer_hash(member, 0, PEER_HASH_TIMEOUT).await {
                 self.check_compact_hash(peer.revision).await?;
@@ -130,12 +179,12 @@ impl Node {
     }
 
     /// On the leader: compares the data up to the compact revision, once for each compaction.
-    pub(in crate::node) async fn check_compact_hashes(self: &Arc<Self>) {
+    pub(in crate::node) async fn check_compact_hashes(self: Arc<Self>) {
         let Some(interval) = self.config.compact_hash_check else { return };
         let mut checked = 0;
         loop {
             self.runtime.sleep(interval).await;
-            let revision = self.state.store.compact_revision();
+            let revision = self.store.compact_revision();
             if !self.leadership.role().is_leader || revision <= 0 || revision == checked {
                 continue;
             }
@@ -162,19 +211,20 @@ impl Node {
     /// on one member that Coracle has applied on another.
     pub async fn check_after_takeover(&self) {
         let postpones_marks = &self.comparison.postpones_marks;
-        postpones_marks.store(!self.others().is_empty(), Ordering::Relaxed);
+        postpones_marks.store(!self.peers.others().is_empty(), Ordering::Relaxed);
         let mut attempts = 0;
         while attempts < TAKEOVER_ATTEMPTS
             && self.stop.reason().is_none()
-            && !self.others().is_empty()
+            && !self.peers.others().is_empty()
         {
-            let is_current = self.linearize().await.is_ok();
-            let revision = self.state.store.current_revision();
+            let is_current = self.reader.linearize().await.is_ok();
+            let revision = self.store.current_revision();
             // Meanwhile the peers reach this revision.
             self.runtime.sleep(self.config.election_timeout).await;
             let is_complete = is_current && self.check_compact_hash(revision).await == Ok(true);
             // The first election may outlast a request.
-            postpones_marks.fetch_and(!is_current && self.refusal().is_none(), Ordering::Relaxed);
+            postpones_marks
+                .fetch_and(!is_current && self.comparison.refusal().is_none(), Ordering::Relaxed);
             if is_complete {
                 return crate::log!(
                     info,
@@ -199,7 +249,7 @@ impl Node {
         let own = self.own_hash(revision).await?;
         let peers = self.peer_hashes(revision, PEER_HASH_TIMEOUT).await;
         let hashes = comparable(self.identity.member_id, own, &peers);
-        let members = self.state.members.list().len();
+        let members = self.members.list().len();
         for member in blame_minority(&hashes, members) {
             self.raise_corrupt(member).await;
         }
@@ -208,20 +258,16 @@ impl Node {
 
     /// The hash of this member's data up to `revision` (0: the current one).
     pub(in crate::node) async fn own_hash(&self, revision: i64) -> Result<HashKv, Error> {
-        let store = self.state.store.clone();
+        let store = self.store.clone();
         let mut steps = HashKvSteps::new(revision);
         let hash = in_steps(&self.shared.worker, move || steps.step(&store)).await;
-        self.or_stop(hash)?
+        self.healing.or_stop(hash)?
     }
 
     /// The hashes at `revision` of all peers that have one.
     async fn peer_hashes(&self, revision: i64, timeout: Duration) -> Vec<PeerHash> {
-        let peers = self
-            .state
-            .members
-            .list()
-            .into_iter()
-            .filter(|member| member.id != self.identity.member_id);
+        let peers =
+            self.members.list().into_iter().filter(|member| member.id != self.identity.member_id);
         let asked = peers.map(|peer| self.peer_hash(peer.id, revision, timeout));
         join_all(asked).await.into_iter().flatten().collect()
     }
@@ -229,7 +275,7 @@ impl Node {
     async fn peer_hash(&self, peer: u64, revision: i64, timeout: Duration) -> Option<PeerHash> {
         let question = PeerMessage::HashKv(HashKvRequest { revision });
         let remote_peer_id = format!("{peer:x}");
-        match self.call_peer(peer, question, timeout).await {
+        match self.peers.call_peer(peer, question, timeout).await {
             Ok(PeerAnswer::HashKv(answer)) => return Some(peer_hash(peer, &answer)),
             // The peer is behind or has compacted further, so there is nothing to compare.
             Ok(_) => {
@@ -258,14 +304,16 @@ impl Node {
             member_id,
             alarm: AlarmType::Corrupt as i32,
         };
-        if let Err(error) = self.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await {
+        if let Err(error) =
+            self.proposer.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await
+        {
             crate::log!(warn, %error, "could not raise the alarm; the next check tries again");
         }
     }
 
     pub(in crate::node) fn hash_kv_response(&self, hash: HashKv) -> HashKvResponse {
         HashKvResponse {
-            header: Some(self.header(self.state.store.current_revision())),
+            header: Some(self.headers.at(self.store.current_revision())),
             hash: hash.hash,
             compact_revision: hash.compact_revision,
             hash_revision: hash.hash_revision,

@@ -5,26 +5,68 @@ use std::time::Duration;
 
 use futures_util::future::select;
 
-use crate::node::Node;
-use crate::platform::on_worker;
-use crate::trace::Event;
+use crate::backend::Backend;
+use crate::meters::Meters;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::healing::{Healing, Source};
+use crate::node::incoming::SnapshotReceiver;
+use crate::platform::{Clock, Runtime, on_worker};
+use crate::raft::{LogStore, RaftGroup, StateMachineShared};
+use crate::trace::{Event, Trace};
 
 /// How often an idle member looks for changes that no entry brings, such as those of a compaction.
 const IDLE_TICK: Duration = Duration::from_secs(1);
 /// How many small flushes may follow each other without their spacing, after a time without any.
 const SMALL_FLUSH_BURST: u32 = 5;
 
-impl Node {
+/// Schedules the flushes of the backend.
+pub(in crate::node) struct BackendFlusher {
+    snapshot_receiver: Arc<SnapshotReceiver>,
+    backend: Arc<Backend>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    shared: Arc<StateMachineShared>,
+    healing: Arc<Healing>,
+    source: Arc<Source>,
+    trace: Trace,
+    meters: Arc<Meters>,
+}
+
+impl BackendFlusher {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        snapshot_receiver: &Arc<SnapshotReceiver>,
+    ) -> Arc<Self> {
+        Arc::new(BackendFlusher {
+            snapshot_receiver: snapshot_receiver.clone(),
+            backend: handles.state.backend.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            shared: handles.shared.clone(),
+            healing: handles.healing.clone(),
+            source: handles.source.clone(),
+            trace: handles.trace.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
     /// rest on the WAL.
-    pub(super) async fn flush_backend(self: &Arc<Self>) {
+    pub(super) async fn run(self: Arc<Self>) {
         let mut logged_bytes = 0;
         let mut spaced_until = Duration::ZERO;
         loop {
-            self.discard_abandoned_snapshot();
+            self.snapshot_receiver.discard_abandoned_snapshot();
             self.source.discard_abandoned();
             let next = self.shared.applied.get() + 1;
-            if self.state.backend.pending_bytes() == 0 {
+            if self.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.
                 let applied = Box::pin(self.shared.applied.wait(next));
                 select(applied, self.runtime.sleep(IDLE_TICK)).await;
@@ -37,7 +79,7 @@ impl Node {
                 continue;
             }
             let applied = self.shared.applied.get();
-            let (backend, meters) = (self.state.backend.clone(), self.meters.clone());
+            let (backend, meters) = (self.backend.clone(), self.meters.clone());
             let clock = self.clock.clone();
             let flush = move || {
                 let start = clock.now();
@@ -46,7 +88,7 @@ impl Node {
                 flushed
             };
             if let Err(fatal) = on_worker(&self.shared.worker, flush).await {
-                self.fail(fatal);
+                self.healing.fail(fatal);
                 return;
             }
             self.trace.emit(|| Event::StateFlushed { applied });
@@ -58,7 +100,7 @@ impl Node {
     /// `spaced_until` is the time at which these would have ended, had each kept its spacing.
     fn postpones_flush(&self, spaced_until: &mut Duration) -> bool {
         let spacing = self.config.small_flush_spacing;
-        if spacing.is_zero() || !self.state.backend.can_postpone_flush() {
+        if spacing.is_zero() || !self.backend.can_postpone_flush() {
             return false;
         }
         let now = self.clock.now();

@@ -3,12 +3,18 @@
 //! Each member dials the others, so a leader may reach its followers while they cannot reach it.
 //! They report that in their answers to its heartbeats, and the leader then hands over.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::FutureExt;
 
-use crate::node::Node;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::leader::LeaderTracker;
+use crate::node::peer_client::PeerClient;
+use crate::node::request_path::RequestPath;
 use crate::notify::Notify;
+use crate::platform::Runtime;
 
 /// The state of this member's requests to the leader.
 #[derive(Default)]
@@ -35,10 +41,29 @@ impl LeaderLink {
     }
 }
 
-impl Node {
+/// Updates the [`LeaderLink`].
+pub(in crate::node) struct LeaderLinkChecker {
+    leader: Arc<LeaderTracker>,
+    peers: Arc<PeerClient>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    leader_link: Arc<LeaderLink>,
+}
+
+impl LeaderLinkChecker {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(LeaderLinkChecker {
+            leader: path.leader.clone(),
+            peers: path.peers.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            leader_link: handles.leader_link.clone(),
+        })
+    }
+
     /// Probes the leader while requests to it stay unanswered. A request alone proves nothing: the
     /// leader may be waiting for a majority, or the client may have given up.
-    pub(super) async fn check_leader_link(&self) {
+    pub(super) async fn run(self: Arc<Self>) {
         let link = &self.leader_link;
         loop {
             link.expected.notified().await;
@@ -48,8 +73,10 @@ impl Node {
                 // That also settles the requests that were sent during the wait.
                 link.expected.notified().now_or_never();
             }
-            let unreachable = match self.live_leader() {
-                Some(leader) if !has_answered && self.time_up(leader).await.is_none() => leader,
+            let unreachable = match self.leader.live_leader() {
+                Some(leader) if !has_answered && self.peers.time_up(leader).await.is_none() => {
+                    leader
+                }
                 _ => 0,
             };
             link.unreachable.store(unreachable, Ordering::Relaxed);

@@ -16,10 +16,17 @@ use crate::api::etcdserverpb::{
 use crate::apply::Outcome;
 use crate::lease::{Lessor, key_weight};
 use crate::limits;
-use crate::node::Node;
-use crate::platform::yield_now;
+use crate::meters::Meters;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::leadership::Leadership;
+use crate::node::primary_lessor::PrimaryLessor;
+use crate::node::propose::Proposer;
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::platform::{Clock, Platform, Runtime, yield_now};
 use crate::raft::Role;
-use crate::trace::Event;
+use crate::trace::{Event, Trace};
 
 /// How often the leader looks for expired leases (etcd: `expiredLeaseC`). LEASE-03.
 const LEASE_TICK: Duration = Duration::from_millis(500);
@@ -34,15 +41,46 @@ struct Expired {
     is_full: bool,
 }
 
-impl Node {
-    pub(super) async fn expire_leases(self: &Arc<Self>) {
+/// Proposes revocations and checkpoints.
+pub(in crate::node) struct LeaseExpirer {
+    reader: Arc<Reader>,
+    primary: Arc<PrimaryLessor>,
+    proposer: Arc<Proposer>,
+    lessor: Arc<Lessor>,
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    runtime: Runtime,
+    clock: Clock,
+    leadership: Arc<Leadership>,
+    trace: Trace,
+    meters: Arc<Meters>,
+}
+
+impl LeaseExpirer {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(LeaseExpirer {
+            reader: path.reader.clone(),
+            primary: path.primary.clone(),
+            proposer: path.proposer.clone(),
+            lessor: handles.state.lessor.clone(),
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            leadership: handles.leadership.clone(),
+            trace: handles.trace.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
+    pub(super) async fn run(self: Arc<Self>) {
         let mut continued_term = None;
         loop {
             self.runtime.sleep(LEASE_TICK).await;
             self.advance_lease_clock().await;
-            self.admit_grants_if_on_time();
+            self.primary.admit_grants_if_on_time();
             let Role { term, is_leader, .. } = self.leadership.role();
-            if !is_leader || !self.state.lessor.is_primary() {
+            if !is_leader || !self.lessor.is_primary() {
                 continue;
             }
             if continued_term != Some(term) && self.continue_leases(term).await {
@@ -53,7 +91,7 @@ impl Node {
     }
 
     async fn advance_lease_clock(&self) {
-        while self.state.lessor.advance(self.clock.now()) {
+        while self.lessor.advance(self.clock.now()) {
             yield_now().await;
         }
     }
@@ -61,8 +99,8 @@ impl Node {
     /// Proposes revocations and checkpoints until none is due. While one batch is revoked, the
     /// leadership is confirmed for the next. A batch grows by the grants since the one before, up
     /// to a limit, so that revocations keep up with them. It has that size while expiry is late.
-    async fn revoke_and_checkpoint(self: &Arc<Self>, term: u64) {
-        let mut grants = self.state.lessor.grants();
+    async fn revoke_and_checkpoint(&self, term: u64) {
+        let mut grants = self.lessor.grants();
         let smallest = self.config.limits.revoke_batch;
         let largest = smallest * limits::REVOKE_BATCH_GROWTH;
         let mut expired = self.find_expired(term, smallest).await;
@@ -74,8 +112,9 @@ impl Node {
                 return;
             }
             self.advance_lease_clock().await;
-            let former = std::mem::replace(&mut grants, self.state.lessor.grants());
-            let growth = if self.is_expiry_late() { largest } else { (grants - former) as usize };
+            let former = std::mem::replace(&mut grants, self.lessor.grants());
+            let growth =
+                if self.primary.is_expiry_late() { largest } else { (grants - former) as usize };
             let next = self.find_expired(term, largest.min(smallest + growth));
             let revoked = join(self.revoke_all(term, ids), self.propose_checkpoints(term));
             expired = join(revoked, next).await.1;
@@ -87,13 +126,14 @@ impl Node {
         if self.leadership.term() != term {
             return Expired::default();
         }
-        let ids = self.state.lessor.expired(self.clock.now(), limit);
+        let ids = self.lessor.expired(self.clock.now(), limit);
+        assert!(ids.len() <= limit, "a full batch is recognized by its length");
         self.meters.leases_expired.add(ids.len() as u64);
         for id in &ids {
             self.trace.emit(|| Event::LeaseExpired { id: *id });
         }
         // A leader that lost its quorum must not revoke leases that a newer leader keeps alive.
-        if ids.is_empty() || self.linearize().await.is_err() {
+        if ids.is_empty() || self.reader.linearize().await.is_err() {
             return Expired::default();
         }
         Expired { is_full: ids.len() == limit, ids }
@@ -101,7 +141,7 @@ impl Node {
 
     /// Proposes one entry of checkpoints, if any are due. Returns whether it was full, and applied.
     async fn propose_checkpoints(&self, term: u64) -> bool {
-        let (lessor, limit) = (&self.state.lessor, limits::MAX_LEASE_CHECKPOINT_BATCH);
+        let (lessor, limit) = (&self.lessor, limits::MAX_LEASE_CHECKPOINT_BATCH);
         let mut checkpoints = lessor.due_checkpoints(self.clock.now(), limit);
         let is_full = checkpoints.len() == limit;
         if checkpoints.is_empty() {
@@ -112,18 +152,18 @@ impl Node {
         }
         // Without a checkpoint a lease may live longer after a change of leader, nothing worse.
         let request = CommandRequest::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints });
-        self.propose_as_leader(term, request).await.is_ok() && is_full
+        self.proposer.propose_as_leader(term, request).await.is_ok() && is_full
     }
 
     /// Shortens the leases whose last renewals this member has recorded. Returns whether it has.
     async fn continue_leases(&self, term: u64) -> bool {
         // An entry of an earlier term may remove a mark.
-        let is_current = self.state.lessor.records_renewals()
-            && self.linearize().await.is_ok()
+        let is_current = self.lessor.records_renewals()
+            && self.reader.linearize().await.is_ok()
             && self.leadership.term() == term;
         if is_current {
             let (now, now_millis) = (self.clock.now(), self.platform.unix_millis());
-            self.state.lessor.continue_marked(now, now_millis, self.config.election_timeout);
+            self.lessor.continue_marked(now, now_millis, self.config.election_timeout);
         }
         is_current
     }
@@ -131,28 +171,30 @@ impl Node {
     /// Proposes the revocations for the term by whose clock the leases expired: the next leader has
     /// a clock of its own. Leases whose revocation fails are still expired, and a later round finds
     /// them again.
-    pub(in crate::node) async fn revoke_all(self: &Arc<Self>, term: u64, mut ids: Vec<i64>) {
+    pub(in crate::node) async fn revoke_all(&self, term: u64, mut ids: Vec<i64>) {
         // A lease may have been revoked since it was found, and its ID granted again.
         let now = self.clock.now();
-        ids.retain(|id| self.state.lessor.has_expired(*id, now));
+        ids.retain(|id| self.lessor.has_expired(*id, now));
         let revocations = ids.into_iter().map(|id| self.revoke_expired(term, id));
         let mut revocations = FuturesUnordered::from_iter(revocations);
         while let Some(outcome) = revocations.next().await {
             if outcome.is_ok() {
-                self.grant_throttle.note_revocation();
+                self.primary.note_revocation();
             }
         }
-        self.admit_grants_if_on_time();
+        self.primary.admit_grants_if_on_time();
     }
 
     async fn revoke_expired(&self, term: u64, id: i64) -> Outcome {
-        let (lessor, most) = (&self.state.lessor, self.config.limits.largest_lease_weight);
+        let (lessor, most) = (&self.lessor, self.config.limits.largest_lease_weight);
         if most.is_some_and(|most| lessor.outweighs(id, most)) {
             while let Some(part) = delete_first_keys(lessor, id) {
-                self.propose_as_leader(term, CommandRequest::Txn(part)).await?;
+                self.proposer.propose_as_leader(term, CommandRequest::Txn(part)).await?;
             }
         }
-        self.propose_as_leader(term, CommandRequest::LeaseRevoke(LeaseRevokeRequest { id })).await
+        self.proposer
+            .propose_as_leader(term, CommandRequest::LeaseRevoke(LeaseRevokeRequest { id }))
+            .await
     }
 }
 

@@ -1,142 +1,137 @@
-//! The tasks that a node runs beside its requests. Each ends when the node stops.
+//! The node's background tasks, one struct each. All are cancelled when the node stops.
 
 pub(super) mod auto_compaction;
 pub(super) mod commit_stall;
-mod compaction;
-mod corruption;
+pub(super) mod compaction;
+pub(super) mod corruption;
 mod flush;
-mod initial_members;
+pub(super) mod initial_members;
 pub(super) mod leader_link;
-mod leases;
+pub(super) mod leases;
 mod membership;
-mod probe;
+pub(super) mod probe;
 mod protocol;
-mod publish;
-mod role;
+pub(super) mod publish;
+pub(super) mod role;
 mod tokens;
 pub(super) mod version;
 
-use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, select};
-
+use self::auto_compaction::AutoCompactor;
+use self::flush::BackendFlusher;
+use self::leader_link::LeaderLinkChecker;
+use self::membership::MembershipReconciler;
+use self::protocol::ProtocolUpgrader;
+use self::tokens::TokenExpirer;
 use super::Node;
 use super::comparison::{Marks, Survey};
+use super::handles::Handles;
 use super::healing::{Healer, MemberFileKeeper, Scrubber};
+use super::propose::Proposer;
 
-impl Node {
-    /// Starts all tasks on the calling runtime.
-    pub(in crate::node) fn spawn_tasks(self: &Arc<Self>) {
-        self.spawn(|node| async move { node.follow_role().await });
-        self.spawn(|node| async move {
-            node.consensus.lead(&|| node.take_role(node.consensus.role())).await
-        });
-        self.spawn(|node| async move {
-            node.consensus.hold_elections(&|| node.platform.random()).await
-        });
-        self.spawn(|node| async move { node.consensus.compare_logs().await });
-        self.spawn(|node| async move { node.consensus.purge_log(&|| node.backup_backlog()).await });
-        self.spawn(|node| async move { node.check_leader_link().await });
-        self.spawn(|node| async move { node.expire_leases().await });
-        self.spawn(|node| async move { node.flush_backend().await });
-        self.spawn(|node| async move { node.compact_physically().await });
-        self.spawn(|node| async move { node.confirm_reads().await });
-        self.spawn(|node| async move { node.forward_batches().await });
-        self.spawn(|node| async move { node.watch_quota().await });
-        self.spawn(|node| async move { node.reconcile_membership().await });
-        self.spawn(|node| async move { node.publish().await });
-        self.spawn(|node| async move { node.expire_tokens().await });
-        self.spawn(|node| async move { node.compact_automatically().await });
-        self.spawn(|node| async move { node.check_corruption_periodically().await });
-        self.spawn(|node| async move { node.check_compact_hashes().await });
-        self.spawn(|node| async move { node.follow_versions().await });
-        self.spawn(|node| async move { node.finish_downgrades().await });
-        self.spawn(|node| async move { node.raise_protocol().await });
-        self.spawn(|node| async move { node.probe_peers().await });
-        self.spawn(|node| async move { node.watch_commits().await });
-        if self.config.self_healing {
-            self.spawn_healing();
-        }
-        self.spawn_comparison();
+/// Starts all tasks on the calling runtime. Their order is part of the behaviour: on the step
+/// executor it decides which task runs first, and so the outcome of a stored seed.
+pub(super) fn spawn_all(node: &Node) {
+    let Node { handles, path, .. } = node;
+    let spawner = &handles.spawner;
+    spawner.spawn(node.role_monitor.clone().follow_role());
+    spawn_raft(node);
+    spawner.spawn(LeaderLinkChecker::new(handles, path).run());
+    spawner.spawn(node.lease_expirer.clone().run());
+    spawner.spawn(BackendFlusher::new(handles, &node.snapshot_receiver).run());
+    spawner.spawn(node.compactor.clone().run());
+    spawner.spawn(path.reader.clone().confirm_reads());
+    spawner.spawn(path.forwarder.clone().forward_batches());
+    spawner.spawn(node.quota_guard.clone().watch_quota());
+    spawner.spawn(MembershipReconciler::new(handles, path).run());
+    spawner.spawn(node.publisher.clone().run());
+    spawner.spawn(TokenExpirer::new(handles).run());
+    spawner.spawn(AutoCompactor::new(handles, path).run());
+    let checker = &node.corruption_checker;
+    spawner.spawn(checker.clone().check_corruption_periodically());
+    spawner.spawn(checker.clone().check_compact_hashes());
+    spawner.spawn(node.versions.clone().follow_versions());
+    spawner.spawn(node.versions.clone().finish_downgrades());
+    spawner.spawn(ProtocolUpgrader::new(handles, path).run());
+    spawner.spawn(path.prober.clone().run());
+    spawner.spawn(node.commit_monitor.clone().run());
+    if handles.config.self_healing {
+        spawn_healing(handles, path.proposer.clone());
     }
+    spawn_comparison(handles, path.proposer.clone());
+}
 
-    fn spawn_healing(self: &Arc<Self>) {
-        let member_file = MemberFileKeeper {
-            runtime: self.runtime,
-            identity: self.identity,
-            backend: self.state.backend.clone(),
-            members: self.state.members.clone(),
-            worker: self.shared.worker.clone(),
-            healing: self.healing.clone(),
-            interval: self.config.election_timeout,
-        };
-        let healer = Healer {
-            runtime: self.runtime,
-            healing: self.healing.clone(),
-            member_file: member_file.clone(),
-            defragmenter: self.space.defragmenter.clone(),
-            hand_over: self.hand_over.clone(),
-            log: self.log.clone(),
-            config: self.config.clone(),
-        };
-        let scrubber = Scrubber {
-            runtime: self.runtime,
-            healing: self.healing.clone(),
-            backend: self.state.backend.clone(),
-            log: self.log.clone(),
-            worker: self.shared.worker.clone(),
-            config: self.config.clone(),
-        };
-        self.spawn(|_| async move { healer.run().await });
-        self.spawn(|_| async move { scrubber.run().await });
-        self.spawn(|_| async move { member_file.run().await });
-        self.spawn(|node| async move { node.space.defragment_when_due().await });
-        self.spawn(|node| async move { node.space.disarm_no_space(&*node).await });
-    }
+fn spawn_raft(node: &Node) {
+    let roles = node.role_monitor.clone();
+    let Handles { consensus, spawner, .. } = &node.handles;
+    let (platform, backup) = (node.handles.platform.clone(), node.backup.clone());
+    spawner.spawn_on(consensus, |it| async move { it.lead(&|| roles.take_role(it.role())).await });
+    spawner.spawn_on(consensus, |it| async move { it.hold_elections(&|| platform.random()).await });
+    spawner.spawn_on(consensus, |it| async move { it.compare_logs().await });
+    spawner
+        .spawn_on(consensus, |it| async move { it.purge_log(&|| backup.backup_backlog()).await });
+}
 
-    fn spawn_comparison(self: &Arc<Self>) {
-        let survey = Survey {
-            runtime: self.runtime,
-            comparison: self.comparison.clone(),
-            transport: self.transport.clone(),
-            backend: self.state.backend.clone(),
-            worker: self.shared.worker.clone(),
-            log: self.log.clone(),
-            hub: self.state.hub.clone(),
-            stop: self.stop.clone(),
-            election_timeout: self.config.election_timeout,
-        };
-        let marks = Arc::new(Marks {
-            runtime: self.runtime,
-            comparison: self.comparison.clone(),
-            leadership: self.leadership.clone(),
-            healing: self.healing.clone(),
-            store: self.state.store.clone(),
-            worker: self.shared.worker.clone(),
-            election_timeout: self.config.election_timeout,
-            interval: self.config.compare_interval,
-        });
-        let hashed = marks.clone();
-        self.spawn(|node| async move { node.fail(survey.run().await) });
-        self.spawn(|node| async move { marks.propose(&*node).await });
-        self.spawn(|_| async move { hashed.hash().await });
-    }
+fn spawn_healing(handles: &Handles, proposer: Arc<Proposer>) {
+    let member_file = MemberFileKeeper {
+        runtime: handles.runtime,
+        identity: handles.identity,
+        backend: handles.state.backend.clone(),
+        members: handles.state.members.clone(),
+        worker: handles.shared.worker.clone(),
+        healing: handles.healing.clone(),
+        interval: handles.config.election_timeout,
+    };
+    let healer = Healer {
+        runtime: handles.runtime,
+        healing: handles.healing.clone(),
+        member_file: member_file.clone(),
+        defragmenter: handles.space.defragmenter.clone(),
+        hand_over: handles.hand_over.clone(),
+        log: handles.log.clone(),
+        config: handles.config.clone(),
+    };
+    let scrubber = Scrubber {
+        runtime: handles.runtime,
+        healing: handles.healing.clone(),
+        backend: handles.state.backend.clone(),
+        log: handles.log.clone(),
+        worker: handles.shared.worker.clone(),
+        config: handles.config.clone(),
+    };
+    let spawner = &handles.spawner;
+    spawner.spawn(async move { healer.run().await });
+    spawner.spawn(async move { scrubber.run().await });
+    spawner.spawn(async move { member_file.run().await });
+    spawner.spawn_on(&handles.space, |it| async move { it.defragment_when_due().await });
+    spawner.spawn_on(&handles.space, |it| async move { it.disarm_no_space(&proposer).await });
+}
 
-    pub(in crate::node) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.spawn_boxed(Box::pin(task(self.clone())));
-    }
-
-    /// All tasks have one type here, so that the runtime's code for a task is compiled once.
-    fn spawn_boxed(self: &Arc<Self>, work: BoxFuture<'static, ()>) {
-        let node = self.clone();
-        let until_stopped = async move {
-            let stopped = Box::pin(node.stop.wait());
-            select(work, stopped).await;
-        };
-        self.runtime.spawn(until_stopped);
-    }
+fn spawn_comparison(handles: &Handles, proposer: Arc<Proposer>) {
+    let survey = Survey {
+        runtime: handles.runtime,
+        comparison: handles.comparison.clone(),
+        transport: handles.transport.clone(),
+        backend: handles.state.backend.clone(),
+        worker: handles.shared.worker.clone(),
+        log: handles.log.clone(),
+        hub: handles.state.hub.clone(),
+        stop: handles.stop.clone(),
+        election_timeout: handles.config.election_timeout,
+    };
+    let marks = Arc::new(Marks {
+        runtime: handles.runtime,
+        comparison: handles.comparison.clone(),
+        leadership: handles.leadership.clone(),
+        healing: handles.healing.clone(),
+        store: handles.state.store.clone(),
+        worker: handles.shared.worker.clone(),
+        election_timeout: handles.config.election_timeout,
+        interval: handles.config.compare_interval,
+    });
+    let spawner = &handles.spawner;
+    spawner.spawn_on(&handles.healing, |healing| async move { healing.fail(survey.run().await) });
+    spawner.spawn_on(&marks, |it| async move { it.propose(&proposer).await });
+    spawner.spawn(async move { marks.hash().await });
 }

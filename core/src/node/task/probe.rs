@@ -4,6 +4,7 @@
 //! and measure the round trip to every member.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_ok};
@@ -11,15 +12,48 @@ use futures_util::future::{join_all, select_ok};
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::node::Node;
-use crate::platform::TransportError;
+use crate::meters::Meters;
+use crate::node::NodeConfig;
+use crate::node::clock::ClusterClock;
+use crate::node::contacts::Contacts;
+use crate::node::handles::Handles;
+use crate::node::peer_client::PeerClient;
+use crate::platform::{Clock, Runtime, TransportError};
 
 /// While a member does not answer, all are asked this many times as often.
 const SOONER: u32 = 4;
 
-impl Node {
+/// Probes the peers, and records their round trips and clocks.
+pub(in crate::node) struct Prober {
+    peers: Arc<PeerClient>,
+    cluster_clock: Arc<ClusterClock>,
+    contacts: Arc<Contacts>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    meters: Arc<Meters>,
+}
+
+impl Prober {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        peers: &Arc<PeerClient>,
+        cluster_clock: &Arc<ClusterClock>,
+        contacts: &Arc<Contacts>,
+    ) -> Arc<Self> {
+        Arc::new(Prober {
+            peers: peers.clone(),
+            cluster_clock: cluster_clock.clone(),
+            contacts: contacts.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
     /// Asks every other member once per `NodeConfig::probe_interval`; zero turns this off.
-    pub(in crate::node) async fn probe_peers(&self) {
+    pub(super) async fn run(self: Arc<Self>) {
         let interval = self.config.probe_interval;
         if interval.is_zero() {
             return;
@@ -29,7 +63,7 @@ impl Node {
         // For each silent member: since when it is silent, or when that was last logged.
         let mut silent = BTreeMap::new();
         loop {
-            let others = self.others();
+            let others = self.peers.others();
             silent.retain(|id, _| others.contains(id));
             self.contacts.keep_only(&others);
             let answers = join_all(others.iter().map(|id| self.probe(*id))).await;
@@ -49,7 +83,7 @@ impl Node {
     pub(in crate::node) async fn probe(&self, id: u64) -> Result<(), TransportError> {
         let (start, peer) = (self.clock.now(), self.meters.peer(id));
         let question = PeerMessage::Members(Members {});
-        let answer = self.call_peer(id, question, self.config.election_timeout).await;
+        let answer = self.peers.call_peer(id, question, self.config.election_timeout).await;
         match &answer {
             Ok(_) => {
                 peer.round_trip.took(self.clock.since(start));
@@ -61,8 +95,8 @@ impl Node {
             }
         }
         if let Ok(PeerAnswer::Members(answer)) = &answer {
-            self.note_clock(id, answer.unix_millis);
-            self.measure_drift(id, answer.unix_millis, self.clock.since(start));
+            self.cluster_clock.note_clock(id, answer.unix_millis);
+            self.contacts.measure_drift(id, answer.unix_millis, self.clock.since(start));
         }
         answer.map(drop)
     }
@@ -78,8 +112,11 @@ impl Node {
 
     /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
     pub(in crate::node) async fn compare_clocks(&self) {
-        let others = self.others();
-        if self.config.revision_times && !others.is_empty() && self.peer_times().is_empty() {
+        let others = self.peers.others();
+        if self.config.revision_times
+            && !others.is_empty()
+            && self.cluster_clock.peer_times().is_empty()
+        {
             // A leader without any answer commits nothing.
             _ = select_ok(others.into_iter().map(|id| Box::pin(self.probe(id)))).await;
         }

@@ -2,13 +2,61 @@
 
 use std::sync::Arc;
 
-use crate::node::{Node, StopReason};
-use crate::raft::Role;
-use crate::trace::{self, Event};
+use super::initial_members::InitialMembers;
+use crate::cluster::MemberIdentity;
+use crate::lease::Lessor;
+use crate::node::StopReason;
+use crate::node::handles::Handles;
+use crate::node::leader::LeaderTracker;
+use crate::node::leadership::Leadership;
+use crate::node::member_change::MemberChanges;
+use crate::node::primary_lessor::PrimaryLessor;
+use crate::node::request_path::RequestPath;
+use crate::node::stop::{Spawner, StopSignal};
+use crate::platform::Clock;
+use crate::raft::{RaftGroup, Role};
+use crate::trace::{self, Event, Trace};
 
-impl Node {
+/// The only writer of the role in `Leadership`.
+pub(in crate::node) struct RoleMonitor {
+    leader: Arc<LeaderTracker>,
+    member_changes: Arc<MemberChanges>,
+    primary: Arc<PrimaryLessor>,
+    initial_members: Arc<InitialMembers>,
+    lessor: Arc<Lessor>,
+    identity: MemberIdentity,
+    spawner: Spawner,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    trace: Trace,
+}
+
+impl RoleMonitor {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        initial_members: &Arc<InitialMembers>,
+    ) -> Arc<Self> {
+        Arc::new(RoleMonitor {
+            leader: path.leader.clone(),
+            member_changes: path.member_changes.clone(),
+            primary: path.primary.clone(),
+            initial_members: initial_members.clone(),
+            lessor: handles.state.lessor.clone(),
+            identity: handles.identity,
+            spawner: handles.spawner.clone(),
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            trace: handles.trace.clone(),
+        })
+    }
+
     /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
-    pub(super) async fn follow_role(self: &Arc<Self>) {
+    pub(super) async fn follow_role(self: Arc<Self>) {
         self.consensus.follow_role(&|role| self.take_role(role)).await;
         self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
     }
@@ -24,22 +72,22 @@ impl Node {
             // Another member may have led between two terms of this leader.
             (true, true) if former.term == role.term => {}
             (_, true) => {
-                self.state.lessor.note_elected(role.term, self.clock.now());
-                self.member_changes.wake.notify();
-                self.spawn(|node| async move {
-                    node.forget_lost_members().await;
-                    node.propose_first_members().await;
+                self.lessor.note_elected(role.term, self.clock.now());
+                self.member_changes.request_round();
+                self.spawner.spawn_on(self, |this| async move {
+                    this.initial_members.forget_lost_members().await;
+                    this.initial_members.propose_first_members().await;
                 });
-                self.spawn(|node| async move {
-                    let caught_up = node.consensus.wait_applied_after(role.term - 1);
-                    if node.while_leading(role.term, caught_up).await.is_some() {
-                        node.start_lease_clock(role.term);
+                self.spawner.spawn_on(self, |this| async move {
+                    let caught_up = this.consensus.wait_applied_after(role.term - 1);
+                    if this.leader.while_leading(role.term, caught_up).await.is_some() {
+                        this.primary.start_lease_clock(role.term);
                     }
                 });
             }
             (true, false) => {
-                self.refuse_writes();
-                self.state.lessor.demote();
+                self.member_changes.refuse_writes();
+                self.lessor.demote();
             }
             (false, false) => {}
         }

@@ -1,18 +1,39 @@
 //! The expiry of simple tokens.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::Node;
+use crate::auth::AuthStore;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::platform::{Clock, Runtime};
 
 /// How often unused simple tokens are removed.
 const TOKEN_TICK: Duration = Duration::from_secs(1);
 
-impl Node {
+/// Each member expires its tokens on its own.
+pub(in crate::node) struct TokenExpirer {
+    auth: Arc<AuthStore>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+}
+
+impl TokenExpirer {
+    pub(in crate::node) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(TokenExpirer {
+            auth: handles.state.auth.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+        })
+    }
+
     /// Removes tokens that were not used for `--auth-token-ttl`.
-    pub(in crate::node) async fn expire_tokens(&self) {
+    pub(super) async fn run(self: Arc<Self>) {
         loop {
             self.runtime.sleep(TOKEN_TICK).await;
-            self.state.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
+            self.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
         }
     }
 }

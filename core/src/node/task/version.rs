@@ -8,17 +8,22 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::api::coraclepb::ClusterVersionSet;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::api::coraclepb::{ClusterVersionSet, Members};
-use crate::api::etcdserverpb as pb;
+use crate::api::{coraclepb, etcdserverpb as pb};
 use crate::apply::Reply;
 use crate::auth::Identity;
-use crate::cluster::Version;
+use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
 use crate::error::Error;
-use crate::node::Node;
-use crate::node::propose::mismatch;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::leadership::Leadership;
+use crate::node::peer_client::PeerClient;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::request_path::RequestPath;
+use crate::platform::Runtime;
 
 /// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
 pub(in crate::node) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
@@ -31,7 +36,32 @@ const VERSION_TICK: Duration = Duration::from_secs(1);
 const UNDECIDED_TICK: Duration = Duration::from_millis(200);
 const UNDECIDED_ATTEMPTS: u32 = 20;
 
-impl Node {
+/// Records the cluster's version and the state of a downgrade.
+pub(in crate::node) struct VersionMonitor {
+    peers: Arc<PeerClient>,
+    proposer: Arc<Proposer>,
+    members: Arc<Members>,
+    version: Arc<ClusterVersion>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    leadership: Arc<Leadership>,
+}
+
+impl VersionMonitor {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(VersionMonitor {
+            peers: path.peers.clone(),
+            proposer: path.proposer.clone(),
+            members: handles.state.members.clone(),
+            version: handles.state.version.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            leadership: handles.leadership.clone(),
+        })
+    }
+
     pub(in crate::node) async fn set_downgrade(
         &self,
         who: &Identity,
@@ -39,7 +69,7 @@ impl Node {
         target_version: String,
     ) -> Result<(), Error> {
         let info = pb::DowngradeInfo { enabled, target_version };
-        match self.propose(who, CommandRequest::DowngradeInfoSet(info)).await? {
+        match self.proposer.propose(who, CommandRequest::DowngradeInfoSet(info)).await? {
             Reply::ClusterVersion => Ok(()),
             other => Err(mismatch(other)),
         }
@@ -49,22 +79,22 @@ impl Node {
     pub(in crate::node) async fn set_cluster_version(&self, version: Version) -> Result<(), Error> {
         let set = ClusterVersionSet { version: version.full() };
         let set = CommandRequest::ClusterVersionSet(set);
-        match self.propose(&Identity::Internal, set).await? {
+        match self.proposer.propose(&Identity::Internal, set).await? {
             Reply::ClusterVersion => Ok(()),
             other => Err(mismatch(other)),
         }
     }
 
     /// On the leader: brings the cluster's version in line with the members'.
-    pub(in crate::node) async fn follow_versions(self: &Arc<Self>) {
+    pub(in crate::node) async fn follow_versions(self: Arc<Self>) {
         let mut failed_attempts = 0;
         loop {
-            let undecided = self.cluster_version().is_none();
+            let undecided = self.version.get().is_none();
             self.runtime.sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
             let is_leader = self.leadership.role().is_leader;
             let decided = is_leader && self.find_cluster_version().await;
             failed_attempts = if decided || !is_leader { 0 } else { failed_attempts + 1 };
-            if failed_attempts >= UNDECIDED_ATTEMPTS && self.cluster_version().is_none() {
+            if failed_attempts >= UNDECIDED_ATTEMPTS && self.version.get().is_none() {
                 self.record_cluster_version(OLDEST_VERSION).await;
             }
         }
@@ -73,7 +103,7 @@ impl Node {
     /// Records the version that follows from the members', if it is another one. Returns false if a
     /// member did not tell its version.
     pub(in crate::node) async fn find_cluster_version(&self) -> bool {
-        let (cluster, downgrade) = (self.cluster_version(), self.downgrade_info());
+        let (cluster, downgrade) = (self.version.get(), self.version.downgrade());
         if cluster == Some(OWN_VERSION) && !downgrade.enabled {
             return true;
         }
@@ -85,10 +115,10 @@ impl Node {
     }
 
     /// On the leader: ends a downgrade when every member runs the target version.
-    pub(in crate::node) async fn finish_downgrades(self: &Arc<Self>) {
+    pub(in crate::node) async fn finish_downgrades(self: Arc<Self>) {
         loop {
             self.runtime.sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
-            let downgrade = self.downgrade_info();
+            let downgrade = self.version.downgrade();
             if !self.leadership.role().is_leader || !downgrade.enabled {
                 continue;
             }
@@ -109,7 +139,7 @@ impl Node {
 
     /// The versions of all members; `None` if one of them does not answer.
     async fn member_versions(&self) -> Option<Vec<Version>> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         let asked = members.iter().map(|member| self.version_of(member.id));
         join_all(asked).await.into_iter().collect()
     }
@@ -118,8 +148,8 @@ impl Node {
         if id == self.identity.member_id {
             return Some(OWN_VERSION);
         }
-        let question = PeerMessage::Members(Members {});
-        match self.call_peer(id, question, self.config.election_timeout).await {
+        let question = PeerMessage::Members(coraclepb::Members {});
+        match self.peers.call_peer(id, question, self.config.election_timeout).await {
             Ok(PeerAnswer::Members(answer)) => answer.server_version.parse().ok(),
             _ => None,
         }

@@ -20,17 +20,19 @@ const SENDER: u64 = 7;
 /// answer.
 fn begin_transfer(cluster: &Cluster, tag: Tag, patience: Duration) {
     let node = cluster.nodes[&tag].clone();
-    let vote = Vote { term: node.leadership.term(), node_id: SENDER, committed: true };
+    let vote = Vote { term: node.handles.leadership.term(), node_id: SENDER, committed: true };
     let chunk = SnapshotChunk { vote: Some(vote), ..SnapshotChunk::default() };
     cluster.run_on(tag, async move {
-        let _ = StepRuntime::timeout(patience, node.receive_snapshot(SENDER, chunk)).await;
+        let _ =
+            StepRuntime::timeout(patience, node.snapshot_receiver.receive_snapshot(SENDER, chunk))
+                .await;
     });
 }
 
 /// Whether member `tag` has the file of a transfer, and how many transfers its metrics count.
 fn transfers(cluster: &Cluster, tag: Tag) -> (bool, u64) {
     let has_file = cluster.disk(tag).open("db-0000000000000002", false).is_ok();
-    (has_file, cluster.nodes[&tag].meters.peer(SENDER).snapshots_receiving.get())
+    (has_file, cluster.nodes[&tag].meters().peer(SENDER).snapshots_receiving.get())
 }
 
 #[test]
@@ -83,7 +85,9 @@ fn reads_leave_no_tasks_on_a_member_that_applies_nothing() {
     for _ in 0..20 {
         let node = cluster.nodes[&behind].clone();
         let patience = Duration::from_millis(20);
-        let read = async move { StepRuntime::timeout(patience, node.linearize()).await.is_ok() };
+        let read = async move {
+            StepRuntime::timeout(patience, node.path.reader.linearize()).await.is_ok()
+        };
         assert!(!cluster.run_on(behind, read));
     }
     assert!(holders() >= before + 20);

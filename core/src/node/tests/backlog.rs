@@ -77,7 +77,7 @@ fn lease_08_a_new_leader_starts_the_clock_when_it_has_applied_earlier_terms() {
     let timeouts = (0..20).take_while(|_| renew(&cluster, tag).is_err()).count();
     assert!((1..20).contains(&timeouts), "{timeouts}");
     cluster.run(seconds(TTL as u64 + 1));
-    assert!(!cluster.nodes[&tag].state.lessor.exists(LEASE), "an abandoned lease expires");
+    assert!(!cluster.nodes[&tag].handles.state.lessor.exists(LEASE), "an abandoned lease expires");
 }
 
 #[test]
@@ -143,13 +143,13 @@ fn a_lagging_follower_bounds_its_backlog_and_still_confirms_renewals() {
 #[test]
 fn a_leader_that_works_through_one_large_batch_of_commits_keeps_leading() {
     let cluster = Cluster::with(3, |config| config.limits.step_keys = 1);
-    let (leader, term) = (cluster.leader(), cluster.nodes[&1].leadership.term());
+    let (leader, term) = (cluster.leader(), cluster.nodes[&1].handles.leadership.term());
     cluster.slow_down(leader, "backend", Duration::from_millis(50));
     let node = &cluster.nodes[&leader];
     let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
     let deletions = (0..40).map(|_| node.delete_range(BY, delete.clone()));
     futures_util::future::try_join_all(deletions).on(&cluster).unwrap();
-    assert_eq!(node.leadership.term(), term);
+    assert_eq!(node.handles.leadership.term(), term);
 }
 
 #[test]
@@ -162,14 +162,18 @@ fn lease_05_a_checkpointed_lease_is_renewed_behind_a_full_backlog_with_one_entry
     grant(&cluster, 600);
     let checkpoints = vec![pb::LeaseCheckpoint { id: LEASE, remaining_ttl: 300 }];
     let checkpoint = CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints });
-    node.propose_as_leader(node.leadership.term(), checkpoint).on(&cluster).unwrap();
+    node.path
+        .proposer
+        .propose_as_leader(node.handles.leadership.term(), checkpoint)
+        .on(&cluster)
+        .unwrap();
     stall(&cluster, &[1], seconds(8));
     assert!(put_one_by_one(&cluster, 1, 10) > 0);
     let last = node.progress().last_log_index;
     (0..3).for_each(|_| assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO)));
     assert_eq!(node.progress().last_log_index, last + 1);
     cluster.run(seconds(20));
-    assert_eq!(node.state.lessor.record(LEASE).unwrap().remaining_ttl, 0);
+    assert_eq!(node.handles.state.lessor.record(LEASE).unwrap().remaining_ttl, 0);
 }
 
 #[test]
@@ -225,7 +229,7 @@ fn lease_05_a_forwarded_renewal_of_an_expired_lease_does_not_wait_for_a_whole_ba
         drop(cluster.spawn_on(CLIENT, async move { node.delete_range(BY, delete).await }));
     }
     cluster.run(seconds(TTL as u64 + 1));
-    let renewal = node.handle_lease_keep_alive(&Identity::Internal, LEASE).on(&cluster);
+    let renewal = node.lease.handle_lease_keep_alive(&Identity::Internal, LEASE).on(&cluster);
     assert_eq!(renewal, Err(Error::Timeout));
 }
 
@@ -268,7 +272,7 @@ fn lease_03_expiry_outruns_a_storm_of_grants_at_all_members() {
     let leader = &cluster.nodes[&cluster.leader()];
     let lags = (0..15).map(|_| {
         cluster.run(seconds(1));
-        leader.state.lessor.expiry_lag(cluster.executor.now())
+        leader.handles.state.lessor.expiry_lag(cluster.executor.now())
     });
     let longest = lags.max().unwrap();
     assert!(seconds(1) < longest && longest < seconds(4), "{longest:?}");
@@ -317,12 +321,12 @@ fn watch_09_compaction_and_defragmentation_wait_for_a_watcher_that_keeps_reading
         cluster.run(seconds(15));
         assert!(watch_from(&cluster, 3).next().on(&cluster).unwrap().canceled, "a new watcher");
         assert!(defragmented.try_recv().unwrap().is_none());
-        assert!(!node.space.own_space().defragments, "other members may take their turns");
+        assert!(!node.handles.space.own_space().defragments, "other members may take their turns");
         let events = watch.next().on(&cluster).unwrap().events;
         assert!(events.len() == 1 && events[0].prev_kv.is_some());
     }
     cluster.wait(defragmented).unwrap();
-    assert!(node.state.backend.size() < 200_000);
+    assert!(node.handles.state.backend.size() < 200_000);
 }
 
 #[test]
@@ -332,7 +336,7 @@ fn watch_09_a_watcher_that_has_stopped_reading_holds_no_history() {
         cluster.run(seconds(stopped_before));
         put_and_compact(&cluster, 5, 10);
         let begun = cluster.executor.now();
-        cluster.nodes[&1].finish_compaction().on(&cluster).unwrap();
+        cluster.nodes[&1].compactor.finish_compaction().on(&cluster).unwrap();
         assert!(wait.contains(&(cluster.executor.now() - begun).as_secs()));
         assert!(watch.next().on(&cluster).unwrap().canceled);
     }
@@ -355,7 +359,7 @@ fn mnt_02_a_slow_watcher_is_cancelled_before_its_history_exceeds_the_quota() {
         put_and_compact(&cluster, 5, 10_000);
         cluster.run(seconds(1) / 4);
     }
-    assert!(!cluster.nodes[&1].has_alarms());
+    assert!(!cluster.nodes[&1].reporter().has_alarms());
     assert!(watch.next().on(&cluster).unwrap().canceled);
 }
 
@@ -367,7 +371,7 @@ fn mnt_02_a_slow_watcher_causes_no_alarm_on_a_nearly_full_member_with_fast_write
         put_and_compact(&cluster, 10, 10_000);
         cluster.run(seconds(1) / 20);
     }
-    assert!(!cluster.nodes[&1].has_alarms());
+    assert!(!cluster.nodes[&1].reporter().has_alarms());
 }
 
 #[test]

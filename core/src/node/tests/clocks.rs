@@ -16,7 +16,7 @@ fn a_leader_whose_clock_is_a_year_ahead_uses_the_time_of_its_peers() {
     let leader = cluster.leader();
     cluster.set_clock(leader, YEAR);
     cluster.put(leader, "k", "v");
-    let time = cluster.nodes[&leader].time_of(2).expect("a time");
+    let time = cluster.nodes[&leader].cluster_clock().time_of(2).expect("a time");
     assert!(time.abs_diff(cluster.executor.now().as_millis() as u64) < 1_000, "{time}");
 }
 
@@ -28,7 +28,8 @@ fn probes_find_a_wrong_clock_and_a_dead_link_between_followers() {
     });
     let leader = cluster.leader();
     let [one, other] = cluster.others(leader).try_into().unwrap();
-    let heard_by = |tag| cluster.nodes[&tag].contact(cluster.nodes[&other].member_id()).unwrap();
+    let heard_by =
+        |tag| cluster.nodes[&tag].reporter().contact(cluster.nodes[&other].member_id()).unwrap();
     cluster.set_clock(other, 600_000);
     cluster.run(Duration::from_secs(10));
     assert!(heard_by(one).clock_ahead_ms.unwrap().abs_diff(600_000) < 100);
@@ -43,7 +44,11 @@ fn probes_find_a_wrong_clock_and_a_dead_link_between_followers() {
 
 fn revision_at(cluster: &Cluster, unix_millis: u64) -> Result<i64, Error> {
     let request = MomentRequest { revision: 0, unix_millis: Some(unix_millis), serializable: true };
-    cluster.nodes[&1].moment(&Caller::Internal, request).on(cluster).map(|it| it.revision)
+    cluster.nodes[&1]
+        .inspector()
+        .moment(&Caller::Internal, request)
+        .on(cluster)
+        .map(|it| it.revision)
 }
 
 /// Sets the clock of a single member, and lets a second pass around one write.
@@ -66,11 +71,13 @@ fn a_short_jump_costs_only_the_times_of_its_own_writes() {
         write_with_clock(&cluster, ahead);
     }
     let node = &cluster.nodes[&1];
-    assert!(node.time_of(3).expect_err("no time").message().contains("had just jumped"));
-    let time = node.time_of(4).expect("a time");
+    assert!(
+        node.cluster_clock().time_of(3).expect_err("no time").message().contains("had just jumped")
+    );
+    let time = node.cluster_clock().time_of(4).expect("a time");
     assert!(time < YEAR);
     assert_eq!(revision_at(&cluster, time + 500), Ok(4));
-    assert_eq!(revision_at(&cluster, node.cluster_time()), Ok(5));
+    assert_eq!(revision_at(&cluster, node.cluster_clock().cluster_time()), Ok(5));
     revision_at(&cluster, time - 500).expect_err("revision 3 may be before or after it");
 }
 
@@ -84,10 +91,10 @@ fn a_jump_that_lasts_is_accepted_and_times_are_refused_after_its_correction() {
         write_with_clock(&cluster, ahead);
     }
     let node = &cluster.nodes[&1];
-    assert!(node.time_of(3).is_err() && node.time_of(5).is_err());
-    assert!(node.time_of(4).expect("a time") > YEAR);
-    assert_eq!(node.time_of(6), node.time_of(4));
-    revision_at(&cluster, node.cluster_time()).expect_err("the time is unknown");
+    assert!(node.cluster_clock().time_of(3).is_err() && node.cluster_clock().time_of(5).is_err());
+    assert!(node.cluster_clock().time_of(4).expect("a time") > YEAR);
+    assert_eq!(node.cluster_clock().time_of(6), node.cluster_clock().time_of(4));
+    revision_at(&cluster, node.cluster_clock().cluster_time()).expect_err("the time is unknown");
 }
 
 #[test]
@@ -99,5 +106,5 @@ fn a_member_that_starts_a_year_ahead_doubts_its_clock() {
     cluster.start(1);
     write_with_clock(&cluster, YEAR);
     write_with_clock(&cluster, 0);
-    assert!(cluster.nodes[&1].time_of(4).expect("a time") < YEAR);
+    assert!(cluster.nodes[&1].cluster_clock().time_of(4).expect("a time") < YEAR);
 }

@@ -252,7 +252,7 @@ impl Cluster {
         }
         self.until("every member knows one leader", |nodes| {
             let leaders: Vec<_> =
-                nodes.values().map(|node| node.leadership.role().leader).collect();
+                nodes.values().map(|node| node.handles.leadership.role().leader).collect();
             leaders[0].is_some() && leaders.iter().all(|leader| *leader == leaders[0])
         });
     }
@@ -275,7 +275,10 @@ impl Cluster {
     ) -> Result<(), StartError> {
         let (config, platform) = self.prepare(tag, adjust);
         let node = self.run_on(tag, Node::start::<StepRuntime>(config, platform))?;
-        node.check_before_serving().on(self).inspect_err(|_| self.executor.crash(tag))?;
+        node.corruption_checker()
+            .check_before_serving()
+            .on(self)
+            .inspect_err(|_| self.executor.crash(tag))?;
         self.board.nodes.lock().insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
         Ok(())
@@ -373,7 +376,8 @@ impl Cluster {
 
     /// The Raft group of member `tag`.
     pub(crate) fn raft(&self, tag: Tag) -> &Consensus<StepRuntime> {
-        &self.nodes[&tag].consensus
+        let group: &dyn std::any::Any = &*self.nodes[&tag].handles.consensus;
+        group.downcast_ref().expect("the step executor")
     }
 
     /// The files of member `tag`.
@@ -510,15 +514,16 @@ impl Cluster {
 
     /// The member that leads, by its own account, in the newest term.
     pub(crate) fn leader(&self) -> Tag {
-        let leading = self.nodes.iter().filter(|(_, node)| node.leadership.role().is_leader);
-        let newest = leading.max_by_key(|(_, node)| node.leadership.role().term);
+        let leading =
+            self.nodes.iter().filter(|(_, node)| node.handles.leadership.role().is_leader);
+        let newest = leading.max_by_key(|(_, node)| node.handles.leadership.role().term);
         *newest.expect("a member leads").0
     }
 
     /// Lets time pass until exactly one member leads by its own account; returns it.
     pub(crate) fn only_leader(&self) -> Tag {
         self.until("one leader", |nodes| {
-            nodes.values().filter(|node| node.leadership.role().is_leader).count() == 1
+            nodes.values().filter(|node| node.handles.leadership.role().is_leader).count() == 1
         });
         self.leader()
     }
@@ -533,7 +538,8 @@ impl Cluster {
         let node = self.nodes[&tag].clone();
         let calls = async move {
             let put = pb::PutRequest { key: "served".into(), ..Default::default() };
-            node.put(&Caller::Internal, put).await.is_ok() && node.linearize().await.is_ok()
+            node.put(&Caller::Internal, put).await.is_ok()
+                && node.path.reader.linearize().await.is_ok()
         };
         let limit = Duration::from_secs(1) + *self.board.delay.lock() * 16;
         self.run_on(tag, async move { StepRuntime::timeout(limit, calls).await.unwrap_or(false) })

@@ -77,7 +77,7 @@ pub(super) fn assert_refuses(cluster: &Cluster, tag: Tag, kind: Kind) {
     let put = pb::PutRequest { key: "refused".into(), ..Default::default() };
     assert_eq!(node.put(&Caller::anonymous(), put).on(cluster).err(), node.refusal());
     assert!(node.status(&Caller::anonymous(), Default::default()).on(cluster).is_ok());
-    assert_eq!(node.standing().differences[0].finding.kind(), kind);
+    assert_eq!(node.reporter().standing().differences[0].finding.kind(), kind);
     assert_eq!(node.info().alarms, []);
 }
 
@@ -85,16 +85,16 @@ pub(super) fn assert_refuses(cluster: &Cluster, tag: Tag, kind: Kind) {
 fn assert_no_differences(cluster: &Cluster) {
     cluster.run(SECOND);
     for (tag, node) in &cluster.nodes {
-        assert_eq!(node.standing().differences, [], "{tag}");
+        assert_eq!(node.reporter().standing().differences, [], "{tag}");
         assert!(cluster.serves(*tag), "{tag}");
     }
 }
 
 /// The next entry seems to put one more key on this member.
 fn misapply(cluster: &Cluster, tag: Tag) {
-    let mut txn = cluster.nodes[&tag].state.store.write();
+    let mut txn = cluster.nodes[&tag].handles.state.store.write();
     txn.put("stray".into(), "".into(), 0);
-    cluster.nodes[&tag].state.hub.reset(txn.commit().revision);
+    cluster.nodes[&tag].handles.state.hub.reset(txn.commit().revision);
 }
 
 fn copy_all(cluster: &Cluster, tags: &[Tag]) -> Vec<(Tag, Files)> {
@@ -168,7 +168,7 @@ fn a_term_with_a_second_leader_is_told_apart() {
         cluster.start(a);
         cluster.start(b);
         fill(&cluster, a, prefix, 10 + 50 * terms.len());
-        terms.push(cluster.nodes[&a].state.lineage.state().last().term);
+        terms.push(cluster.nodes[&a].handles.state.lineage.state().last().term);
     }
     assert_eq!(terms[0], terms[1]);
     cluster.heal();
@@ -204,11 +204,11 @@ fn an_entry_with_another_effect_is_found_within_heartbeats_on_any_member() {
         misapply(&cluster, wrong);
         cluster.put(right, "next", "");
         cluster.run(SOON);
-        assert!(cluster.nodes[&wrong].comparison.is_refusing());
+        assert!(cluster.nodes[&wrong].handles.comparison.is_refusing());
         assert_eq!(count(&cluster, right, "first", false), Ok(3));
         assert_eq!(watch.next().on(&cluster), None);
         assert_refuses(&cluster, wrong, Kind::Changes);
-        let found = cluster.nodes[&right].standing();
+        let found = cluster.nodes[&right].reporter().standing();
         assert!(!found.is_refusing && found.differences[0].is_outvoted);
     }
 }
@@ -239,9 +239,9 @@ fn stored_data_is_compared_regularly() {
             config.compare_interval = SECOND * 10;
         });
         cluster.run(SECOND * 12);
-        assert!(cluster.nodes[&a].state.lineage.state().stored.is_some());
+        assert!(cluster.nodes[&a].handles.state.lineage.state().stored.is_some());
         assert_no_differences(&cluster);
-        let backend = &cluster.nodes[&a].state.backend;
+        let backend = &cluster.nodes[&a].handles.state.backend;
         match bucket {
             Bucket::Key => {
                 let all = crate::backend::Contents::all(&**backend, bucket).unwrap();
@@ -259,7 +259,7 @@ fn stored_data_is_compared_regularly() {
 /// Rewrites the applied state as an older release does.
 fn downgrade_and_upgrade(cluster: &mut Cluster, tag: Tag) {
     cluster.run(SECOND / 2);
-    let backend = cluster.nodes[&tag].state.backend.clone();
+    let backend = cluster.nodes[&tag].handles.state.backend.clone();
     let state = load_state(&backend).unwrap();
     let (key, record) =
         applied_record(&crate::api::coraclepb::AppliedState { lineage: None, ..state });
@@ -274,7 +274,7 @@ fn downgrade_and_upgrade(cluster: &mut Cluster, tag: Tag) {
 fn upgraded_members_get_one_origin_and_a_common_digest() {
     let (mut cluster, tags) = three(healing);
     let lineage = |cluster: &Cluster, tag| {
-        let lineage = cluster.nodes[&tag].state.lineage.state();
+        let lineage = cluster.nodes[&tag].handles.state.lineage.state();
         (lineage.record.origin, lineage.digest_start)
     };
     let (origin, _) = lineage(&cluster, tags[0]);
@@ -345,7 +345,7 @@ fn a_fetched_state_comes_with_all_terms_whatever_the_asker_has_told() {
     let (cluster, [leader, asker, _]) = three(healing);
     let leader = &cluster.nodes[&leader];
     let asker = &cluster.nodes[&asker];
-    let past = Some(asker.comparison.past_for(leader.member_id()));
+    let past = Some(asker.handles.comparison.past_for(leader.member_id()));
     let fetch = Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0) });
     let request = PeerRequest { past, ..PeerRequest::of(fetch) };
     let past = leader.handle_peer(asker.member_id(), request).on(&cluster).past.unwrap();
@@ -480,7 +480,7 @@ fn a_rolled_back_member_acknowledges_no_leader_that_it_has_deposed() {
     roll_back(&mut cluster, &copy);
     // The new leader sends nothing, but still answers.
     cluster.lose(move |sent| (sent.from == c && !sent.is_answer) || [sent.from, sent.to] == [a, c]);
-    assert!(cluster.nodes[&a].leadership.role().is_leader);
+    assert!(cluster.nodes[&a].handles.leadership.role().is_leader);
     let committed = cluster.nodes[&a].progress().committed;
     let deposed = cluster.nodes[&a].clone();
     let put = pb::PutRequest { key: "lost".into(), ..Default::default() };

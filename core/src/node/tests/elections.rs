@@ -24,8 +24,9 @@ fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
         }
         cluster.heal();
         let begin = cluster.executor.now();
-        cluster
-            .until("a leader", |nodes| nodes.values().any(|node| node.leadership.role().is_leader));
+        cluster.until("a leader", |nodes| {
+            nodes.values().any(|node| node.handles.leadership.role().is_leader)
+        });
         waits += cluster.executor.now() - begin;
     }
     // If the member stands again sooner than others, the elections take three times as long.
@@ -42,10 +43,11 @@ fn a_member_stands_in_a_later_term_than_the_candidates_that_it_has_refused() {
     let node = cluster.nodes[&voter].clone();
     let vote = Some(Vote { term: 100, node_id: node.others()[0], committed: false });
     let without_log = VoteRequest { vote, ..Default::default() };
-    let answer = cluster.run_on(voter, async move { node.consensus.vote(without_log).await });
+    let answer =
+        cluster.run_on(voter, async move { node.handles.consensus.vote(without_log).await });
     assert!(!answer.unwrap().granted);
     cluster.run(Duration::from_millis(300));
-    assert!(cluster.nodes[&voter].leadership.role().term > 100);
+    assert!(cluster.nodes[&voter].handles.leadership.role().term > 100);
 }
 
 /// Until a restarted member has heard a leader, it asks the others for the ends of their logs. Such
@@ -72,8 +74,9 @@ fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() 
         for member in 1..=3 {
             cluster.start(member);
         }
-        cluster
-            .until("a leader", |nodes| nodes.values().any(|node| node.leadership.role().is_leader));
+        cluster.until("a leader", |nodes| {
+            nodes.values().any(|node| node.handles.leadership.role().is_leader)
+        });
         waits += cluster.executor.now() - begin;
     }
     assert!(waits < Duration::from_secs(20), "{waits:?}");

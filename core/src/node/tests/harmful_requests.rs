@@ -133,7 +133,7 @@ fn few_large_entries_do_not_let_the_log_grow() {
     for _ in 0..100 {
         cluster.put(1, "key", vec![1; 100_000]);
         cluster.run(SECOND / 20);
-        assert!(cluster.nodes[&1].log.size().unwrap().1 < 4 << 20);
+        assert!(cluster.nodes[&1].handles.log.size().unwrap().1 < 4 << 20);
     }
 }
 
@@ -141,11 +141,13 @@ fn few_large_entries_do_not_let_the_log_grow() {
 fn all_members_notice_that_only_heartbeats_arrive() {
     let cluster = Cluster::new(3);
     cluster.run(SECOND);
-    assert!(cluster.nodes.values().all(|node| !node.cannot_commit()));
+    assert!(cluster.nodes.values().all(|node| !node.reporter().cannot_commit()));
     cluster
         .lose(|sent| matches!(sent.request, Request::AppendEntries(it) if !it.entries.is_empty()));
     assert!(!cluster.serves(1));
-    assert!(cluster.nodes.values().all(|node| node.has_leader() && node.cannot_commit()));
+    assert!(
+        cluster.nodes.values().all(|node| node.has_leader() && node.reporter().cannot_commit())
+    );
     cluster.heal();
-    cluster.until("commits", |nodes| nodes.values().all(|node| !node.cannot_commit()));
+    cluster.until("commits", |nodes| nodes.values().all(|node| !node.reporter().cannot_commit()));
 }

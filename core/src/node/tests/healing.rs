@@ -108,13 +108,13 @@ fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
     };
     cluster.start_with(4, alone).unwrap();
     cluster.run(SECOND * 3);
-    assert_eq!(cluster.nodes[&4].state.members.list(), []);
+    assert_eq!(cluster.nodes[&4].handles.state.members.list(), []);
     cluster.kill(4);
     cluster.heal();
     cluster.disk(4).remove(&format!("wal-{:016x}", 1)).unwrap();
     repair(&mut cluster, 4);
     cluster.run(SECOND);
-    let applied = |tag| cluster.nodes[&tag].shared.applied.get();
+    let applied = |tag| cluster.nodes[&tag].handles.shared.applied.get();
     assert_eq!(applied(4), applied(a));
 }
 
@@ -128,7 +128,7 @@ fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
     cluster.put(1, "key", "value");
     cluster.add_learner(2, 1);
     cluster.eventually("a copy", || {
-        let applied = |tag| cluster.nodes[&tag].shared.applied.get();
+        let applied = |tag| cluster.nodes[&tag].handles.shared.applied.get();
         (applied(2) == applied(1)).then_some(())
     });
     cluster.kill(1);
@@ -222,7 +222,13 @@ fn a_database_heals_from_one_peer_and_keeps_log_promise_and_format() {
         );
     }
     assert!(
-        cluster.nodes[&b].state.backend.get(Bucket::Meta, own::LEASE_PROMISE).unwrap().is_some()
+        cluster.nodes[&b]
+            .handles
+            .state
+            .backend
+            .get(Bucket::Meta, own::LEASE_PROMISE)
+            .unwrap()
+            .is_some()
     );
 }
 

@@ -39,7 +39,7 @@ fn openraft_draws_as_many_random_numbers_as_before() {
     let followers = cluster.others(first);
     cluster.kill(first);
     cluster.until("another leader", |nodes| {
-        nodes.values().any(|node| node.leadership.role().is_leader)
+        nodes.values().any(|node| node.handles.leadership.role().is_leader)
     });
     let second = cluster.leader();
     let drawn = |member: &Tag| (*member == second, cluster.drawn_by_openraft(*member, 1));

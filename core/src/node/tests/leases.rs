@@ -27,7 +27,7 @@ fn grant(cluster: &Cluster, tag: Tag) {
 
 /// Seconds left, according to the leader `node`.
 fn left(cluster: &Cluster, node: &TestNode) -> i64 {
-    let lease = node.state.lessor.time_to_live(LEASE, cluster.executor.now());
+    let lease = node.handles.state.lessor.time_to_live(LEASE, cluster.executor.now());
     lease.expect("the lease exists").remaining
 }
 
@@ -41,7 +41,7 @@ fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
     // The lease expires while no other member hears the leader.
     cluster.lose(move |sent| sent.from == deposed || sent.to == deposed);
     cluster.until("the others have a leader", |nodes| {
-        nodes.iter().any(|(tag, node)| *tag != deposed && node.leadership.role().is_leader)
+        nodes.iter().any(|(tag, node)| *tag != deposed && node.handles.leadership.role().is_leader)
     });
     let next = cluster.leader();
     assert_ne!(next, deposed);
@@ -50,11 +50,12 @@ fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
     assert_eq!(cluster.nodes[&deposed].meters().leases_expired.get(), 1);
     cluster.heal();
     cluster.until("the old leader follows", |nodes| {
-        nodes[&deposed].leadership.role().leader == nodes[&next].leadership.role().leader
+        nodes[&deposed].handles.leadership.role().leader
+            == nodes[&next].handles.leadership.role().leader
     });
     cluster.run(Duration::from_secs(5));
     assert!(
-        cluster.nodes[&next].state.lessor.exists(LEASE),
+        cluster.nodes[&next].handles.state.lessor.exists(LEASE),
         "its time began anew with the next leader"
     );
     assert!(left(&cluster, &cluster.nodes[&next]) > 0);
@@ -90,7 +91,7 @@ fn lease_09_a_new_leader_renews_no_lease_that_its_log_revokes() {
         cluster.run_on(leader, async move { node.lease_revoke(&Caller::Internal, revoke).await });
     revoked.expect("a quorum has the entry");
     let others = cluster.others(leader);
-    assert!(others.iter().all(|other| cluster.nodes[other].state.lessor.exists(LEASE)));
+    assert!(others.iter().all(|other| cluster.nodes[other].handles.state.lessor.exists(LEASE)));
     cluster.kill(leader);
     // These clients wait for the next leader, which answers them as early as it can.
     let renewals: Vec<_> = others
@@ -147,18 +148,18 @@ fn lease_08_a_leader_whose_term_changed_starts_the_clock_anew() {
     cluster.run(Duration::from_secs(15));
     assert!(left(&cluster, &node) <= 5);
     // Another member led for a moment, which this one did not notice.
-    let mut role = node.leadership.role();
+    let mut role = node.handles.leadership.role();
     role.term += 2;
     let again = node.clone();
-    cluster.run_on(1, async move { again.take_role(role) });
-    assert!(!node.state.lessor.is_primary(), "it has applied no entry of that term");
-    node.start_lease_clock(role.term);
+    cluster.run_on(1, async move { again.role_monitor.take_role(role) });
+    assert!(!node.handles.state.lessor.is_primary(), "it has applied no entry of that term");
+    node.path.primary.start_lease_clock(role.term);
     assert_eq!(left(&cluster, &node), TTL);
     // A change of role within a term does not restart the clock.
     cluster.run(Duration::from_secs(5));
     role.leader = None;
     let again = node.clone();
-    cluster.run_on(1, async move { again.take_role(role) });
+    cluster.run_on(1, async move { again.role_monitor.take_role(role) });
     assert!(left(&cluster, &node) <= TTL - 4);
 }
 
@@ -174,14 +175,14 @@ fn lease_10_a_follower_does_not_forward_commands_of_leaders() {
     });
     for (tag, terms_ago) in [(follower, 0), (leader, 1)] {
         let node = cluster.nodes[&tag].clone();
-        let term = node.leadership.role().term - terms_ago;
+        let term = node.handles.leadership.role().term - terms_ago;
         let revoke = pb::LeaseRevokeRequest { id: LEASE };
         let revoke = crate::api::coraclepb::command::Request::LeaseRevoke(revoke);
-        let refused =
-            cluster.run_on(tag, async move { node.propose_as_leader(term, revoke).await });
+        let refused = cluster
+            .run_on(tag, async move { node.path.proposer.propose_as_leader(term, revoke).await });
         assert_eq!(refused, Err(Error::NotLeader));
     }
-    assert!(cluster.nodes[&leader].state.lessor.exists(LEASE));
+    assert!(cluster.nodes[&leader].handles.state.lessor.exists(LEASE));
 }
 
 fn grant_many(cluster: &Cluster, tag: Tag, ids: std::ops::Range<i64>, ttl: i64) {
@@ -251,7 +252,7 @@ fn lease_03_thousands_of_expired_leases_are_revoked_at_once() {
     grant_many(&cluster, leader, 100..4_100, 2);
     cluster.delay(Duration::from_millis(10));
     cluster.run(Duration::from_millis(3_500));
-    assert_eq!(cluster.nodes[&leader].state.lessor.count(), 0);
+    assert_eq!(cluster.nodes[&leader].handles.state.lessor.count(), 0);
     assert_eq!(cluster.nodes[&leader].meters().leases_expired.get(), 4_000);
 }
 

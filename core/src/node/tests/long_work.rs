@@ -17,7 +17,6 @@ use crate::auth::Caller;
 use crate::error::{Code, Error};
 use crate::limits::{RANGE_STEP_BYTES, STEP_KEYS, WATCH_RESPONSE_EVENTS};
 use crate::node::{LongResponse, NodeWatch, Response};
-use crate::platform::step::StepRuntime;
 use crate::platform::step::Tag;
 use crate::platform::{Disk, yield_now};
 
@@ -49,16 +48,16 @@ fn all() -> pb::RangeRequest {
     pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse<StepRuntime> {
+fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse {
     let node = cluster.nodes[&1].clone();
-    match cluster.run_on(1, async move { node.range_in_pieces(BY, request).await }).unwrap() {
+    match cluster.run_on(1, async move { node.kv().range_in_pieces(BY, request).await }).unwrap() {
         Response::Long(response) => *response,
         Response::Whole(_) => panic!("the response is short"),
     }
 }
 
 /// Reads all pieces, and checks their sizes.
-fn decoded<T: Message + Default>(mut response: LongResponse<StepRuntime>) -> Result<T, Error> {
+fn decoded<T: Message + Default>(mut response: LongResponse) -> Result<T, Error> {
     let mut bytes = Vec::new();
     while let Some(piece) = response.next_piece()? {
         assert!(piece.len() < 3 * RANGE_STEP_BYTES);
@@ -68,7 +67,7 @@ fn decoded<T: Message + Default>(mut response: LongResponse<StepRuntime>) -> Res
     Ok(T::decode(Bytes::from(bytes)).unwrap())
 }
 
-fn whole<T: Message + Default>(response: Response<T, StepRuntime>) -> T {
+fn whole<T: Message + Default>(response: Response<T>) -> T {
     match response {
         Response::Whole(whole) => whole,
         Response::Long(long) => decoded(*long).unwrap(),
@@ -96,7 +95,7 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         for request in &requests {
-            let found = whole(node.range_in_pieces(BY, request.clone()).await.unwrap());
+            let found = whole(node.kv().range_in_pieces(BY, request.clone()).await.unwrap());
             assert!(found == node.range(BY, request.clone()).await.unwrap(), "{request:?}");
         }
         let op = |request: &pb::RangeRequest| pb::RequestOp {
@@ -106,7 +105,7 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
             success: requests[..20].iter().map(op).collect(),
             ..Default::default()
         };
-        let found = whole(node.txn_in_pieces(BY, txn.clone()).await.unwrap());
+        let found = whole(node.kv().txn_in_pieces(BY, txn.clone()).await.unwrap());
         assert!(found.succeeded && found == node.txn(BY, txn).await.unwrap());
     });
 }
@@ -131,13 +130,14 @@ fn del_02_long_responses_to_writes_come_in_pieces() {
         fill(cluster, 1, "k", 100, |_| 9_000);
     }
     let (request, asked) = (txn.clone(), node.clone());
-    let found = cluster.run_on(1, async move { asked.txn_in_pieces(BY, request).await }).unwrap();
+    let found =
+        cluster.run_on(1, async move { asked.kv().txn_in_pieces(BY, request).await }).unwrap();
     assert!(matches!(found, Response::Long(_)));
     assert!(whole(found) == twin.run_on(1, async move { other.txn(BY, txn).await }).unwrap());
     fill(&cluster, 1, "k", 100, |_| 9_000);
     cluster.run_on(1, async move {
         let before = node.range(BY, all()).await.unwrap().kvs;
-        let found = whole(node.delete_range_in_pieces(BY, deletion).await.unwrap());
+        let found = whole(node.kv().delete_range_in_pieces(BY, deletion).await.unwrap());
         assert!(found.deleted == 100 && found.prev_kvs == before);
     });
 }
@@ -171,8 +171,10 @@ fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
     for _ in 0..3 {
         fill(&cluster, 1, "k", 300, |_| 9_000);
         let node = cluster.nodes[&1].clone();
-        let compact =
-            pb::CompactionRequest { revision: node.state.store.current_revision(), physical: true };
+        let compact = pb::CompactionRequest {
+            revision: node.handles.state.store.current_revision(),
+            physical: true,
+        };
         cluster.run_on(1, async move { node.compact(BY, compact).await }).unwrap();
         flush(&cluster);
     }
@@ -214,7 +216,7 @@ fn only_reads_that_need_too_much_memory_are_refused() {
             let range = pb::RangeRequest { sort_order: 2, sort_target, ..all() };
             let success = vec![pb::RequestOp { request: Some(Op::RequestRange(range)) }; 3];
             let txn = pb::TxnRequest { success, ..Default::default() };
-            let error = node.txn_in_pieces(BY, txn).await.err();
+            let error = node.kv().txn_in_pieces(BY, txn).await.err();
             let is_refused = error.is_some_and(|error| error.message().contains("in pages"));
             assert_eq!(is_refused, sort_target == 4, "{sort_target}");
         }
@@ -332,7 +334,7 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
     fill(&cluster, 1, "unwatched", KEYS, |_| 0);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
-        let first = node.state.store.current_revision() + 1;
+        let first = node.handles.state.store.current_revision() + 1;
         let mut watch = node.watch(Caller::Internal).await;
         watch.request(watch_from("w", "x", 0));
         let put = pb::PutRequest { key: "w".into(), ..Default::default() };
@@ -398,7 +400,7 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
         let node = cluster.nodes[&1].clone();
         cluster.run_on(1, async move {
             let before = node.range(BY, all()).await.unwrap().kvs;
-            let deleted = node.state.store.current_revision() + 1;
+            let deleted = node.handles.state.store.current_revision() + 1;
             let mut watches = Vec::new();
             for fragment in [false, true] {
                 watches.push(watch_with_previous(&node, 0, fragment).await);
@@ -419,7 +421,7 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
                     let put = pb::PutRequest { key: "k".into(), ..Default::default() };
                     node.put(BY, put).await.unwrap();
                 }
-                node.state.backend.flush().unwrap();
+                node.handles.state.backend.flush().unwrap();
                 for fragment in [false, true] {
                     watches.push(watch_with_previous(&node, deleted, fragment).await);
                 }
@@ -446,7 +448,7 @@ fn watch_08_a_compaction_leaves_a_large_revision_to_watchers_that_keep_up() {
     let events = cluster.run_on(1, async move { joined(&mut watch).await }).unwrap().events;
     assert_eq!(events.iter().filter(|event| event.prev_kv.is_some()).count(), STEP_KEYS + 100);
     flush(&cluster);
-    assert!(!node.state.store.compaction_pending());
+    assert!(!node.handles.state.store.compaction_pending());
 }
 
 #[test]
@@ -502,7 +504,7 @@ fn lease_07_lists_of_leases_and_of_their_keys_are_whole_in_small_steps() {
             node.lease_grant(BY, pb::LeaseGrantRequest { id, ttl: 100 - id }).await.unwrap();
             node.put(BY, pb::PutRequest { key, lease: 1, ..Default::default() }).await.unwrap();
         }
-        while node.state.lessor.advance(node.clock.now()) {}
+        while node.handles.state.lessor.advance(node.handles.clock.now()) {}
         let leases = node.lease_leases(BY, pb::LeaseLeasesRequest {}).await.unwrap().leases;
         assert!(leases.iter().map(|lease| lease.id).eq((1..10).rev()));
         let asked = pb::LeaseTimeToLiveRequest { id: 1, keys: true };
@@ -532,7 +534,7 @@ fn mnt_02_a_follower_catches_up_before_it_refuses_a_write_for_an_alarm() {
     assert_eq!(cluster.nodes[&leader].progress().last_log_index, logged);
     cluster.lose(move |sent| sent.to == follower);
     alarm(AlarmAction::Deactivate);
-    assert_eq!(cluster.nodes[&follower].put_refusal(), Some(Error::NoSpace));
+    assert_eq!(cluster.nodes[&follower].quota_guard().put_refusal(), Some(Error::NoSpace));
     cluster.heal();
     assert_eq!(put(), Ok(()));
 }

@@ -64,7 +64,7 @@ fn cut_off(cluster: &Cluster, [one, other]: [Tag; 2]) {
 }
 
 fn stop_reason(cluster: &Cluster, tag: Tag) -> Option<StopReason> {
-    cluster.nodes[&tag].stop.reason()
+    cluster.nodes[&tag].handles.stop.reason()
 }
 
 fn value(cluster: &Cluster, through: Tag) -> String {
@@ -80,7 +80,7 @@ fn a_member_that_lost_acknowledged_entries_stops_and_does_not_start_again() {
     cluster.heal();
     put_back(cluster.disk(follower), &copy, "");
     cluster.start(follower);
-    cluster.until("it stops", |nodes| nodes[&follower].stop.reason().is_some());
+    cluster.until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
     let Some(StopReason::Fatal(reason)) = stop_reason(&cluster, follower) else {
         panic!("not a failure")
     };
@@ -205,7 +205,7 @@ fn a_lost_member_is_removed_and_added_again() {
     cluster.heal();
     put_back(cluster.disk(follower), &copy, "");
     cluster.start(follower);
-    cluster.until("it stops", |nodes| nodes[&follower].stop.reason().is_some());
+    cluster.until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
     let id = cluster.nodes[&follower].member_id();
     cluster.kill(follower);
     cluster.add_again(follower, id, leader);
@@ -244,8 +244,9 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
     promoted.expect("it has caught up");
     cluster.until("only the learner has the new membership", |nodes| {
         let last = |tag: &Tag| nodes[tag].progress().last_log_index;
-        let knows =
-            |tag: &Tag| nodes[tag].state.members.get(id).is_some_and(|known| !known.is_learner);
+        let knows = |tag: &Tag| {
+            nodes[tag].handles.state.members.get(id).is_some_and(|known| !known.is_learner)
+        };
         voters.iter().all(|voter| knows(voter) && last(voter) < last(&LEARNER))
     });
     // Now the voters' databases also contain the promotion.
@@ -256,7 +257,7 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
         cluster.start(*voter);
     }
     cluster.until("one of them leads", |nodes| {
-        voters.iter().any(|voter| nodes[voter].leadership.role().is_leader)
+        voters.iter().any(|voter| nodes[voter].handles.leadership.role().is_leader)
     });
 }
 
@@ -287,6 +288,6 @@ fn a_snapshot_with_the_lost_entries_arrives_before_the_member_stops() {
     cluster.start(follower);
     cluster.run(Duration::from_secs(5));
     assert_eq!(stop_reason(&cluster, follower), None);
-    let revision = |tag: Tag| cluster.nodes[&tag].state.store.current_revision();
+    let revision = |tag: Tag| cluster.nodes[&tag].handles.state.store.current_revision();
     assert_eq!(revision(follower), revision(leader));
 }

@@ -42,8 +42,9 @@ fn cl_01_cl_03_members_change_only_after_the_others_were_connected_for_some_time
 fn a_first_leader_whose_proposals_time_out_still_records_all_first_members() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
-    let unrecorded =
-        || cluster.nodes.values().map(|node| node.state.members.unrecorded_seeds().len()).max();
+    let unrecorded = || {
+        cluster.nodes.values().map(|node| node.handles.state.members.unrecorded_seeds().len()).max()
+    };
     assert_ne!(unrecorded(), Some(0));
     // Heartbeats are answered, so that the leader stays.
     cluster.lose(move |sent| {
@@ -61,10 +62,11 @@ fn a_further_member_is_added_only_after_all_first_members_are_in_the_log() {
     let cluster = Cluster::new(5);
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
-    assert!(node.state.members.unrecorded_seeds().len() > 2);
+    assert!(node.handles.state.members.unrecorded_seeds().len() > 2);
     let member = pb::Member { id: 7, peer_ur_ls: vec![url(7)], is_learner: true, ..<_>::default() };
     let add = CommandRequest::MemberAdd(MemberAdd { member: Some(member), max_learners: None });
-    let added = cluster.run_on(leader, async move { node.propose(&Identity::Internal, add).await });
+    let added = cluster
+        .run_on(leader, async move { node.path.proposer.propose(&Identity::Internal, add).await });
     // The answer has the members that the log had at this entry.
     assert!(matches!(&added, Ok(Reply::Members(members)) if members.len() == 6), "{added:?}");
 }
@@ -102,9 +104,9 @@ fn cl_03_a_member_whose_removal_fails_votes_again() {
     let _removal = cluster.spawn_on(leader, async move {
         node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await
     });
-    cluster.until("its vote ends", |nodes| !nodes[&leaving].raft_voters().contains(&id));
+    cluster.until("its vote ends", |nodes| !nodes[&leaving].reporter().raft_voters().contains(&id));
     cluster.kill(leader);
-    cluster.until("it votes again", |nodes| nodes[&leaving].raft_voters().contains(&id));
+    cluster.until("it votes again", |nodes| nodes[&leaving].reporter().raft_voters().contains(&id));
     assert!(cluster.serves(leaving));
 }
 
@@ -128,11 +130,12 @@ fn no_lease_is_revoked_between_the_two_entries_of_a_change() {
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
     let _removal = change(&cluster, leader, cluster.others(leader)[0]);
-    cluster.until("Raft has three voters", |_| node.raft_voters().len() == 3);
+    cluster.until("Raft has three voters", |_| node.reporter().raft_voters().len() == 3);
     let (revoked, listed) = cluster.run_on(leader, async move {
         let revoke = CommandRequest::LeaseRevoke(pb::LeaseRevokeRequest { id: 7 });
-        let revoked = node.propose_as_leader(node.leadership.term(), revoke).await;
-        (revoked.map(drop), node.state.members.list().len())
+        let revoked =
+            node.path.proposer.propose_as_leader(node.handles.leadership.term(), revoke).await;
+        (revoked.map(drop), node.handles.state.members.list().len())
     });
     assert_eq!((revoked, listed), (Err(Error::LeaseNotFound), 3));
 }
@@ -176,7 +179,7 @@ fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_cha
             cluster.run(Duration::from_millis(millis));
             cluster.kill(leader);
             cluster.run(Duration::from_secs(1));
-            let listed = cluster.nodes[&stays].state.members.list().len();
+            let listed = cluster.nodes[&stays].handles.state.members.list().len();
             if listed > size as usize {
                 cluster.join(changed);
             }
@@ -202,6 +205,8 @@ fn cl_03_a_member_can_be_asked_to_remove_itself() {
         });
         let left: Vec<u64> = removed.expect("it is removed").members.iter().map(|m| m.id).collect();
         assert!(left.len() == 2 && !left.contains(&id), "{left:?}");
-        cluster.until("it stops", |nodes| nodes[&tag].stop.reason() == Some(StopReason::Removed));
+        cluster.until("it stops", |nodes| {
+            nodes[&tag].handles.stop.reason() == Some(StopReason::Removed)
+        });
     }
 }

@@ -22,7 +22,8 @@ fn catch_up_by_snapshot(cluster: &Cluster, tag: Tag) {
     cluster.run(Duration::from_secs(1));
     cluster.heal();
     cluster.until("it has caught up", |nodes| {
-        nodes[&tag].state.store.current_revision() == nodes[&leader].state.store.current_revision()
+        nodes[&tag].handles.state.store.current_revision()
+            == nodes[&leader].handles.state.store.current_revision()
     });
     let meters = cluster.nodes[&tag].meters();
     let from = |leader: &Tag| meters.peer(cluster.nodes[leader].member_id());
@@ -52,8 +53,8 @@ fn cl_02_a_member_that_installed_a_snapshot_keeps_its_identity() {
     let follower = cluster.others(cluster.leader())[0];
     catch_up_by_snapshot(&cluster, follower);
     // Checked before a restart, which would correct a wrong identity.
-    let stored =
-        MemberIdentity::load(&cluster.nodes[&follower].state.backend).expect("a whole record");
+    let stored = MemberIdentity::load(&cluster.nodes[&follower].handles.state.backend)
+        .expect("a whole record");
     assert_eq!(stored.expect("an identity").member_id, cluster.nodes[&follower].member_id());
     cluster.kill(follower);
     cluster.start(follower);
@@ -68,7 +69,8 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
     let mut cluster = with_snapshots();
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
-    cluster.until("it knows the members", |nodes| !nodes[&follower].state.members.is_empty());
+    cluster
+        .until("it knows the members", |nodes| !nodes[&follower].handles.state.members.is_empty());
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&follower].member_id();
     // What the first release stored after a snapshot.
@@ -77,8 +79,8 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
         member_id: cluster.nodes[&leader].member_id(),
         cluster_id: node.cluster_id(),
     };
-    leaders.store(&node.state.backend);
-    node.state.backend.flush().expect("memory takes what it is given");
+    leaders.store(&node.handles.state.backend);
+    node.handles.state.backend.flush().expect("memory takes what it is given");
     cluster.kill(follower);
     cluster.start(follower);
     assert_eq!(cluster.nodes[&follower].member_id(), id);
@@ -119,7 +121,7 @@ fn a_replacement_does_not_take_the_removed_id_from_a_member_that_lags() {
         if !has_run {
             cluster.replace(replaced, former, leader);
             cluster.run(Duration::from_secs(1));
-            let listed = cluster.nodes[&lagging].state.members.list();
+            let listed = cluster.nodes[&lagging].handles.state.members.list();
             former = listed.iter().find(|member| member.name.is_empty()).unwrap().id;
         }
         // The new member reaches only the member that misses the replacement, for a time.
@@ -168,7 +170,7 @@ fn kv_07_a_voter_keeps_the_lease_of_its_leader_over_a_restart() {
         cluster.start(restarted);
         let others = [restarted, cut_off];
         let leads = |nodes: &BTreeMap<Tag, Arc<TestNode>>, tag: Tag| {
-            nodes[&tag].leadership.role().is_leader
+            nodes[&tag].handles.leadership.role().is_leader
         };
         cluster.until("another leader", |nodes| others.iter().any(|other| leads(nodes, *other)));
         let next = others.into_iter().find(|other| leads(&cluster.nodes, *other));
@@ -200,4 +202,20 @@ fn a_restarted_only_voter_is_ready_for_clients_when_it_leads() {
         node.published().await;
         node.has_leader()
     }));
+}
+
+#[test]
+fn no_part_of_a_node_keeps_its_disk_after_a_shutdown() {
+    let mut cluster = Cluster::with(3, |config| config.self_healing = true);
+    for tag in 1..=3 {
+        cluster.put(tag, "k", "v");
+    }
+    for tag in 1..=3 {
+        let node = cluster.nodes.remove(&tag).unwrap();
+        let platform = Arc::downgrade(&node.handles.platform);
+        let backend = Arc::downgrade(&node.handles.state.backend);
+        cluster.run_on(tag, async move { node.shutdown().await });
+        cluster.run(Duration::from_secs(10));
+        assert_eq!((platform.strong_count(), backend.strong_count()), (0, 0));
+    }
 }

@@ -49,7 +49,7 @@ fn after_a_compaction_members_defragment_in_turn_keep_their_format_and_accept_wr
     let before = [1, 2, 3].map(|tag| (tag, count(&cluster, tag, Action::Defragment)));
     compact(&cluster, 1);
     cluster.until("no alarm", |nodes| {
-        assert!(nodes.values().map(|node| node.meters.defrag_inflight.get()).sum::<u64>() <= 1);
+        assert!(nodes.values().map(|node| node.meters().defrag_inflight.get()).sum::<u64>() <= 1);
         nodes.values().all(|node| node.info().alarms.is_empty())
     });
     for (tag, before) in before {

@@ -57,14 +57,14 @@ fn an_outvoted_stranger_is_reported_while_it_calls_and_then_forgotten() {
     add_voter(&mut cluster, 4);
     cluster.start(2);
     cluster.run(SECOND * 5);
-    let standing = cluster.nodes[&1].standing();
+    let standing = cluster.nodes[&1].reporter().standing();
     assert!(!standing.is_refusing && standing.differences[0].is_outvoted, "{standing:?}");
 
     cluster.kill(2);
     cluster.kill(1);
     cluster.start(1);
     cluster.run(SECOND * 2);
-    assert_eq!(cluster.nodes[&1].standing().differences, []);
+    assert_eq!(cluster.nodes[&1].reporter().standing().differences, []);
 }
 
 #[test]
@@ -110,11 +110,11 @@ fn a_refusing_member_takes_no_snapshot_from_a_repaired_leader() {
     let leader = cluster.leader();
     let [repaired, refusing, ..] = cluster.others(leader)[..] else { unreachable!() };
     fill(&cluster, leader, "first", 3);
-    let backend = &cluster.nodes[&refusing].state.backend;
+    let backend = &cluster.nodes[&refusing].handles.state.backend;
     backend.put(Bucket::AuthRoles, "role".into(), "".into());
     backend.changes.take();
     cluster.run(SECOND * 12);
-    cluster.until("the refusal", |nodes| nodes[&refusing].standing().is_refusing);
+    cluster.until("the refusal", |nodes| nodes[&refusing].reporter().standing().is_refusing);
     fill(&cluster, leader, "later", 40);
 
     cluster.kill(repaired);

@@ -280,7 +280,7 @@ fn fs_04_a_learner_that_continues_alone_becomes_a_voter() {
     let revision = cluster.nodes[&1].info().revision;
     cluster.eventually("the learner has the key and its own record", || {
         let node = &cluster.nodes[&2];
-        (node.info().revision == revision && node.is_learner()).then_some(())
+        (node.info().revision == revision && node.reporter().is_learner()).then_some(())
     });
     cluster.stop(1);
     cluster.stop(2);
@@ -363,7 +363,7 @@ fn small_writes_share_flushes_and_outlast_a_crash_without_one() {
     let mut cluster = Cluster::with(1, |it| it.small_flush_spacing = Duration::from_secs(3));
     let only = cluster.only_leader();
     let flushes_for = |puts: usize, size: usize| {
-        let flushes = || cluster.nodes[&only].meters.backend_commit.histogram().count;
+        let flushes = || cluster.nodes[&only].meters().backend_commit.histogram().count;
         let before = flushes();
         for _ in 0..puts {
             cluster.put(only, "a", vec![0; size]);

@@ -20,7 +20,7 @@ fn version(minor: u64) -> Version {
 fn speaks(cluster: &Cluster, minor: u64) {
     cluster.eventually(&format!("version 3.{minor}"), || {
         let mut nodes = cluster.nodes.values();
-        nodes.all(|node| node.cluster_version() == Some(version(minor))).then_some(())
+        nodes.all(|node| node.reporter().cluster_version() == Some(version(minor))).then_some(())
     });
 }
 
@@ -32,7 +32,7 @@ fn cl_07_the_cluster_version_is_that_of_its_oldest_member() {
         cluster.try_start(number).expect("a node starts");
     }
     cluster.only_leader();
-    let early = cluster.nodes[&1].cluster_version();
+    let early = cluster.nodes[&1].reporter().cluster_version();
     assert_ne!(early, Some(version(7)), "the third has not said what it speaks");
     // The third node must not become the leader, because it would use its own real version.
     cluster.adjust = |config| config.election_timeout = Duration::from_secs(30);
@@ -69,7 +69,7 @@ fn mnt_09_a_downgrade_lowers_the_cluster_version_until_it_is_cancelled() {
         pb::DowngradeRequest { action: DowngradeAction::Enable as i32, version: "3.6".to_owned() };
     node.downgrade(&INTERNAL, enable).on(&cluster).expect("a downgrade");
     speaks(&cluster, 6);
-    assert!(node.downgrade_info().enabled, "this release still runs");
+    assert!(node.reporter().downgrade_info().enabled, "this release still runs");
     let cancel = pb::DowngradeRequest { action: DowngradeAction::Cancel as i32, ..<_>::default() };
     node.downgrade(&INTERNAL, cancel).on(&cluster).expect("it is called off");
     speaks(&cluster, 7);
@@ -93,7 +93,7 @@ fn fs_01_the_data_of_a_newer_release_is_not_changed() {
 /// Waits until every node reports that the cluster uses `protocol`.
 fn uses_protocol(cluster: &Cluster, protocol: u32) {
     cluster.eventually(&format!("protocol {protocol}"), || {
-        cluster.nodes.values().all(|node| node.protocol() == protocol).then_some(())
+        cluster.nodes.values().all(|node| node.reporter().protocol() == protocol).then_some(())
     });
 }
 

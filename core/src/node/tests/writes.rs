@@ -18,7 +18,9 @@ fn txn_04_a_forwarded_command_that_cannot_be_decoded_is_not_proposed() {
     let before = node.progress().last_log_index;
     let commands = vec![Bytes::from_static(b"\xffgarbage")];
     let asked = node.clone();
-    let answer = cluster.run_on(1, async move { asked.handle_propose(Propose { commands }).await });
+    let answer = cluster.run_on(1, async move {
+        asked.forward_receiver.handle_propose(Propose { commands }).await
+    });
     let refused = answer.results[0].error.clone().expect("it is refused");
     assert_eq!(refused.code, Code::InvalidArgument as u32);
     assert_eq!(node.progress().last_log_index, before);

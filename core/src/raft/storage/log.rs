@@ -122,7 +122,7 @@ pub struct LogStore {
 
 struct Shared {
     state: Mutex<State>,
-    /// Only the drain job locks this.
+    /// Locked only at the start, and on the log's worker.
     writer: Mutex<Writer>,
     segments: Segments,
     counters: Counters,

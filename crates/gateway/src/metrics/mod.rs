@@ -46,10 +46,10 @@ pub fn write(page: &mut Page, sources: &Sources<'_>) {
     let node = sources.node;
     let (info, meters) = (node.info(), node.meters());
     server::write(page, &info, meters);
-    server::cluster_version(page, node.cluster_version());
+    server::cluster_version(page, node.reporter().cluster_version());
     storage::write(page, &info, meters);
     storage::self_healing(page, &node.platform().journal());
-    storage::comparison(page, &node.standing());
+    storage::comparison(page, &node.reporter().standing());
     network::write(page, node, sources.peer_counts);
     health(page, sources.health);
     calls::write(page, &sources.rpcs, sources.client_versions, sources.extensive);

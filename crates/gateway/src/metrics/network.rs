@@ -50,7 +50,7 @@ fn known(page: &mut Page, local: &str, node: &Node) {
     page.family(name, "gauge", "1 for each member of the cluster, 0 for those removed.");
     let mut members: Vec<_> = node.others().into_iter().map(|id| (id, 1)).collect();
     members.push((node.member_id(), 1));
-    members.extend(node.removed().into_iter().map(|id| (id, 0)));
+    members.extend(node.reporter().removed().into_iter().map(|id| (id, 0)));
     for (id, value) in members {
         page.sample(name, &[("Local", local), ("Remote", &format!("{id:x}"))], value);
     }

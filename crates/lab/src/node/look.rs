@@ -23,7 +23,7 @@ impl NodeProcess {
     /// How the node's data compares with that of its peers; `None` unless it runs.
     pub fn standing(&self) -> Option<coracle_core::node::Standing> {
         let node = self.shared.lock().node.clone()?;
-        Some(node.standing())
+        Some(node.reporter().standing())
     }
 
     /// What a serializable `member list` shows, if the node runs.
@@ -51,7 +51,7 @@ impl NodeProcess {
         if std::mem::replace(&mut self.written, revision) == revision {
             return;
         }
-        let change = self.executor.enter(TAG, || node.look_at_change(revision));
+        let change = self.executor.enter(TAG, || node.inspector().look_at_change(revision));
         self.last_write = change.and_then(|event| {
             let is_put = event.r#type() == EventType::Put;
             let KeyValue { key, value, .. } = event.kv?;
@@ -70,7 +70,8 @@ impl NodeProcess {
         let number = setup.number;
         match look {
             Look::Keys(of) => {
-                let found = self.executor.enter(TAG, || node.look_at_keys(&request(of)));
+                let found =
+                    self.executor.enter(TAG, || node.inspector().look_at_keys(&request(of)));
                 let (found, compact_revision) = found.map_err(|error| error.to_string())?;
                 let newest = found.header.map_or(0, |header| header.revision);
                 Ok(Seen::Keys(Keys {
@@ -82,7 +83,7 @@ impl NodeProcess {
                 }))
             }
             Look::Leases(_) => {
-                let leases = self.executor.enter(TAG, || node.look_at_leases());
+                let leases = self.executor.enter(TAG, || node.inspector().look_at_leases());
                 let leases = leases.into_iter().map(lease).collect();
                 Ok(Seen::Leases(Leases { node: number, leases }))
             }
@@ -106,7 +107,7 @@ impl NodeProcess {
 /// Hashes all keys and values. Shared links depend on the result, so it must not change.
 fn keys_digest(node: &LabNode) -> Result<[u8; 32], Error> {
     let all = RangeRequest { limit: 0, ..request(&KeysOf::default()) };
-    let (found, _) = node.look_at_keys(&all)?;
+    let (found, _) = node.inspector().look_at_keys(&all)?;
     let hash_of = |kv: &KeyValue| {
         // The key of a lock or an election ends with the ID of its lease.
         let lease = format!("/{:x}", kv.lease);
@@ -132,7 +133,7 @@ fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
         keys_only: true,
         ..RangeRequest::default()
     };
-    let (newest, compact_revision) = node.look_at_keys(&section)?;
+    let (newest, compact_revision) = node.inspector().look_at_keys(&section)?;
     if let Some(last) = newest.kvs.last().filter(|_| newest.more) {
         section.range_end = [&last.key[..], &[0]].concat().into();
     }
@@ -150,7 +151,7 @@ fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
     };
     for revision in history.first..=revision {
         let request = RangeRequest { revision, keys_only: false, ..section.clone() };
-        let (found, _) = node.look_at_keys(&request)?;
+        let (found, _) = node.inspector().look_at_keys(&request)?;
         let shortened = |mut kv: KeyValue| {
             kv.value.truncate(HISTORY_VALUE_BYTES);
             key(kv)

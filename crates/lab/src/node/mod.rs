@@ -488,7 +488,7 @@ impl NodeProcess {
             role: progress.role,
             term: progress.term,
             leader: progress.leader,
-            voters: node.raft_voters().into_iter().collect(),
+            voters: node.reporter().raft_voters().into_iter().collect(),
             last_index: progress.last_log_index,
             commit: progress.committed,
             applied: progress.applied,
@@ -498,7 +498,7 @@ impl NodeProcess {
             last_write: self.last_write.clone().map(Box::new),
             disk_busy_until: self.clock.global(state.sync_ends),
             uncommitted_since: state.uncommitted.map(|(since, _)| since),
-            refusal: node.put_refusal().map(|error| match error {
+            refusal: node.quota_guard().put_refusal().map(|error| match error {
                 Error::Corrupt => Refusal::Corrupt,
                 _ => Refusal::NoSpace,
             }),
@@ -523,7 +523,8 @@ async fn start_or_repair(
 ) -> Result<Arc<LabNode>, StartError> {
     loop {
         let started = coracle_step_node::start(config.clone(), lab.clone()).await;
-        let after = |error| Repair::after::<StepRuntime>(error, config.clone(), lab.clone()).map(Arc::new);
+        let after =
+            |error| Repair::after::<StepRuntime>(error, config.clone(), lab.clone()).map(Arc::new);
         let Some(repair) = started.as_ref().err().and_then(after) else { return started };
         shared.lock().repair = Some(repair.clone());
         let is_repaired = repair.run().await;

@@ -175,7 +175,7 @@ async fn serve(
     match method {
         Method::Range => {
             let request: RangeRequest = decode(data)?;
-            if !request.serializable && node.is_learner() {
+            if !request.serializable && node.reporter().is_learner() {
                 return Err(failure(Error::NotSupportedForLearner));
             }
             replies.send(&node.range(by, request).await.map_err(failure)?);
@@ -197,7 +197,7 @@ async fn serve(
 fn check_learner(node: &LabNode, method: Method) -> Result<(), Failure> {
     let served =
         matches!(method, Method::Range | Method::Status | Method::Snapshot | Method::Metrics);
-    match !served && node.is_learner() {
+    match !served && node.reporter().is_learner() {
         true => Err(failure(Error::NotSupportedForLearner)),
         false => Ok(()),
     }

@@ -42,7 +42,7 @@ async fn attempt(
 ) -> Result<(), String> {
     let url = find_majority(server, join, cluster, known).await?;
     expect_current(server, server.restart.config.node.election_timeout).await?;
-    if !server.member.is_learner() {
+    if !server.member.reporter().is_learner() {
         return Ok(());
     }
     let id = server.member.member_id();

@@ -150,8 +150,9 @@ impl Script {
 
     fn status(&self) {
         for (tag, node) in &self.cluster.nodes {
-            let (it, voters) = (node.progress(), node.raft_voters().len());
-            let role = if node.stop.reason().is_some() { "stopped" } else { it.role.name() };
+            let (it, voters) = (node.progress(), node.reporter().raft_voters().len());
+            let role =
+                if node.handles.stop.reason().is_some() { "stopped" } else { it.role.name() };
             self.transcript.lock().print(&format!(
                 "n{tag} {role} term={} last={} commit={} voters={voters}",
                 it.term, it.last_log_index, it.committed

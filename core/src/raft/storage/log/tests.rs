@@ -8,13 +8,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use openraft::EntryPayload;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::TypeConfigExt;
+use openraft::{EntryPayload, RaftLogReader};
 
 use super::record::{Change, decode_entry};
 use super::*;
 use crate::platform::step::StepRuntime;
 use crate::platform::{Clock, Fault, FaultyDisk};
-use crate::raft::types::{CommittedLeaderId, ProposedCommand};
+use crate::raft::types::{CommittedLeaderId, ProposedCommand, TypeConfig};
 use crate::wal::Kind;
 
 pub(super) type Log = RaftLog<StepRuntime>;

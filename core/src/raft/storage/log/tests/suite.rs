@@ -10,7 +10,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
-use super::super::{LogHost, LogOptions, LogStore};
+use super::super::{LogHost, LogOptions, LogStore, RaftLog};
 use super::small;
 use crate::apply::Reply;
 use crate::platform::step::{Executor, StepRuntime};

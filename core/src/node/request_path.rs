@@ -1,0 +1,63 @@
+//! The parts through which the services and tasks read, write and call peers.
+
+use std::sync::Arc;
+
+use super::authenticator::Authenticator;
+use super::clock::ClusterClock;
+use super::contacts::Contacts;
+use super::forward::Forwarder;
+use super::handles::Handles;
+use super::header::Headers;
+use super::leader::LeaderTracker;
+use super::member_change::MemberChanges;
+use super::peer_client::PeerClient;
+use super::primary_lessor::PrimaryLessor;
+use super::propose::Proposer;
+use super::read_index::Reader;
+use super::task::probe::Prober;
+
+/// Each part holds only parts that are created before it, so there is no reference cycle, which
+/// would keep the data directory locked after a shutdown.
+pub(super) struct RequestPath {
+    pub headers: Arc<Headers>,
+    pub leader: Arc<LeaderTracker>,
+    pub peers: Arc<PeerClient>,
+    pub cluster_clock: Arc<ClusterClock>,
+    pub contacts: Arc<Contacts>,
+    pub prober: Arc<Prober>,
+    pub reader: Arc<Reader>,
+    pub member_changes: Arc<MemberChanges>,
+    pub forwarder: Arc<Forwarder>,
+    pub primary: Arc<PrimaryLessor>,
+    pub proposer: Arc<Proposer>,
+    pub authenticator: Arc<Authenticator>,
+}
+
+impl RequestPath {
+    pub(super) fn new(handles: &Handles) -> RequestPath {
+        let leader = LeaderTracker::new(handles);
+        let peers = PeerClient::new(handles);
+        let cluster_clock = ClusterClock::new(handles);
+        let contacts = Contacts::new(handles);
+        let prober = Prober::new(handles, &peers, &cluster_clock, &contacts);
+        let reader = Reader::new(handles, &leader, &peers);
+        let member_changes = MemberChanges::new(handles, &leader, &cluster_clock, &prober);
+        let forwarder = Forwarder::new(handles, &peers);
+        let proposer =
+            Proposer::new(handles, &leader, &peers, &cluster_clock, &member_changes, &forwarder);
+        RequestPath {
+            headers: Headers::new(handles),
+            primary: PrimaryLessor::new(handles),
+            authenticator: Authenticator::new(handles, &reader),
+            leader,
+            peers,
+            cluster_clock,
+            contacts,
+            prober,
+            reader,
+            member_changes,
+            forwarder,
+            proposer,
+        }
+    }
+}
