@@ -1,6 +1,41 @@
 //! Coracle's store: etcd's API over Raft and MVCC, with no platform in it.
 //!
 //! `ARCHITECTURE.md` has a map of the modules, and follows a put through them.
+//!
+//! # Lock order
+//!
+//! A thread that holds a lock may only take locks of a later level. It never takes a lock
+//! twice, even for reading: a writer that arrives in between would block the second read.
+//!
+//! 1. `Backend::writing`, the Raft log's `Shared::writer`, `LongResponse::unsent`,
+//!    `Comparison::state`, `IncomingSnapshot::0`, `Transfers::0`, `Context::answered`,
+//!    `Consensus::leader_ended`
+//! 2. `Backend::batch`, `Backend::numbering`, the Raft log's `Shared::state`
+//! 3. `Store::writer`
+//! 4. `Store::compaction`
+//! 5. `Store::index`
+//! 6. `AuthStore::state`, `Members::table`, `Alarms::raised`, `Timeline::state`,
+//!    `Lineage::state`, `ValueFile::space`
+//! 7. Leaves: all other locks outside [`platform`], such as `Backend::state`, `Lessor::state`,
+//!    `Hub::state` and `Context::state`. A borrow of one of openraft's watch channels is a read
+//!    lock, and a leaf too.
+//!
+//! Entries are applied under `Backend::batch`, so applying must not flush, or call anything
+//! else that takes `Backend::writing`, such as `Backend::view`.
+//!
+//! The host's disk, clocks, random numbers and log, `Worker::submit`, trace listeners and
+//! wakers may be called under any lock. They may have locks of their own, but must not call
+//! back into the node; a waker only schedules its task.
+//!
+//! `on_fatal`, `on_damage` and `Healing::or_stop` may take `Members::table`, so their callers must
+//! hold no lock of level 6 or 7. The following functions run a closure under a lock, and the
+//! order applies to that closure: `Store::replace`, `Store::visit_indexed` and
+//! `Store::write_checkpoint` (level 5), `Store::compact_step_if` (4), `WriteTxn::delete_range`
+//! (3), `Lessor::visit_keys`, `Lessor::every_key` and `Peer::with_contact` (7). The order also
+//! applies to destructors: those of `WatchStream` and `Reservation`, for example, take leaves.
+//!
+//! No guard is held across an `.await`, or while waiting for a worker's job. A guard in the
+//! head of a `match`, `if let` or `for` is also held in its body.
 
 #![forbid(unsafe_code)]
 

@@ -103,7 +103,6 @@ impl Store {
     /// compacted.
     pub fn replace<T>(&self, loaded: Loaded, swap: impl FnOnce() -> T) -> T {
         let _writer = self.writer.lock();
-        // Locked before the index, in the same order as a compaction step.
         let mut compaction = self.compaction.lock();
         let mut index = self.index_mut();
         // Set first, because a reader that misses a value in the new content checks this next.
@@ -116,7 +115,7 @@ impl Store {
         *compaction = loaded.compaction;
         drop((index, compaction));
         self.compaction_due.notify();
-        // Dropped without the locks, because freeing many entries takes a while.
+        // Dropped without the index's lock, because freeing many entries takes a while.
         drop(former);
         swapped
     }
