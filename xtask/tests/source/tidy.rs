@@ -284,6 +284,28 @@ fn only_the_raft_module_uses_openraft() {
 }
 
 #[test]
+fn only_raft_and_the_start_of_a_node_name_the_runtime_type() {
+    let allowed = ["core/src/node/start.rs", "core/src/node/healing/repair.rs"];
+    let outside = |source: &Source| {
+        let adapter = source.is_in("core/src/raft") || source.is_in("core/src/platform/step");
+        let is_allowed = adapter || source.is_test() || allowed.contains(&source.path.as_str());
+        source.is_in("core/src") && !is_allowed
+    };
+    let places = uses(outside, &["AsyncRuntime", "StepRuntime"]);
+    expect_none("the node sleeps and spawns through platform::Runtime", &places);
+}
+
+#[test]
+fn the_node_only_starts_stops_and_hands_out_its_parts() {
+    let allowed = ["mod.rs", "api.rs", "start.rs"].map(|file| format!("core/src/node/{file}"));
+    let part = |source: &Source| {
+        source.is_in("core/src/node") && !source.is_test() && !allowed.contains(&source.path)
+    };
+    let places = uses(part, &["impl Node ", " for Node ", "<Node>", ": Node,", "&'a Node,"]);
+    expect_none("a job belongs in a struct of its own, which does not hold the node", &places);
+}
+
+#[test]
 fn only_servers_and_tests_use_grpc() {
     let may_not = |source: &Source| {
         !["server", "crates/tools/src/client", "tests", "xtask/tests"]
