@@ -181,6 +181,9 @@ pub struct Prediction {
     pub choices: Vec<Vec<Text>>,
     /// The index of the correct choice.
     pub right: usize,
+    /// The reason for the correct choice, for the lesson's ending. It can be empty.
+    #[serde(default)]
+    pub why: Vec<Text>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

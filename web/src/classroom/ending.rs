@@ -146,7 +146,8 @@ fn predictions(open: &Open, done: &[Solved]) -> Html {
 }
 
 fn row(open: &Open, step: &Step, prediction: &Prediction, answer: Answer) -> Html {
-    let Prediction { question, choices, right } = prediction;
+    let Prediction { question, choices, right, why } = prediction;
+    let is_right = answer == Answer::Chosen(*right);
     let to_step = |label: &str| html! { <a href={link(&open.name, &step.id)}>{ label }</a> };
     let [_, predicted, happened] = words::COLUMNS;
     html! {
@@ -167,8 +168,10 @@ fn row(open: &Open, step: &Step, prediction: &Prediction, answer: Answer) -> Htm
                     <td class="is-absent">{ words::SKIPPED }</td>
                 }
                 <td data-label={happened}>
-                    { texts(&choices[*right], open) }
-                    if answer != Answer::Chosen(*right) { { " " }{ to_step(words::REVISIT) } }
+                    // A right answer already stands in the previous column.
+                    if !is_right || why.is_empty() { <b>{ texts(&choices[*right], open) }</b> }
+                    { texts(why, open) }
+                    if !is_right { { " " }{ to_step(words::REVISIT) } }
                 </td>
             }
         </tr>

@@ -13,8 +13,12 @@ pub(crate) const REVISIT: &str = "Revisit";
 pub(crate) const STEPS: &str = "In this lesson";
 pub(crate) const START_NEXT: &str = "Start the next lesson";
 
+/// It has no total, because discovery steps do not count but do have predictions.
 pub(crate) fn solved(steps: &[bool]) -> String {
-    format!("{} of {} solved", steps.iter().filter(|is_solved| **is_solved).count(), steps.len())
+    match steps.iter().filter(|is_solved| !**is_solved).count() {
+        0 => "All done".to_owned(),
+        left => format!("{} left", super::plural(left as u64, "step")),
+    }
 }
 
 pub(crate) fn score(right: usize, made: usize) -> String {

@@ -261,6 +261,7 @@ fn conditions(value: Value) -> Result<Vec<Condition>, String> {
 
 fn prediction(value: Value) -> Result<Prediction, String> {
     let Value::Mapping(mut parts) = value else { return Err(PREDICT.to_owned()) };
+    let why = parts.remove("why").map(formatted).transpose()?.unwrap_or_default();
     let mut part = |name| parts.remove(name).ok_or_else(|| PREDICT.to_owned());
     let question = formatted(part("question")?)?;
     let choices: Vec<Vec<Text>> = texts(part("choices")?)?;
@@ -268,5 +269,5 @@ fn prediction(value: Value) -> Result<Prediction, String> {
     if choices.len() < 2 || !(1..=choices.len()).contains(&right) || !parts.is_empty() {
         return Err(format!("{PREDICT}; `right` is the number of a choice, from 1"));
     }
-    Ok(Prediction { question, choices, right: right - 1 })
+    Ok(Prediction { question, choices, right: right - 1, why })
 }

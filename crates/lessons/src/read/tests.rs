@@ -24,7 +24,7 @@ put /a/b 2
 #| step: flat-keys
 #| setup: {nodes: 5, seed: 7}
 #| do: {crash: follower}
-#| predict: {question: What is left?, choices: [Nothing, "`/a/b`"], right: 2}
+#| predict: {question: What is left?, choices: [Nothing, "`/a/b`"], right: 2, why: Keys are flat.}
 #| goal:
 #|   - {say: Only `/a/b` is left., exec: "get / --prefix", node: 1, stdout: "/a/b\n2\n"}
 #| hint: Look at all keys that begin with `/`.
@@ -76,7 +76,9 @@ fn a_lesson_becomes_steps_with_tasks() {
         ..Condition::default()
     };
     assert_eq!(step.task.goals[0].when, wanted);
-    assert_eq!(step.task.predict.as_ref().unwrap().right, 1);
+    let prediction = step.task.predict.as_ref().unwrap();
+    assert_eq!(prediction.right, 1);
+    assert_eq!(prediction.why, [Text::Plain("Keys are flat.".into())]);
     let Text::Buttons(buttons) = &step.text[1] else { panic!("{:?}", step.text) };
     assert_eq!(buttons[1], ("put /a/b 2".to_owned(), vec![exec("put /a/b 2")]));
     assert_eq!(step.after.len(), 1);

@@ -1,6 +1,6 @@
 //! Checks the texts of the lessons.
 
-use coracle_lessons::lesson::{Text, id};
+use coracle_lessons::lesson::{Text, id, plain};
 
 use crate::lessons;
 
@@ -47,6 +47,17 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
             for link in all.filter(|link| link.starts_with('#')) {
                 assert!(targets.iter().any(|it| it == link), "{place} links to {link}");
             }
+        }
+    }
+}
+
+#[test]
+fn every_prediction_has_a_short_reason_for_the_ending() {
+    for (name, lesson) in lessons() {
+        for step in &lesson.steps {
+            let Some(prediction) = &step.task.predict else { continue };
+            let length = plain(&prediction.why).chars().count();
+            assert!((1..=80).contains(&length), "{name}/{}: {length} characters", step.id);
         }
     }
 }
