@@ -37,12 +37,28 @@ test("a wrong prediction stays next to the outcome, and returns at the lesson's 
   assert.equal(await id(page, "takeaways").locator("li").count(), 3);
   const [solved, ...others] = await id(page, "predictions").locator("tbody tr").all();
   const cells = await solved.locator("td").allInnerTexts();
-  assert.deepEqual(cells.map((it) => it.trim()), [choices[wrong], `${choices[right]} Revisit`]);
+  const why = step.task.predict.why[0].plain;
+  assert.deepEqual(cells.map((it) => it.trim()), [choices[wrong], `${choices[right]}\n${why} Revisit`]);
   assert.ok(others.length > 0);
   for (const row of others) assert.match(await row.locator("td").innerText(), /^Not solved yet/);
   assert.deepEqual(await violations(page), []);
   await id(page, "next-lesson").getByRole("link").press("Enter");
   await page.locator(css.step("ok")).waitFor();
+});
+
+test("a right prediction is followed by its reason, and is not repeated", LONG, async (t) => {
+  const lesson = (await course()).find(({ name }) => name === "elections");
+  const [step] = lesson.steps;
+  const { right, why } = step.task.predict;
+  const page = await openPage(t, "#course", QUICK);
+  await begin(page, lesson.name, step.id);
+  await id(page, "choice").nth(right).check();
+  await solveAlone(page, step);
+  await comes(state(page, "done"));
+  await openEnding(page, lesson);
+  const happened = id(page, "predictions").locator("tbody tr").first().locator("td").last();
+  assert.equal((await happened.innerText()).trim(), why[0].plain);
+  await sees(id(page, "own-laboratory"));
 });
 
 test("every lesson has a legible ending", LONG, async (t) => {

@@ -24,6 +24,9 @@ pub(crate) fn Header() -> Html {
         matches!(state.classroom.view, View::Lesson(_) | View::Ending(_) | View::Loading)
     });
     let can_switch = use_slice((), |state, ()| state.offers_laboratory());
+    let lacks_cluster = use_slice((), |state, ()| {
+        matches!(state.classroom.view, View::Ending(_)) || state.classroom.is_discovery()
+    });
     let unsaved = use_slice((), |state, ()| unsaved(state));
     let theme = use_slice((), |state, ()| state.theme);
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
@@ -39,6 +42,12 @@ pub(crate) fn Header() -> Html {
                 </Dropdown>
             }
             if can_switch { { switch(&visitor, is_laboratory) } }
+            if lacks_cluster && !dom::is_embedded() {
+                <a class="button quiet switch" href="./#laboratory" target="_blank"
+                    title={text::OWN_LABORATORY_ABOUT} data-testid="own-laboratory">
+                    { icon(Icon::Tools) }<span>{ text::OWN_LABORATORY }</span>
+                </a>
+            }
             if is_laboratory { <Menus /> }
         </header>
     }

@@ -9,6 +9,8 @@ pub(crate) const CLOSE: &str = "Close";
 pub(crate) mod header {
     pub(crate) const LABORATORY: &str = "Laboratory";
     pub(crate) const OPEN_LABORATORY: &str = "Open in the laboratory";
+    pub(crate) const OWN_LABORATORY: &str = "Open the laboratory";
+    pub(crate) const OWN_LABORATORY_ABOUT: &str = "Opens your own cluster in a new tab";
     pub(crate) const BACK_TO_LESSON: &str = "Back to the lesson";
     pub(crate) const UNSAVED: &str = "Not saved";
     pub(crate) const SCENARIOS: &str = "Scenarios";
