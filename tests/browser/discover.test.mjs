@@ -42,8 +42,13 @@ test("two groups must overlap from three nodes on, of five and of four", LONG, a
 
 test("the vote always splits without randomness, and seldom with much of it", LONG, async (t) => {
   const page = await openSite(t, "#lesson=elections&step=discover", QUICK);
-  await id(page, "spread").fill("0");
+  await id(page, "choice").first().check();
+  // Results for positions that the slider has left must not count for this one.
+  for (const spread of ["135", "5", "60", "0"]) await id(page, "spread").fill(spread);
   await page.locator("[data-testid=goal].is-reached").waitFor();
+  assert.doesNotMatch(await id(page, "elections").innerText(), /won in one round/);
+  await shows(page, "predicted", "The lowest-numbered node wins.");
+  assert.equal(await id(page, "choice").count(), 0, "the prediction can change after the result");
   await shows(page, "election", /split votes, no leader after/);
   await id(page, "spread").press("End");
   // Each wait covers only a few elections, so that a slow machine meets its deadline.

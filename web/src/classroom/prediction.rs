@@ -30,9 +30,25 @@ pub(super) fn question(visitor: &Visitor, open: &Open) -> Html {
     }
 }
 
+/// Replaces the question once the learner has committed to an answer, until the outcome is known.
+pub(super) fn reminder(open: &Open) -> Html {
+    let Some((prediction, choice)) = open.task().predict.as_ref().zip(open.choice) else {
+        return html! {};
+    };
+    html! {
+        <div class="outcome" data-testid="predicted">
+            <p class="label">{ words::PREDICTED }</p>
+            <p>
+                { texts(&prediction.question, open) }{ " " }
+                <b>{ texts(&prediction.choices[choice], open) }</b>
+            </p>
+        </div>
+    }
+}
+
 /// The learner's answer next to the right one. It replaces the question.
 pub(super) fn outcome(open: &Open) -> Html {
-    let Some(Prediction { question, choices, right }) = &open.task().predict else {
+    let Some(Prediction { question, choices, right, .. }) = &open.task().predict else {
         return html! {};
     };
     let row = |label: &str, choice: usize| {

@@ -29,6 +29,7 @@ pub(crate) const STEPS: &str = "Steps";
 pub(crate) const NOT_READY: &str = "The cluster is not ready yet. Press Enter again in a moment.";
 pub(crate) const PREPARING: &str = "Preparing the cluster…";
 pub(crate) const PREDICT: &str = "Predict first ";
+pub(crate) const PREDICTED: &str = "You predicted";
 pub(crate) const RIGHT: &str = "right";
 pub(crate) const WRONG: &str = "wrong";
 pub(crate) const HAPPENED: &str = "What happened:";

@@ -4,6 +4,7 @@ use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::discover::election::{CRASHED, Election, LIMIT_MS, NODES, Round, Vote};
 use yew::prelude::*;
 
+use super::separate;
 use crate::components::icon::{Icon, icon};
 use crate::components::node::term_class;
 use crate::shapes::CROSS;
@@ -70,25 +71,23 @@ impl Lanes<'_> {
         LEFT + (RIGHT - LEFT) * at_ms / self.span_ms
     }
 
-    /// A badge above the middle of each term that is long enough.
+    /// A badge for each term, as close to the term's middle as the other badges allow.
     fn badges(&self) -> Html {
         let rounds = &self.election.rounds;
-        let start = |round: &Round| self.x(round.votes[0].at_ms);
-        let edges: Vec<f64> = [LEFT].into_iter().chain(rounds.iter().map(start)).collect();
+        let starts = rounds.iter().map(|round| self.x(round.votes[0].at_ms));
+        let edges: Vec<f64> = [LEFT].into_iter().chain(starts).chain([RIGHT]).collect();
+        let mut middles: Vec<f64> = edges.windows(2).map(|it| it[0].midpoint(it[1])).collect();
+        separate(&mut middles, BADGE + 2.0, (LEFT, RIGHT - BADGE / 2.0));
         let terms = [self.election.first_term].into_iter().chain(rounds.iter().map(|it| it.term));
-        let badge = |(place, term): (usize, u64)| {
-            let (from, to) = (edges[place], edges.get(place + 1).copied().unwrap_or(RIGHT));
-            (to - from >= BADGE).then(|| {
-                html! {
-                    <g class={classes!("sketch-term", term_class(term, true))}
-                        transform={at(from.midpoint(to), 14.0)}>
-                        <rect x="-13" y="-10" width="26" height="20" rx="10" />
-                        <text>{ short_term(term) }</text>
-                    </g>
-                }
-            })
+        let badge = |(term, x): (u64, f64)| {
+            html! {
+                <g class={classes!("sketch-term", term_class(term, true))} transform={at(x, 14.0)}>
+                    <rect x="-13" y="-10" width="26" height="20" rx="10" />
+                    <text>{ short_term(term) }</text>
+                </g>
+            }
         };
-        terms.enumerate().filter_map(badge).collect()
+        terms.zip(middles).map(badge).collect()
     }
 
     fn lane(&self, node: NodeNumber) -> Html {
@@ -123,7 +122,7 @@ impl Lanes<'_> {
         };
         let term = |term: u64, at_ms| from(classes!("lane-term", term_class(term, true)), at_ms);
         let campaigns = votes.iter().filter(|(_, vote)| vote.candidate == node).map(|(_, vote)| {
-            html! { <circle class="lane-campaign" transform={at(self.x(vote.at_ms), 0.0)} r="6" /> }
+            html! { <circle class="lane-campaign" transform={at(self.x(vote.at_ms), 0.0)} r="5" /> }
         });
         let won = winner.filter(|winner| winner.node == node);
         let first = votes.first().map(|(_, vote)| {

@@ -21,8 +21,7 @@ use self::timeouts::Timeouts;
 pub use self::trials::work;
 use super::lesson::{End, Props, hints, state};
 use super::pane::MoreBelow;
-use super::terms::Terms;
-use super::text::explained;
+use super::text::texts;
 use super::verbs::{HEADING, PANE};
 use super::{prediction, predictions};
 use crate::components::progress::{self, Progress};
@@ -69,8 +68,10 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
             }
         }
     });
+    // The first goal reveals the answer, so a prediction made before it is final.
+    let is_committed = *use_memo(reached.0.contains(&true), |it| *it && open.choice.is_some());
     let Some(discovery) = open.task().discovery else { return html! {} };
-    let (step, terms) = (open.step(), Terms::default());
+    let step = open.step();
     let experiment = match discovery {
         Discovery::Timeouts => html! { <Timeouts {on_goal} /> },
         Discovery::Majorities => html! { <Majorities {on_goal} /> },
@@ -81,14 +82,16 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
             <div class="wide-body">
                 <div id={PANE} class="lesson-pane" tabindex="0">
                     <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
-                    <div class="lesson-text">{ explained(&step.text, open, &terms) }</div>
+                    <div class="lesson-text">{ texts(&step.text, open) }</div>
                     if is_done {
                         <div class="lesson-text lesson-after is-revealed"
                             data-testid="lesson-after">
                             <h3>{ classroom::SEEN }</h3>
                             { prediction::outcome(open) }
-                            { explained(&step.after, open, &terms) }
+                            { texts(&step.after, open) }
                         </div>
+                    } else if is_committed {
+                        { prediction::reminder(open) }{ hints(open) }
                     } else {
                         { prediction::question(&visitor, open) }{ hints(open) }
                     }
@@ -102,7 +105,19 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
     }
 }
 
-fn goals(texts: [String; 2], reached: Reached) -> Html {
+/// Moves ascending positions apart until they are `gap` apart, and keeps them within the limits.
+fn separate(positions: &mut [f64], gap: f64, (mut least, mut most): (f64, f64)) {
+    for position in positions.iter_mut() {
+        *position = position.max(least);
+        least = *position + gap;
+    }
+    for position in positions.iter_mut().rev() {
+        *position = position.min(most);
+        most = *position - gap;
+    }
+}
+
+fn goals(sentences: [String; 2], reached: Reached) -> Html {
     let current = reached.iter().position(|it| !it).unwrap_or(reached.len() - 1);
     let goal = |(index, text): (usize, &String)| {
         let progress = match reached[index] {
@@ -115,8 +130,8 @@ fn goals(texts: [String; 2], reached: Reached) -> Html {
     };
     html! {
         <div class="goals" role="status">
-            <p class="goal-number">{ classroom::goal(current + 1, texts.len()) }</p>
-            <ol>{ for texts.iter().enumerate().map(goal) }</ol>
+            <p class="goal-number">{ classroom::goal(current + 1, sentences.len()) }</p>
+            <ol>{ for sentences.iter().enumerate().map(goal) }</ol>
         </div>
     }
 }

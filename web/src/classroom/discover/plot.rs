@@ -10,6 +10,7 @@ use std::rc::Rc;
 use coracle_lessons::discover::election::{Election, LIMIT_MS, TRIALS};
 use yew::prelude::*;
 
+use super::separate;
 use super::trials::Trials;
 use crate::dom::{self, layout};
 use crate::words::discover::timeouts as words;
@@ -19,6 +20,11 @@ const TICKS: u32 = 4;
 /// The height of one election, and the height that a label needs, in percent.
 const ROW: f64 = 100.0 / TRIALS as f64;
 const LABEL_HEIGHT: f64 = 8.0;
+/// The approximate width of a label's character, and the least length of the line from the picked
+/// election to its label, in percent.
+const LETTER: f64 = 2.0;
+const POINTER: f64 = 8.0;
+const PICKED: &str = "is-picked";
 
 struct Label {
     class: &'static str,
@@ -64,6 +70,10 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
         d={curve(elections)} /> }
     };
     let grid: String = (1..=TICKS).map(|tick| format!("M{} 0v100", 100 * tick / TICKS)).collect();
+    let labels = labels(trials, &bars, shown);
+    let pointer = shown.zip(labels.iter().find(|it| it.class == PICKED)).map(|(rank, label)| {
+        format!("M{:.2} {:.2}L{:.2} {:.2}", x(bars[rank]), y(rank), label.x.min(100.0), label.y)
+    });
     let (onclick, onkeydown) = pickers(bars.iter().map(|it| it.seed).collect(), shown, on_pick);
     html! {
         <div class="cdf">
@@ -80,11 +90,12 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
                     <path class="cdf-split" d={path(&is_split)} />
                     <path class="cdf-picked" d={path(&|rank| Some(rank) == shown)} />
                     <>{ for trials.earlier().enumerate().map(curve) }</>
+                    <path class="cdf-pointer" d={pointer} />
                 </svg>
                 <div aria-hidden="true">
                     { ticks() }
                     if let Some(rank) = shown { <i style={place(x(bars[rank]), y(rank))} /> }
-                    <>{ for labels(trials, &bars, shown).into_iter().map(label) }</>
+                    <>{ for labels.into_iter().map(label) }</>
                 </div>
             </div>
             <span class="cdf-axis" aria-hidden="true">{ words::X_AXIS }</span>
@@ -165,41 +176,64 @@ fn labels(trials: &Trials, bars: &[&Election], shown: Option<usize>) -> Vec<Labe
     let split = trials.with_split_votes();
     let clean = bars.len() - split;
     if clean > 0 {
-        add("is-clean", words::clean(clean), y(clean / 2));
+        // Earlier, slower curves leave the most room near the top of this group.
+        add("is-clean", words::clean(clean), y(clean * 7 / 8));
     }
     if split > 0 {
         add("is-split", words::split(split), y(clean + split / 2));
     }
     if let Some(rank) = shown {
-        add("is-picked", words::run(bars[rank].seed), y(rank));
+        add(PICKED, words::run(bars[rank].seed), y(rank));
     }
-    for (spread_ms, elections) in trials.earlier() {
+    for (place, (spread_ms, elections)) in trials.earlier().enumerate() {
         let finished = elections.iter().filter(|it| it.winner.is_some()).count();
-        let end = 100.0 - 100.0 * finished as f64 / elections.len() as f64;
-        let beside = if end < 50.0 { LABEL_HEIGHT } else { -LABEL_HEIGHT } / 2.0;
-        let text = words::earlier(spread_ms, finished > 0);
-        labels.push(Label { class: "is-earlier", text, x: 100.0, y: end + beside });
+        // A curve only rises, so it never crosses a label above its end.
+        let y = 100.0 - 100.0 * finished as f64 / elections.len() as f64 - LABEL_HEIGHT / 2.0;
+        let class = if place == 0 { "is-earlier" } else { "is-earlier is-older" };
+        labels.push(Label { class, text: words::earlier(spread_ms, finished > 0), x: 100.0, y });
     }
-    separate(&mut labels);
-    // Each label stands clear of the longest bar beside it.
-    for label in &mut labels {
-        let beside = (0..bars.len()).rfind(|rank| y(*rank) >= label.y - LABEL_HEIGHT / 2.0);
-        label.x = label.x.max(beside.map_or(0.0, |rank| x(bars[rank])));
+    labels.sort_by(|one, other| one.y.total_cmp(&other.y));
+    let mut heights: Vec<f64> = labels.iter().map(|label| label.y).collect();
+    separate(&mut heights, LABEL_HEIGHT, (-LABEL_HEIGHT / 2.0, 100.0 - LABEL_HEIGHT / 2.0));
+    let curves: Vec<_> = trials.earlier().map(|(_, elections)| sorted(elections)).collect();
+    for (label, height) in labels.iter_mut().zip(heights) {
+        // Each label stands clear of the longest bar beside it, and then of the curves.
+        let beside = (0..bars.len()).rfind(|rank| y(*rank) >= height - LABEL_HEIGHT / 2.0);
+        let least = beside.map_or(0.0, |rank| x(bars[rank]));
+        let least = if label.class == PICKED { least + POINTER } else { least };
+        let crossings = curves.iter().filter_map(|curve| crossing(curve, height)).collect();
+        let width = LETTER * label.text.chars().count() as f64;
+        (label.x, label.y) = (label.x.max(first_gap(least, width, crossings)), height);
     }
     labels
 }
 
-/// Moves labels apart vertically, within the plot.
-fn separate(labels: &mut [Label]) {
-    labels.sort_by(|one, other| one.y.total_cmp(&other.y));
-    let mut highest = 0.0;
-    for label in labels.iter_mut() {
-        label.y = label.y.max(highest);
-        highest = label.y + LABEL_HEIGHT;
-    }
-    let mut lowest = 100.0 - LABEL_HEIGHT / 2.0;
-    for label in labels.iter_mut().rev() {
-        label.y = label.y.min(lowest);
-        lowest = label.y - LABEL_HEIGHT;
+/// From where to where the curve of sorted elections passes through the row of a label.
+fn crossing(elections: &[&Election], height: f64) -> Option<(f64, f64)> {
+    let reaches = |height: f64| {
+        let rank = ((100.0 - height) / 100.0 * elections.len() as f64) as usize;
+        elections.get(rank).map(|election| x(election))
+    };
+    let enters = reaches(height + LABEL_HEIGHT / 2.0)?;
+    Some((enters, reaches(height - LABEL_HEIGHT / 2.0).unwrap_or(100.0)))
+}
+
+/// The first position from `least` on at which this width avoids all obstacles. If the plot has no
+/// such room, it is `least`.
+fn first_gap(least: f64, width: f64, mut obstacles: Vec<(f64, f64)>) -> f64 {
+    obstacles.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let pass = |x: f64, &(from, to): &(f64, f64)| if from < x + width { x.max(to) } else { x };
+    Some(obstacles.iter().fold(least, pass)).filter(|x| x + width <= 100.0).unwrap_or(least)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_label_takes_the_first_gap_between_the_curves() {
+        assert_eq!(first_gap(20.0, 30.0, vec![(60.0, 62.0)]), 20.0);
+        assert_eq!(first_gap(20.0, 30.0, vec![(60.0, 62.0), (25.0, 45.0)]), 62.0);
+        assert_eq!(first_gap(20.0, 30.0, vec![(25.0, 90.0)]), 20.0);
     }
 }

@@ -10,7 +10,7 @@ use crate::dom::jobs::Jobs;
 use crate::words::discover::timeouts as words;
 
 const STEP_MS: u32 = 5;
-const MARKS: u32 = 3;
+const MARKS_APART_MS: usize = 25;
 /// The first goal is reached once this many elections without randomness are on screen.
 const GLIMPSE: usize = TRIALS / 10;
 
@@ -82,18 +82,19 @@ fn Knob(props: &KnobProps) -> Html {
         dragged.set(None);
         value(&event)
     });
-    let mark = |mark: u32| html! { <span>{ SPREAD_MAX_MS * mark / MARKS }</span> };
+    let at = |millis: u32| format!("--at:{:.4}", f64::from(millis) / f64::from(SPREAD_MAX_MS));
+    let marks = (0..=SPREAD_MAX_MS).step_by(MARKS_APART_MS);
+    let mark = |millis: u32| html! { <span style={at(millis)}>{ millis }</span> };
     html! {
         <section class="card experiment-card knob">
             <div><h3>{ words::RANDOMNESS }</h3><p>{ words::range(shown) }</p></div>
-            <div class="knob-track"
-                style={format!("--at:{:.4}", f64::from(shown) / f64::from(SPREAD_MAX_MS))}>
+            <div class="knob-track" style={at(shown)}>
                 <b aria-hidden="true">{ words::millis(shown) }</b>
                 <input type="range" min="0" max={SPREAD_MAX_MS.to_string()}
                     step={STEP_MS.to_string()} value={shown.to_string()} {oninput} {onchange}
                     aria-label={words::RANDOMNESS} aria-valuetext={words::millis(shown)}
                     data-testid="spread" data-scrubs="" />
-                <p aria-hidden="true">{ for (0..=MARKS).map(mark) }</p>
+                <p aria-hidden="true">{ for marks.map(mark) }</p>
             </div>
         </section>
     }

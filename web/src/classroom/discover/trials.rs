@@ -86,11 +86,13 @@ impl Trials {
         all.filter(|(_, elections)| elections.len() >= TRIALS / 10).take(EARLIER_MAX)
     }
 
-    /// The election to show in detail. By default, it is the first one with a split vote.
+    /// The election to show in detail. The default is the first one with a split vote, preferably
+    /// with only one, which is the easiest to follow.
     pub(super) fn shown(&self) -> Option<&Rc<Election>> {
         let all = self.current();
         let picked = all.iter().find(|it| Some(it.seed) == self.picked);
-        picked.or_else(|| all.iter().find(|it| it.split_votes() > 0)).or(all.first())
+        let split = all.iter().filter(|it| it.split_votes() > 0);
+        picked.or_else(|| split.min_by_key(|it| it.rounds.len())).or(all.first())
     }
 
     fn change(&mut self, change: Change) {
