@@ -141,7 +141,7 @@ function classOf(text) {
 }
 
 const marks = (page) => page.locator(".grades tbody tr").evaluateAll((rows) => {
-  const signs = { checked: "+", failed: "x", claimed: "c", "not checkable": "?", "not done": "-" };
+  const signs = { solved: "+", failed: "x", unverified: "c", "not checkable": "?", "not attempted": "-" };
   const of = (row) => [...row.querySelectorAll("button b")].map((it) => signs[it.innerText]).join("");
   return Object.fromEntries(rows.map((row) => [row.querySelector("bdi").innerText, of(row)]));
 });
@@ -169,7 +169,7 @@ async function grade(page, link, students) {
   assert.deepEqual(requests.filter((it) => /interpreter|checker/.test(it)), []);
   await isClear(page, "grade");
   await button(page, "Run the students' code").press("Enter");
-  await page.getByText("30 files. The table is complete.").waitFor();
+  await page.getByText("30 files, graded in this browser.").waitFor();
 }
 
 test("thirty files of homework give the right table", async (t) => {
@@ -203,7 +203,10 @@ test("thirty files of homework give the right table", async (t) => {
   assert.deepEqual(await marks(teacher), Object.fromEntries(students.map((it) => [it.name, it.marks])));
   assert.equal(await teacher.evaluate(() => localStorage.graded ?? localStorage["coracle-lessons"]), undefined);
   assert.match(await row(teacher, "Ada Lovelace").innerText(),
-    /Ran “put greeting hello”.*Crashed node \d \(the leader\).*predicted wrong.*3 moves.*same code/s);
+    /Ran “put greeting hello”.*Crashed the leader.*3 moves.*same code/s);
+  await cell(teacher, "Ada Lovelace", PREDICTED).press("Enter");
+  assert.match(await teacher.getByRole("dialog").innerText(), /Predicted: .*\(wrong\).*Crashed node \d \(the leader\)/s);
+  await teacher.keyboard.press("Escape");
   assert.match(await cell(teacher, "Lacks a command", STEP).innerText(), /Ran “put .*Read it from a follower/s);
   assert.match(await row(teacher, "twice").innerText(), /same name/);
   assert.match(await row(teacher, "Other link").innerText(), /another link/);
@@ -325,7 +328,7 @@ test("a ZIP is graded with its paths, and code of an earlier release is tested a
 
   await choose("Week 3.ZIP", archive);
   await button(page, "Run the students' code").click();
-  await page.getByText("3 files. The table is complete.").waitFor();
+  await page.getByText("3 files, graded in this browser.").waitFor();
   assert.deepEqual(await marks(page), { "Ada Lovelace": "+", Bea: "?", "cem/homework.json": "?" });
   assert.equal(await row(page, "Ada Lovelace").getByText(moodle).count(), 1);
   await page.getByText("503 files skipped").click();
@@ -355,7 +358,7 @@ test("a teacher's own lesson is loaded for a link, and never for a student's fil
   const address = `http://127.0.0.1:${site.address().port}/own.md`;
   const page = await openClass(await blankTab(t), "#grade");
   await drop(page, { own: JSON.stringify({ coracle_progress: 1, steps: [{ lesson: address, step: "first-key" }] }) });
-  await page.getByText("The table is complete").waitFor();
+  await page.getByText("graded in this browser").waitFor();
   assert.deepEqual([await marks(page), requests], [{ own: "?" }, 0]);
 
   await page.getByText("Add your own lesson").click();

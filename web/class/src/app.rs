@@ -42,7 +42,7 @@ pub(crate) fn App() -> Html {
                 { ways("./", Some(if is_teacher { Way::Teach } else { Way::Learn })) }
                 if is_teacher {
                     <a class="button quiet" href="./#teach">{ words::LECTURE_PLAN }</a>
-                    <a class="button quiet" href={NODE}>{ decide::TITLE }</a>
+                    <a class="button quiet" href={NODE} title={decide::TITLE}>{ words::QUIZ }</a>
                 }
             </header>
             { content }

@@ -120,6 +120,10 @@ pub(crate) fn Grade(props: &Props) -> Html {
     let select = change.reform(Change::Select);
     let label = html! { <>{ icon(Icon::Plus) }{ words::CHOOSE }</> };
     let choose = file_button(label, true, change.reform(Change::Add));
+    let clear = change.reform(|_: MouseEvent| {
+        dom::focus(STATUS);
+        Change::Clear
+    });
     let has_files = !table.rows.is_empty();
     html! {
         <section class="results" aria-label={words::RESULTS}>
@@ -137,6 +141,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
             if has_files {
                 { permits(&table, &checks, &change) }
                 { marks::table(&table, &outcomes, &select) }
+                <p><button onclick={clear}>{ words::CLEAR }</button></p>
                 { marks::dialog(&table, &outcomes, class.selected, &select) }
             } else {
                 if let Some(set) = set { { chosen(set, &table) } }
@@ -201,9 +206,6 @@ fn buttons(table: &Rc<Table>, checks: &Checks, change: &Callback<Change>, choose
     let is_checked = table.open(&checks.outcomes.borrow()).next().is_none();
     html! {
         <p class="actions">
-            <button class="quiet" onclick={change.reform(|_| Change::Clear)}>
-                { words::CLEAR }
-            </button>
             { choose }
             <button class={classes!(is_checked.then_some("primary"))} onclick={save}
                 disabled={!table.rows.iter().any(|row| row.is_graded())}>

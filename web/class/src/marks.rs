@@ -32,13 +32,17 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &Select) -> Html
     };
     let cell = |cell: &Cell, selected: Selected| {
         let mark = cell.mark(outcomes);
+        let (did, flaw) = words::account(cell, &table.columns[selected.column], outcomes);
         html! {
             <td>
                 <button data-mark={words::mark(mark)}
                     onclick={select.reform(move |_| Some(selected))}>
-                    { sign(mark) }<b class="hidden">{ words::mark(mark) }</b>{ " " }
+                    { sign(mark) }<b class="hidden">{ words::verdict(mark) }</b>{ " " }
                     <span>
-                        { words::account(cell, &table.columns[selected.column], outcomes) }{ " " }
+                        { did }{ " " }
+                        if let Some(flaw) = flaw {
+                            <span class="flaw" title={flaw.clone()}>{ &flaw }{ " " }</span>
+                        }
                         <small>{ words::summary(cell, outcomes) }</small>
                     </span>
                 </button>
@@ -58,7 +62,7 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &Select) -> Html
             </tr>
         }
     };
-    let legend = |mark| html! { <li>{ sign(mark) }{ words::mark(mark) }</li> };
+    let legend = |mark| html! { <li>{ sign(mark) }{ words::verdict(mark) }</li> };
     html! {
         <div class="card grades">
             <div class="grades-scroll" tabindex="0">
@@ -139,7 +143,8 @@ fn answer(table: &Table, outcomes: &Outcomes, selected: Selected) -> Option<Html
             <h3><bdi>{ &row.name }</bdi>{ ": " }{ &column.title }</h3>
             <p class="faint">{ &row.file }</p>
             <p>
-                <b>{ words::mark(cell.mark(outcomes)) }{ ": " }</b>{ words::reason(cell, outcomes) }
+                <b>{ words::verdict(cell.mark(outcomes)) }{ ": " }</b>
+                { words::reason(cell, outcomes) }
             </p>
             if let Some(prediction) = words::predicted(cell, column) { <p>{ prediction }</p> }
             if cell.code_group.is_some() { <p>{ words::equal_code(&equal) }</p> }

@@ -23,7 +23,7 @@ pub const CODE_ABOUT: &str = "Code runs only after this click, in an interpreter
                               to the network or this site's storage.";
 pub const CSV: &str = "Export CSV";
 pub const CLEAR: &str = "Remove all files";
-pub const TABLE: &str = "Click an answer for its details and its replay.";
+pub const TABLE: &str = "Click an answer to see its replay.";
 pub const NAME: &str = "Student";
 pub const NEEDS_LINK: &str = "Homework files are not graded until you enter the homework's link.";
 pub const OTHER_LINK: &str =
@@ -32,17 +32,19 @@ pub const ANSWER: &str = "The answer";
 pub const WATCH: &str = "Watch it in a new tab";
 pub const MARKS: &str = "What the marks mean";
 pub const MEANINGS: [&str; 4] = [
-    "checked: the answer was replayed on your set-up and solves the task.",
-    "failed: the answer was replayed and does not solve the task.",
-    "claimed: the file says that the task is solved, but this has not been verified.",
-    "not checkable: the answer cannot be judged here. Ask the student to solve the task again on \
+    "Solved: the answer was replayed on your set-up and solves the task. The CSV file calls this \
+     “checked”.",
+    "Failed: the answer was replayed and does not solve the task.",
+    "Unverified: the file says that the task is solved, but no replay has confirmed it. The CSV \
+     file calls this “claimed”.",
+    "Not checkable: the answer cannot be judged here. Ask the student to solve the task again on \
      this site.",
 ];
 pub const LIMITS: &str = "What this cannot prevent";
 pub const NOT_PREVENTED: [&str; 4] = [
-    "A checked answer can come from a friend, an AI model, “Show me how” or the project's source.",
-    "A student can edit the name and the predictions, and can turn “failed” into “claimed” or \
-     “not checkable”. Give credit only for “checked”.",
+    "A correct answer can come from a friend, an AI model, “Show me how” or the project's source.",
+    "A student can edit the name and the predictions, and can turn “failed” into “unverified” or \
+     “not checkable”. Give credit only for “solved”.",
     "Only incidents have variants. Renaming a variable hides copied code, and short solutions can \
      be identical by chance.",
     "Code is tested on a fixed set of runs and may still fail on others.",
@@ -86,7 +88,7 @@ pub fn status(table: &Table, open: usize, is_running: bool) -> String {
         () if is_running => format!("{files}. Checking, {answers} left…"),
         () if ungraded > 0 => format!("{files}. {ungraded} not graded without the link."),
         () if open > 0 => format!("{files}. {answers} not checked yet."),
-        () => format!("{files}. The table is complete. Nothing is uploaded."),
+        () => format!("{files}, graded in this browser. Nothing is uploaded."),
     }
 }
 
@@ -97,6 +99,17 @@ pub fn solved(solved: usize, all: usize) -> String {
 pub const LEGEND: [Mark; 5] =
     [Mark::Checked, Mark::Failed, Mark::Claimed, Mark::NotCheckable, Mark::NotDone];
 
+/// The name of a mark in the page.
+pub fn verdict(mark: Mark) -> &'static str {
+    match mark {
+        Mark::Checked => "solved",
+        Mark::Claimed => "unverified",
+        Mark::NotDone => "not attempted",
+        Mark::Failed | Mark::NotCheckable => self::mark(mark),
+    }
+}
+
+/// The name of a mark in the CSV file, which teachers' spreadsheets depend on.
 pub fn mark(mark: Mark) -> &'static str {
     match mark {
         Mark::Checked => "checked",
@@ -162,8 +175,8 @@ pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
     }
 }
 
-/// What the student did, and the first goal that this missed.
-pub fn account(cell: &Cell, column: &Column, outcomes: &Outcomes) -> String {
+/// What the student did, and the first goal that this missed or another reason for the mark.
+pub fn account(cell: &Cell, column: &Column, outcomes: &Outcomes) -> (String, Option<String>) {
     let outcome = cell.outcome(outcomes);
     let did = match (&cell.work.answer, outcome) {
         (Some(Evidence::Moves(moves)), _) => submission::of_moves(moves, column.task.as_ref()),
@@ -171,17 +184,16 @@ pub fn account(cell: &Cell, column: &Column, outcomes: &Outcomes) -> String {
             submission::of_run(outcome)
         }
         _ if cell.mark(outcomes) == Mark::NotDone && cell.check.is_none() => {
-            return "Not attempted.".to_owned();
+            return ("Not attempted.".to_owned(), None);
         }
-        _ => return reason(cell, outcomes),
+        _ => return (reason(cell, outcomes), None),
     };
-    match outcome.map(|outcome| &outcome.finding) {
-        Some(Finding::Solved) => did,
-        Some(Finding::Missed(goal)) if !cell.is_other_release => {
-            format!("{did} Missed the goal “{goal}”")
-        }
-        _ => format!("{did} {}", reason(cell, outcomes)),
-    }
+    let flaw = match outcome.map(|outcome| &outcome.finding) {
+        Some(Finding::Solved) => None,
+        Some(Finding::Missed(goal)) if !cell.is_other_release => Some(format!("Missed: {goal}")),
+        _ => Some(reason(cell, outcomes)),
+    };
+    (did, flaw)
 }
 
 fn prediction(cell: &Cell) -> Option<&'static str> {
@@ -194,7 +206,6 @@ pub fn summary(cell: &Cell, outcomes: &Outcomes) -> String {
     let is_scored = matches!(cell.work.answer, Some(Evidence::Moves(_)));
     let parts = [
         cell.moves(outcomes).filter(|_| is_scored).map(|count| plural(count as u64, "move")),
-        prediction(cell).map(|result| format!("predicted {result}")),
         cell.code_group.map(|group| format!("same code (group {group})")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -4,6 +4,7 @@ use coracle_lessons::homework::link::{BadLink, Homework, TASKS_MAX};
 use coracle_lessons::lesson::Task;
 
 pub const LECTURE_PLAN: &str = "Lecture plan";
+pub const QUIZ: &str = "Raft quiz";
 pub const LOADING: &str = "Loading the tasks…";
 
 pub const SET: &str = "Set homework";

@@ -1,28 +1,52 @@
 //! What a student did, in words. It reports only facts from the replay, and never guesses why.
 
 use coracle_lab::protocol::{Action, NodeNumber};
-use coracle_lessons::homework::replay::{NewLeader, Outcome, Taken};
+use coracle_lessons::homework::replay::{Finding, NewLeader, Outcome, Taken};
 use coracle_lessons::lesson::{Move, Task};
 
 use super::pictures::clipped;
-use super::{actions, capital, list, node, plural};
+use super::{actions, capital, list, node, nodes, plural};
 
 /// A sentence names at most this many actions, and cuts commands to this many characters.
 const NAMED_MAX: usize = 3;
-const COMMAND_MAX: usize = 36;
+const COMMAND_MAX: usize = 28;
 
-/// The actions of a run in one sentence. After a single action, a second one names the new leader.
+/// The actions of a run in one sentence. If a single action solved the task, a second sentence
+/// names the new leader.
 pub(super) fn of_run(outcome: &Outcome) -> String {
-    let phrases = outcome.actions.iter().map(|taken| phrase(taken, COMMAND_MAX));
-    let did = match outcome.actions.len() {
-        0 => "Took no action".to_owned(),
-        _ => capital(some_of(phrases.collect(), |count| {
-            format!("took {}", plural(count, "more action"))
-        })),
+    let count = outcome.actions.len();
+    let shares_verb = |one: &Taken, next: &Taken| {
+        let verbs = on_node(&one.action).zip(on_node(&next.action));
+        count <= NAMED_MAX && verbs.is_some_and(|(one, next)| one.0 == next.0 && one.1 != next.1)
     };
-    match outcome.new_leader.filter(|_| outcome.actions.len() == 1) {
+    let phrases: Vec<String> = outcome.actions.chunk_by(shares_verb).map(joint_phrase).collect();
+    let did = match &phrases[..] {
+        [] => "Took no action".to_owned(),
+        [first, second] => capital(format!("{first}, then {second}")),
+        _ => capital(some_of(phrases, |count| format!("took {}", plural(count, "more action")))),
+    };
+    match outcome.new_leader.filter(|_| count == 1 && outcome.finding == Finding::Solved) {
         Some(NewLeader { node, term }) => format!("{did}. Node {node} won term {term}."),
         None => format!("{did}."),
+    }
+}
+
+/// The verb and the node of an action that students often apply to several nodes in a row.
+fn on_node(action: &Action) -> Option<(&'static str, NodeNumber)> {
+    Some(match *action {
+        Action::Crash(node) => ("crashed", node),
+        Action::Restart(node) => ("restarted", node),
+        _ => return None,
+    })
+}
+
+/// One action, or several that have the same verb.
+fn joint_phrase(actions: &[Taken]) -> String {
+    let (verbs, numbers): (Vec<_>, Vec<_>) =
+        actions.iter().filter_map(|taken| on_node(&taken.action)).unzip();
+    match verbs[..] {
+        [verb, _, ..] => format!("{verb} {}", nodes(&numbers)),
+        _ => phrase(&actions[0], true),
     }
 }
 
@@ -43,7 +67,7 @@ pub(super) fn label(name: &str, task: Option<&Task>) -> String {
 
 /// An action in full, for a list.
 pub(super) fn line(taken: &Taken) -> String {
-    capital(phrase(taken, usize::MAX))
+    capital(phrase(taken, false))
 }
 
 fn some_of(mut phrases: Vec<String>, more: fn(u64) -> String) -> String {
@@ -54,8 +78,10 @@ fn some_of(mut phrases: Vec<String>, more: fn(u64) -> String) -> String {
     list(&phrases)
 }
 
-fn phrase(Taken { action, leader }: &Taken, command_max: usize) -> String {
+fn phrase(Taken { action, leader }: &Taken, is_brief: bool) -> String {
+    let command_max = if is_brief { COMMAND_MAX } else { usize::MAX };
     let who = |number: &NodeNumber| match Some(*number) == *leader {
+        true if is_brief => "the leader".to_owned(),
         true => format!("{} (the leader)", node(*number)),
         false => node(*number),
     };
@@ -104,8 +130,6 @@ fn phrase(Taken { action, leader }: &Taken, command_max: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use coracle_lessons::homework::replay::Finding;
-
     use super::*;
 
     fn sentence(actions: &[Action], new_leader: Option<NewLeader>) -> String {
@@ -118,9 +142,10 @@ mod tests {
     fn a_run_is_a_short_sentence_however_many_actions_it_has() {
         let won = Some(NewLeader { node: 1, term: 2 });
         assert_eq!(sentence(&[], None), "Took no action.");
+        assert_eq!(sentence(&[Action::Crash(3)], won), "Crashed the leader. Node 1 won term 2.");
         assert_eq!(
-            sentence(&[Action::Crash(3)], won),
-            "Crashed node 3 (the leader). Node 1 won term 2."
+            sentence(&[Action::Crash(1), Action::Crash(3), Action::Restart(1)], won),
+            "Crashed nodes 1 and 3, then restarted node 1."
         );
         let put = Action::Exec { id: 1, line: "put a 1".into(), node: Some(2), input: None };
         let many = [Action::Isolate(2), put, Action::Heal(true), Action::Restart(1)];
