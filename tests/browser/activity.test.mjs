@@ -92,6 +92,24 @@ test("lines have distinct labels, and a member's line outlives the member", LONG
   await isUsable(page);
 });
 
+test("the ring, the table and the logs call members by their names, never by numbers", LONG, async (t) => {
+  const names = ["ada", "bob", "cem"];
+  const [own, , last] = await cluster(t, names);
+  const page = await open(t, own.url);
+  await page.locator(".ring [data-role=leader]").waitFor();
+  const expectNames = async () => {
+    for (const place of [".ring .node text:not(.node-member *)", ".member-name", ".logs tbody th"]) {
+      const texts = await page.locator(place).allTextContents();
+      assert.deepEqual(texts.map((it) => it.trim().split(" ")[0]).sort(), names, place);
+    }
+  };
+  await expectNames();
+  await last.child.end();
+  await page.locator(".ring .node-troubles").filter({ hasText: "cem" }).waitFor();
+  await expectNames();
+  await isUsable(page);
+});
+
 test("a lock leads to its holder, which the operator disconnects", async (t) => {
   const phone = { viewport: { width: 360, height: 740 } };
   const { page, client, post, go, answer } = await operator(t, undefined, phone);

@@ -25,7 +25,7 @@ async function openConsole(t, url, options = {}) {
 /// Waits until the element has this text.
 const shows = (page, id, hasText) => page.getByTestId(id).filter({ hasText }).first().waitFor();
 const click = (page, id) => page.getByTestId(id).click();
-const select = (page, node) => page.getByTestId(`node-${node}`).locator(css.NODE_NUMBER).click();
+const select = (page, node) => page.getByTestId(`node-${node}`).locator(".node-member").click();
 const leader = (page) => page.locator(LEADER).first().getAttribute("data-node");
 
 const isAccessible = async (page) => assert.deepEqual(await violations(page), []);

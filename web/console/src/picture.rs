@@ -10,9 +10,12 @@ use coracle_lab::protocol::{
 };
 use coracle_web::state::live::{Label, Live};
 
+use crate::activity::names::shortened;
 use crate::words;
 use crate::words::warnings::{has_slow_syncs, is_nearly_full};
 
+/// The number of characters of a name that fit beside a node.
+const NAME_MAX: usize = 9;
 const NO_DELAY: Network = Network { delay_us: 0, jitter_us: 0, loss_ppm: 0, duplicate_ppm: 0 };
 
 pub(crate) fn picture(seen: &Observation) -> (Lab, Live) {
@@ -26,14 +29,17 @@ pub(crate) fn picture(seen: &Observation) -> (Lab, Live) {
         election_ms: cluster.election_ms,
         ..Lab::default()
     };
-    let labels = seen.members().map(|(member, trend)| label(member, trend)).collect();
+    let names: Vec<_> = seen.members().map(|(member, _)| words::name(member)).collect();
+    let labels = seen.members().zip(shortened(&names, NAME_MAX));
+    let labels = labels.map(|((member, trend), short)| label(member, trend, short)).collect();
     (lab, Live { is_demo: seen.is_demo(), labels, round_trips: round_trips(seen) })
 }
 
-pub(crate) fn label(member: &Member, trend: Trend) -> Label {
+fn label(member: &Member, trend: Trend, short_name: String) -> Label {
     let (status, is_trouble) = words::status(member, trend);
     Label {
         name: words::name(member),
+        short_name,
         status,
         is_trouble,
         has_warning: is_trouble

@@ -29,6 +29,7 @@ const WORDY_RADIUS: f64 = 30.0;
 const VALUE_RADIUS: f64 = 20.0;
 /// The sign of a real member whose state is unknown.
 const QUESTION: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
+const SERVER: &str = "M-1 -.9H1V.9H-1zM-1 0H1M-.55 -.45h.2M-.55 .45h.2";
 const ALERT: &str = "M0 -.9V.25M0 .8V.85";
 
 #[derive(Properties, PartialEq)]
@@ -77,12 +78,14 @@ impl Face {
         let is_wordy = self.geometry.plan.is_row
             || self.geometry.radius >= WORDY_RADIUS && self.geometry.plan.call != Call::Omitted;
         let term = if is_wordy { panels::term } else { raft::short_term };
-        if let Some(Label { status, is_trouble, .. }) = &self.live {
-            let has_term = view.role == Role::Leader && !is_trouble;
-            return Texts {
-                name: (!is_trouble).then(|| status.clone()),
-                term: has_term.then(|| raft::short_term(view.term)),
-                note: is_trouble.then(|| Note { kind: NoteKind::Trouble, text: status.clone() }),
+        if let Some(Label { short_name, is_trouble, .. }) = &self.live {
+            let name = Some(short_name.clone());
+            return match is_trouble {
+                true => {
+                    let note = name.map(|text| Note { kind: NoteKind::Trouble, text });
+                    Texts { name: None, term: None, note }
+                }
+                false => Texts { name, term: None, note: None },
             };
         }
         let has_status = self.shows(Symbol::Roles) || view.condition != Condition::Up;
@@ -188,8 +191,11 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let is_leader = role == Role::Leader;
     let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_leader;
     let value = face.value();
-    let name = face.live.as_ref().map(|label| label.name.as_str());
-    let spoken = texts.spoken(node, name, value.as_deref(), face.geometry.labels);
+    let term = is_leader.then(|| raft::short_term(view.term));
+    let spoken = match &face.live {
+        Some(label) => spoken_member(label, term.as_deref()),
+        None => texts.spoken(node, value.as_deref(), face.geometry.labels),
+    };
     let badge = match &face.live {
         Some(label) if label.is_unknown => sign(QUESTION, radius),
         Some(label) if label.has_warning && view.condition == Condition::Up => sign(ALERT, radius),
@@ -213,11 +219,39 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             <circle class="node-body" r={radius.to_string()} />
             if let Some(value) = value {
                 { number_and_value(view, value, radius, is_leader) }
-            } else {
+            } else if face.live.is_none() {
                 { number(node, radius, is_leader) }
             }
             { texts.draw(&face.geometry, props.seat) }
+            if face.live.is_some() { { member(term, radius) } }
             { badge }
+        </g>
+    }
+}
+
+/// The name of a real member for screen readers. It begins with the visible texts, so that people
+/// can select the member by voice.
+fn spoken_member(Label { name, short_name, status, .. }: &Label, term: Option<&str>) -> String {
+    let whole = (name != short_name).then_some(name.as_str());
+    let parts = [Some(short_name.as_str()), term, Some(status.as_str()), whole];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+/// The inside of a real member, which has a name instead of a number: a leader's crown and term, or
+/// else a server.
+fn member(term: Option<String>, radius: f64) -> Html {
+    let crown = format!("translate(0 {}) scale({})", -radius * 0.36, radius * 0.26);
+    html! {
+        <g class="node-member">
+            if let Some(term) = term {
+                <path class="node-crown" d={shapes::CROWN} transform={crown} />
+                <text class="node-number" y={(radius * 0.3).to_string()} font-size="12">
+                    { term }
+                </text>
+            } else {
+                <path class="node-server" d={SERVER}
+                    transform={format!("scale({})", radius * 0.4)} />
+            }
         </g>
     }
 }

@@ -32,13 +32,7 @@ pub(super) struct Texts {
 impl Texts {
     /// The node's name for screen readers. It has the order of the picture, so that people can
     /// select the node by voice.
-    pub(super) fn spoken(
-        &self,
-        node: NodeNumber,
-        member: Option<&str>,
-        value: Option<&str>,
-        labels: Labels,
-    ) -> String {
+    pub(super) fn spoken(&self, node: NodeNumber, value: Option<&str>, labels: Labels) -> String {
         let name = self.name.as_ref();
         let term = self.term.as_ref();
         let note = self.note.as_ref().map(|note| &note.text);
@@ -48,8 +42,7 @@ impl Texts {
             Labels::Full | Labels::None => [name, term, note],
         };
         let parts = value.into_iter().chain(parts.into_iter().flatten().map(String::as_str));
-        let first = member.map_or_else(|| words::node_first(node), |it| format!("{it}, {node}"));
-        parts.fold(first, |label, part| format!("{label} {part}"))
+        parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
     }
 
     /// Whether a brief label has the note in place of the term.
@@ -75,12 +68,10 @@ impl Texts {
         let first = area.y + ROLE_LINE / 2.0;
         match (ring.labels, seat.side) {
             (Labels::None, _) => html! {},
+            _ if ring.plan.is_live => html! { <>{ self.line(Point { x, y }) }{ for note(y) }</> },
             (Labels::Brief, _) if self.has_urgent_note() => html! { { for note(y) } },
             (Labels::Brief, _) => {
                 html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } }
-            }
-            (Labels::Full, _) if ring.plan.is_live => {
-                html! { <>{ self.line(Point { x, y }) }{ for note(y) }</> }
             }
             (Labels::Full, Side::Above) => {
                 let last = area.bottom() - ROLE_LINE / 2.0;

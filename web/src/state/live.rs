@@ -20,6 +20,8 @@ pub struct Live {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Label {
     pub name: String,
+    /// The name as far as it fits beside a node. It differs from those of the other members.
+    pub short_name: String,
     /// Its role, or what is wrong with it.
     pub status: String,
     pub is_trouble: bool,

@@ -38,8 +38,10 @@ pub(crate) struct Row {
     pub(crate) node: NodeNumber,
     pub(crate) role: Role,
     pub(crate) condition: Condition,
-    /// The word for its role or its condition, or the name of a real member.
+    /// The word for its role or its condition.
     pub(crate) status: String,
+    /// The name of a real member, which replaces the number and the status.
+    pub(crate) name: Option<String>,
     /// One for each of the sheet's indexes.
     pub(crate) slots: Vec<Slot>,
     /// A snapshot replaces the entries before this index.
@@ -123,11 +125,11 @@ impl State {
             node: node.id,
             role: crate::components::node::drawn_role(node, self.shows(Symbol::Roles)),
             condition: node.condition.clone(),
-            status: match (self.label(node.id), &node.condition) {
-                (Some(label), _) => label.name.clone(),
-                (None, Condition::Up) if !self.shows(Symbol::Roles) => String::new(),
-                (None, _) => words::role_or_condition(node).to_owned(),
+            status: match node.condition {
+                Condition::Up if !self.shows(Symbol::Roles) => String::new(),
+                _ => words::role_or_condition(node).to_owned(),
             },
+            name: self.label(node.id).map(|label| label.short_name.clone()),
             slots: logs::slots(&self.lab, node, indexes),
             // A real member reports only the end of its log.
             snapshot: if is_live { 0 } else { node.log.first },

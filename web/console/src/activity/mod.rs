@@ -21,7 +21,7 @@ mod connected;
 pub(crate) mod events;
 mod holders;
 mod markers;
-mod names;
+pub(crate) mod names;
 pub(crate) mod plot;
 mod ranking;
 pub(crate) mod scale;

@@ -1,8 +1,8 @@
-//! Shortens members' names for the ends of lines, and keeps them distinguishable.
+//! Shortens members' names for the ring and the charts, and keeps them distinguishable.
 
 /// Shortens the names to `most` characters and ellipses, if any of them is longer. Names such as
 /// `etcd-prod-1.example.com` differ only in the middle, so that is the part that remains.
-pub(super) fn shortened(names: &[String], most: usize) -> Vec<String> {
+pub(crate) fn shortened(names: &[String], most: usize) -> Vec<String> {
     let names: Vec<Vec<char>> = names.iter().map(|name| name.chars().collect()).collect();
     let whole = |name: &Vec<char>| name.iter().collect::<String>();
     if names.iter().all(|name| name.len() <= most) {

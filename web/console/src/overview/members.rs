@@ -53,7 +53,7 @@ fn row(number: usize, member: &Member, trend: Trend) -> Html {
         <tr data-testid={format!("member-{number}")}>
             <th scope="row">
                 <span class="member-name">
-                    <span {class}>{ number }</span>
+                    <span {class}>if leads { { icon(Icon::Crown) } }</span>
                     <span title={name.clone()}>
                         { name }{ " " }
                         if !is_trouble && report.is_some() {

@@ -67,7 +67,10 @@ impl Columns {
         let has_status = sheet.rows.iter().any(|row| !row.status.is_empty());
         // The roles do not grow with large entries.
         let small = (room.em / room.rem.max(1.0) * 0.875).min(1.0);
+        let names = sheet.rows.iter().filter_map(|row| Some(row.name.as_ref()?.chars().count()));
+        let longest_name = names.max();
         let head_width = match is_narrow {
+            _ if let Some(letters) = longest_name => (1.0 + LETTER * letters as f64).max(3.0),
             true if sheet.is_selectable => 2.6,
             true => 1.9,
             false if !wants_roles => 2.6,

@@ -54,9 +54,13 @@ impl Table<'_> {
                 class={classes!(row.is_highlighted.then_some("is-highlighted"))}>
                 <th scope="row" {class}>
                     <span>
-                        <span class="log-node">{ row.node }{ " " }</span>
-                        if self.columns.has_roles {
-                            <span class="log-status">{ &row.status }</span>
+                        if let Some(name) = &row.name {
+                            <span class="log-status">{ name }</span>
+                        } else {
+                            <span class="log-node">{ row.node }{ " " }</span>
+                            if self.columns.has_roles {
+                                <span class="log-status">{ &row.status }</span>
+                            }
                         }
                     </span>
                 </th>
