@@ -9,7 +9,7 @@ const GAPS: [u64; 9] = [1, 2, 5, 10, 15, 30, 60, 120, 240];
 const GAPS_MAX: u64 = 8;
 /// Members add to the current step once a second, so a step of this age has the figures of all.
 const SETTLED_MS: u64 = 2_000;
-/// The labels of the chosen time and of the start hide those within this percentage of the width.
+/// The label of the chosen time hides those within this percentage of the width.
 const NEAR_PERCENT: f64 = 6.0;
 
 /// In milliseconds. Neither its length nor its step is 0.
@@ -51,7 +51,7 @@ impl Axis {
         self.percent(time + self.step / 2)
     }
 
-    /// Ticks at round times. They and the start have labels, except near the `chosen` step.
+    /// Ticks at round times. They have labels, except near the `chosen` step.
     pub(super) fn labels(self, chosen: u64) -> Html {
         let length = self.until - self.from;
         let mut gaps = GAPS.into_iter().map(|minutes| minutes * 60_000);
@@ -63,8 +63,7 @@ impl Axis {
             html! { <time style={left(self.percent(time))}>{ browser::local_minute(time) }</time> }
         };
         let tick = |time| html! { <i style={left(self.percent(time))} /> };
-        let later = times.clone().filter(|time| self.percent(*time) > NEAR_PERCENT);
-        let labels = [self.from].into_iter().chain(later).filter(is_clear).map(label);
+        let labels = times.clone().filter(is_clear).map(label);
         times.map(tick).chain(labels).collect()
     }
 }

@@ -51,6 +51,8 @@ struct Drawing {
     is_restricted: bool,
     missing: Html,
     markers: Html,
+    /// Where the label of a limit avoids the markers' lines, in percent.
+    clearing: f64,
 }
 
 struct Row {
@@ -69,6 +71,7 @@ impl Drawing {
         let until = request.until_ms.unwrap_or(now_ms).min(now_ms).max(length);
         let axis = Axis { from: until - length, until, step };
         let events = events::merged(response);
+        let marked = events::of_chosen_kind(&events, place);
         let row = |measure| {
             let plot = series::plot(measure, &response.members, *quota);
             Row { measure, chart: Chart::new(plot, axis, Size::Large) }
@@ -80,7 +83,8 @@ impl Drawing {
             rows: series::measures(place.tab).map(row).into(),
             is_restricted: response.is_restricted,
             missing: missing(response),
-            markers: markers::draw(axis, &events::of_chosen_kind(&events, place)),
+            markers: markers::draw(axis, &marked),
+            clearing: markers::clearing(axis, &marked),
             events: Rc::new(events),
         })
     }
@@ -123,13 +127,14 @@ fn Board(BoardProps { drawing }: &BoardProps) -> Html {
     let in_steps = |time: u64| (time / axis.step).to_string();
     let clock = clock(chosen);
     let letters = drawing.rows.iter().map(|row| row.chart.longest_label()).max().unwrap_or(0);
+    let style = format!("--letters:{letters};--clearing:{:.1}%", drawing.clearing);
     let at_chosen = left(axis.middle(chosen));
     html! {
         <div class="charts">
             { tools(drawing) }
             { drawing.missing.clone() }
             <section class="box board" aria-label={text::CHARTS} data-testid="charts">
-                <div class="board-rows" style={format!("--letters:{letters}")}>
+                <div class="board-rows" {style}>
                     <p class="label">{ text::EVENTS }</p>
                     <>{ for drawing.rows.iter().map(|it| row(it, chosen, &clock)) }</>
                     <div class="board-area" ref={area} {onclick} {onpointermove} {onpointerleave}>

@@ -48,6 +48,14 @@ fn markers<'a>(axis: Axis, events: &[&'a Occurrence]) -> Vec<Marker<'a>> {
     markers
 }
 
+/// The middle of the widest stretch of the axis without a marker's line, in percent.
+pub(super) fn clearing(axis: Axis, events: &[&Occurrence]) -> f64 {
+    let lines = markers(axis, events).into_iter().map(|marker| marker.percent);
+    let edges: Vec<f64> = [0.0].into_iter().chain(lines).chain([100.0]).collect();
+    let widest = edges.windows(2).max_by(|a, b| (a[1] - a[0]).total_cmp(&(b[1] - b[0])));
+    widest.map_or(50.0, |gap| gap[0].midpoint(gap[1]))
+}
+
 /// Each label has the room up to halfway to its neighbours, and shows as much as fits there. Screen
 /// readers get the list of events instead.
 pub(super) fn draw(axis: Axis, events: &[&Occurrence]) -> Html {
@@ -66,9 +74,9 @@ pub(super) fn draw(axis: Axis, events: &[&Occurrence]) -> Html {
                 <div class="marker-room" {style}>
                     <span data-testid="marker" title={text::sentence(event)}>
                         { sign(&event.kind) }
-                        <b>{ text::headline(event).title }</b>
+                        <b>{ text::marker(event) }</b>
                         <time>{ browser::local_minute(event.at_ms) }</time>
-                        if others > 0 { <small>{ format!("+{others}") }</small> }
+                        if others > 0 { <small>{ text::more_events(others) }</small> }
                     </span>
                 </div>
             </>
@@ -90,7 +98,9 @@ mod tests {
             &event(510, OccurrenceKind::Election),
             &event(500, OccurrenceKind::Connection),
         ];
-        let found = markers(Axis { from: 0, until: 1_000, step: 10 }, &events);
+        let axis = Axis { from: 0, until: 1_000, step: 10 };
+        assert_eq!(clearing(axis, &events), 25.5);
+        let found = markers(axis, &events);
         let found: Vec<_> = found.iter().map(|it| (it.event.kind.name(), it.others)).collect();
         assert_eq!(found, [("election", 2), ("compaction", 0)]);
     }

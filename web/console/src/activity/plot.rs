@@ -39,7 +39,10 @@ impl Chart {
         }
         let most = plot.lines.iter().map(Series::most).fold(0.0, f64::max);
         let limit = plot.limit.as_ref().map(|limit| limit.value);
-        let scale = Scale::new(plot.unit, most, limit, if size == Size::Small { 2 } else { 4 });
+        let scale = match size {
+            Size::Small => Scale::new(plot.unit, most, limit, 2),
+            Size::Large => Scale::even(plot.unit, most, limit, 4),
+        };
         let mut chart = Chart { plot, axis, scale, picture: Html::default() };
         chart.picture = match chart.plot.lines.iter().all(|line| line.values.is_empty()) {
             true => html! { <p class="plot-empty">{ text::no_values(&chart.plot.lines) }</p> },
@@ -139,8 +142,9 @@ impl Chart {
         let at = |class: &'static str, percent: f64, text: &str| {
             html! { <span {class} style={format!("top:{percent:.1}%")}>{ text }</span> }
         };
-        let tick =
-            |&tick: &f64| at("plot-tick", self.scale.percent(tick), &self.plot.unit.label(tick));
+        let tick = |&tick: &f64| {
+            at("plot-tick", self.scale.percent(tick), &self.plot.unit.label(tick, self.scale.top))
+        };
         let limit = self.plot.limit.as_ref().filter(|limit| limit.value <= self.scale.top);
         let end = |(place, line): (usize, &Series)| {
             let (time, value) = line.values.last_key_value()?;

@@ -1,6 +1,6 @@
 //! The texts of charts and events.
 
-use coracle_api::console::{Deletion, Occurrence};
+use coracle_api::console::{Deletion, Occurrence, OccurrenceKind};
 use coracle_ctl::findings::words::list;
 
 use super::{caller, counted, visible};
@@ -136,6 +136,18 @@ pub(crate) fn headline(event: &Occurrence) -> Heading {
     let end = breaks.iter().filter_map(|it| text.find(it)).min().unwrap_or(text.len());
     let detail = text[end..].trim_start_matches([',', ':', ' ']).to_owned();
     Heading { title: text[..end].to_owned(), detail }
+}
+
+/// The label of an event above the charts.
+pub(crate) fn marker(event: &Occurrence) -> String {
+    match event.kind {
+        OccurrenceKind::Compaction => "Compacted".to_owned(),
+        _ => headline(event).title,
+    }
+}
+
+pub(crate) fn more_events(count: usize) -> String {
+    format!("and {count} more")
 }
 
 pub(crate) fn sentence(event: &Occurrence) -> String {
