@@ -8,6 +8,7 @@ use super::buttons::Buttons;
 use super::load;
 use super::state::Open;
 use super::terms::Terms;
+use crate::components::command::with_whole_flags;
 use crate::components::node::term_class;
 use crate::words::teachers as words;
 
@@ -41,7 +42,10 @@ fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
             let known = ELEMENTS.iter().find(|known| *known == name).copied().unwrap_or("span");
             let is_empty = children.is_empty();
             let terms = terms.filter(|_| !matches!(known, "code" | "pre"));
-            let children = convert(children, open, terms);
+            let children = match (known, children.as_slice()) {
+                ("code", [Text::Plain(code)]) => with_whole_flags(&with_numbers(code, open)),
+                _ => convert(children, open, terms),
+            };
             match known {
                 // A wide table can be scrolled. It must be focusable for scrolling with the
                 // keyboard.

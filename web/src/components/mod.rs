@@ -5,6 +5,7 @@ pub mod banners;
 pub(crate) mod cells;
 pub(crate) mod client_shape;
 pub(crate) mod clients;
+pub(crate) mod command;
 pub(crate) mod consent;
 pub mod dialog;
 pub(crate) mod division;

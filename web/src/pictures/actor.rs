@@ -6,6 +6,7 @@ use yew::prelude::*;
 
 use super::scene::Scene;
 use super::{group, span};
+use crate::components::command::with_whole_flags;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::Selection;
 use crate::words::labels::terminal::STOP;
@@ -79,7 +80,7 @@ fn CommandActor(props: &CommandProps) -> Html {
     html! {
         <div class={classes!("actor", (!is_running).then_some("is-ended"))}>
             <code class={classes!("actor-command", (line.len() > 30).then_some("is-long"))}>
-                { line }
+                { with_whole_flags(line) }
             </code>
             if is_running {
                 <button data-testid="picture-stop" aria-label={format!("{STOP} {line}")} {onclick}>

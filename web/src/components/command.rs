@@ -1,0 +1,21 @@
+//! Shows a command so that lines do not break inside its flags.
+
+use yew::prelude::*;
+
+/// A longer flag may not fit into one line on a phone.
+const FLAG_MAX: usize = 32;
+
+/// Browsers break lines after hyphens, which would split `--rev` into `--` and `rev`.
+pub(crate) fn with_whole_flags(command: &str) -> Html {
+    if !command.contains('-') {
+        return command.into();
+    }
+    let piece = |piece: &str| {
+        let word = piece.trim_end();
+        match word.starts_with('-') && word.len() <= FLAG_MAX {
+            true => html! { <><span class="unbroken">{ word }</span>{ &piece[word.len()..] }</> },
+            false => piece.into(),
+        }
+    };
+    command.split_inclusive(char::is_whitespace).map(piece).collect()
+}
