@@ -25,9 +25,9 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{self, Config, ConfigError, Parsed};
-use crate::descriptors;
-use crate::ports::Ports;
 use crate::server::{ServeError, Server};
+use crate::system::descriptors;
+use crate::system::ports::Ports;
 
 /// The most members of a [`Cluster`].
 const MAX_MEMBERS: usize = 15;

@@ -12,35 +12,28 @@
 //! What a request does is decided in core.
 
 pub mod config;
+pub mod demo;
 pub mod embed;
+pub mod proxy;
 pub mod server;
 
 mod activity;
-mod announcements;
 mod backup;
 mod callers;
+mod commands;
 mod console;
 mod discovery;
-mod fair_queue;
 mod front;
 mod http;
-mod own_peer_urls;
-mod ports;
-mod private_folders;
+mod platform;
+mod proto;
 mod rpc;
+mod scheduling;
 mod secrets;
 mod security;
-mod spelling;
-mod traces;
+mod system;
 mod trust;
-mod turns;
 
-mod platform;
-
-pub mod demo;
-pub mod descriptors;
-pub mod links;
-pub mod outline;
-pub mod proxy;
-pub mod refusal;
-pub mod sd_notify;
+pub use self::commands::{links, outline};
+pub use self::server::refusal;
+pub use self::system::{descriptors, sd_notify};

@@ -12,10 +12,13 @@
 //! cluster knows the member. A stop does this in reverse order, but first transfers leadership
 //! while clients are still served.
 
+mod announcements;
 mod check;
 mod former_peers;
 mod join;
+mod own_peer_urls;
 mod peer_ports;
+pub mod refusal;
 mod repair;
 mod root_user;
 mod standby;
@@ -48,9 +51,9 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use self::announcements::Served;
 pub use self::check::check_settings;
 use crate::activity::Sampling;
-use crate::announcements::{self, Served};
 use crate::backup;
 use crate::callers::{Callers, LimitsFile, Upkeep};
 use crate::config::Config;
@@ -59,15 +62,15 @@ pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
 use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{Call, Status};
+use crate::front::traces::Traces;
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
 use crate::platform::memory::release_caches;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
 use crate::rpc::{self, Member, Outlook, Router};
+use crate::scheduling::turns;
 use crate::secrets::Secrets;
 use crate::security::Security;
-use crate::traces::Traces;
-use crate::turns;
 
 /// Time limit for transferring leadership and for the last flush.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
@@ -280,7 +283,7 @@ impl Server {
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         wait_until_ready(&config, &member, &node.handle).await?;
-        node.handle.spawn(crate::own_peer_urls::keep_checking(&config, member.clone()));
+        node.handle.spawn(own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, config.front_threads, &services)?;

@@ -24,9 +24,9 @@ use super::{Progress, Question, Recorder, now_ms};
 use crate::config::Config;
 use crate::console::Reporter;
 use crate::console::site::json;
-use crate::descriptors::client_connections;
-use crate::http::metrics::resident_bytes;
 use crate::rpc::Member;
+use crate::system::descriptors::client_connections;
+use crate::system::process::resident_bytes;
 
 /// How often the leader is looked at, and after how many looks a sample is taken.
 const LOOK: Duration = Duration::from_millis(200);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::Session;
 use super::account::Counted;
 use super::window::Window;
-use crate::fair_queue::{FairQueue, Position, Queue, Queued};
+use crate::scheduling::fair_queue::{FairQueue, Position, Queue, Queued};
 
 /// A caller's writes do not wait while their costs together are at most this.
 const UNQUEUED_BYTES: u64 = 16 << 10;

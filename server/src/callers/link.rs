@@ -19,8 +19,8 @@ use super::Callers;
 use super::account::{Account, Effect, Names};
 use super::budget::{Limit, Resource};
 use super::competition::Usage;
-use crate::descriptors;
 use crate::front::rounds::Control;
+use crate::system::descriptors;
 
 /// The tokens whose users a connection remembers, because checking a signed token is costly.
 const REMEMBERED_TOKENS: usize = 256;

@@ -9,7 +9,7 @@ use coracle_gateway::metrics::Page;
 
 use super::budget::Limit;
 use super::{Callers, Link};
-use crate::descriptors;
+use crate::system::descriptors;
 
 /// The figures by which callers are chosen for a list.
 const FIGURES: [fn(&CallerState) -> u64; 7] = [

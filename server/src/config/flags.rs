@@ -11,8 +11,8 @@ use coracle_net::urls::Url;
 
 use super::gates;
 use super::row::{Effect, Flag, Kind, SECTIONS};
+use super::spelling;
 use super::table::FLAGS;
-use crate::spelling;
 
 /// The longest duration of Go, about 292 years. Timers may overflow beyond it.
 const LONGEST_DURATION: Duration = Duration::from_nanos(i64::MAX as u64);

@@ -7,7 +7,7 @@ use coracle_net::urls::Url;
 
 use super::flags;
 use super::sources::Values;
-use crate::spelling;
+use super::spelling;
 
 impl Values {
     /// The URLs of the flag `name`. Fails if sockets cannot listen on them.

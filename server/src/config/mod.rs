@@ -21,9 +21,11 @@ mod outline;
 mod own;
 #[cfg(test)]
 mod own_tests;
+pub(crate) mod private_folders;
 mod row;
 pub mod settings;
 mod sources;
+pub(crate) mod spelling;
 mod table;
 #[cfg(test)]
 mod tests;

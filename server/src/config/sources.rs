@@ -10,9 +10,9 @@ use coracle_api::go;
 use super::flags;
 use super::gates::{self, FeatureGates};
 use super::row::{Effect, Flag, Kind};
+use super::spelling;
 use super::table::FLAGS;
 use super::{ConfigError, Parsed, Warning, backup, file, own};
-use crate::spelling;
 
 /// The values by flag name, and the warnings to log later.
 #[derive(Debug, Default)]

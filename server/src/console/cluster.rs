@@ -22,7 +22,6 @@ use futures_util::future::join_all;
 
 use super::activity::{own_name, redact_recent};
 use super::contacts::{contacts, reaches};
-use super::expiry::Expiries;
 use super::history_share::HistoryShare;
 use super::site::json;
 use crate::activity::Recorder;
@@ -31,6 +30,7 @@ use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
 use crate::rpc::{Member, credentials};
+use crate::security::expiry::Expiries;
 
 /// The number of entries at the end of the log in a report.
 const TAIL: u64 = 5;
@@ -67,7 +67,7 @@ impl Reporter {
             expiries,
             foreign_join_urls: Mutex::default(),
             history_share: HistoryShare::default(),
-            private_folders: crate::private_folders::find(config),
+            private_folders: crate::config::private_folders::find(config),
             finding_locks: Default::default(),
             auto_compaction: config.node.auto_compaction.is_some(),
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,

@@ -10,7 +10,6 @@ mod bulk;
 mod callers;
 mod cluster;
 pub(crate) mod contacts;
-pub(crate) mod expiry;
 mod history_share;
 mod keys;
 mod locks;

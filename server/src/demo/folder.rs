@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::MEMBERS;
-use crate::ports::Ports;
+use crate::system::ports::Ports;
 
 const IDENTITY: &str = "demo.json";
 const LOCK: &str = "demo.lock";

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 use super::folder::{Folder, Identity, name};
 use super::{CLIENT_PORTS, MEMBERS, POLL, say};
-use crate::ports::Ports;
+use crate::system::ports::Ports;
 
 /// The limit for transferring leadership, writing all data and closing.
 const STOP_LIMIT: Duration = Duration::from_secs(15);

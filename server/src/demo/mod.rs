@@ -28,7 +28,7 @@ use self::front::Demo;
 use self::members::Members;
 use self::relay::Network;
 use crate::console::page::{self, Page};
-use crate::ports::Ports;
+use crate::system::ports::Ports;
 
 const MEMBERS: usize = 3;
 /// The client ports in etcd's own examples, and the port of the page.

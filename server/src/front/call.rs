@@ -38,13 +38,13 @@ use super::messages::Messages;
 use super::metadata::Metadata;
 use super::slow::{SlowLog, Watched};
 use super::stream::ResponseStream;
+use super::traces::{CallTrace, Traced};
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
 use crate::callers::{Demand, Link, Pass, Session};
-use crate::platform::TurnRuntime;
 use crate::rpc::{credentials, token};
-use crate::traces::{CallTrace, Traced};
+use crate::scheduling::TurnRuntime;
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
 const LONGEST_RESPONSE: usize = i32::MAX as usize;

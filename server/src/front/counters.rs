@@ -9,7 +9,7 @@ use coracle_gateway::metrics::Counters;
 
 use super::call::Status;
 use super::deadline::exceeded;
-use crate::traces::CallTrace;
+use super::traces::CallTrace;
 
 /// One call, counted from start to end, and traced if it has a trace.
 #[derive(Clone, Default)]

@@ -15,9 +15,9 @@ use hyper::upgrade::{self, OnUpgrade};
 use hyper_util::rt::{TokioIo, TokioTimer};
 
 use super::body::{self, Session};
-use super::io::{Socket, flushing};
 use super::{Handler, Settings, Stop, limits, report_disconnected};
 use crate::callers::Link;
+use crate::system::socket::{Socket, flushing};
 
 /// Serves a connection until the client closes it, or the server stops.
 pub(super) async fn serve<H: Handler>(

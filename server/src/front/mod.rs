@@ -20,7 +20,6 @@ mod gzip;
 mod headers;
 mod http1;
 mod http2;
-pub(crate) mod io;
 mod keepalive;
 mod limits;
 pub(crate) mod local;
@@ -32,6 +31,7 @@ mod places;
 pub(crate) mod rounds;
 pub(crate) mod slow;
 mod stream;
+pub(crate) mod traces;
 mod wire;
 
 use std::future::Future;
@@ -57,12 +57,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use self::body::{Answer, RequestBody};
 use self::call::{Call, Status};
 pub(crate) use self::http2::unknown_method;
-use self::io::Socket;
 use self::places::{Entrance, Placed};
 use self::rounds::Control;
 use crate::callers::{Callers, Link};
 use crate::config::settings::KeepaliveConfig;
-use crate::turns;
+use crate::scheduling::turns;
+use crate::system::socket::Socket;
 
 /// Answers the calls.
 pub(crate) trait Handler: Send + Sync + 'static {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Plain;
 use super::parked::Parked;
-use crate::descriptors::{self, CLIENTS, CONSOLE, METRICS, NEWCOMERS};
+use crate::system::descriptors::{self, CLIENTS, CONSOLE, METRICS, NEWCOMERS};
 
 /// An address is a newcomer while it has less than this part of the clients' places.
 const NEWCOMER_DIVISOR: u64 = 8;

@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::fair_queue::{FairQueue, Position, Queue, Queued};
-use crate::turns;
+use crate::scheduling::fair_queue::{FairQueue, Position, Queue, Queued};
+use crate::scheduling::turns;
 
 /// Beginning a round takes a few microseconds.
 const ROUND: Duration = Duration::from_millis(2);

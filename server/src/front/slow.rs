@@ -20,8 +20,8 @@ use prost::Message;
 
 use super::call::Call;
 use crate::activity::{Ended, Recorder};
-use crate::platform::TurnRuntime;
 use crate::rpc::{credentials, token};
+use crate::scheduling::TurnRuntime;
 
 /// The number of slow calls that are kept.
 const KEPT: usize = 10;

@@ -32,11 +32,11 @@ use self::gateway::Gateway;
 use crate::callers::Callers;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
-use crate::console::expiry::Expiries;
 use crate::console::{Console, Reporter};
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
 use crate::rpc::{Member, Router};
+use crate::security::expiry::Expiries;
 
 /// Answers plain HTTP requests.
 pub(crate) struct Pages {

@@ -15,8 +15,8 @@ use http::header::CONTENT_DISPOSITION;
 use http::{HeaderValue, Response, StatusCode};
 use prost::Message;
 
-use super::metrics::NANOS_PER_TICK;
 use super::{Query, content, error};
+use crate::system::process::NANOS_PER_TICK;
 
 const INDEX: &str = "\
 /debug/pprof/

@@ -6,8 +6,8 @@ use coracle_core::node::NodeInfo;
 use http::Response;
 use serde_json::json;
 
-use super::metrics::Process;
 use super::{content, error};
+use crate::system::process::Process;
 
 /// The names are etcd's. `memstats` has only figures that do not come from Go's garbage collector.
 pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {

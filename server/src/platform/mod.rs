@@ -1,7 +1,6 @@
 //! The native platform: files, threads, TCP between members, tokio, the system's clocks.
 
 pub(crate) mod memory;
-mod runtime;
 mod transport;
 mod worker;
 
@@ -13,7 +12,6 @@ use coracle_core::journal::Journal;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
-pub(crate) use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic, read_hello,
 };

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 
-use super::messages::health::health_check_response::ServingStatus;
-use super::messages::health::{
-    HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
-};
 use super::{Context, Method, method};
 use crate::front::call::{Abort, Call, Responses};
+use crate::proto::health::health_check_response::ServingStatus;
+use crate::proto::health::{
+    HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
+};
 
 pub(super) const METHODS: [Method; 3] = [
     method!("grpc.health.v1.Health" "Check" by_host check),

@@ -7,7 +7,6 @@
 
 mod health;
 mod kv;
-mod messages;
 mod reflection;
 mod sessions;
 mod streams;
@@ -35,9 +34,9 @@ use self::watch::watch;
 use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
+use crate::front::traces::Traces;
 use crate::front::unknown_method;
-use crate::platform::TurnRuntime;
-use crate::traces::Traces;
+use crate::scheduling::TurnRuntime;
 pub(crate) use watch::WatchSends;
 
 /// The node type of this server.

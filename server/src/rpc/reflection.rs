@@ -13,14 +13,14 @@ use coracle_core::auth::Caller;
 use coracle_core::error::Code;
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::messages::reflection::server_reflection_request::MessageRequest;
-use super::messages::reflection::server_reflection_response::MessageResponse;
-use super::messages::reflection::{
+use super::{Context, Method, method};
+use crate::front::call::{Abort, Requests, Responses, Status};
+use crate::proto::reflection::server_reflection_request::MessageRequest;
+use crate::proto::reflection::server_reflection_response::MessageResponse;
+use crate::proto::reflection::{
     ErrorResponse, ExtensionNumberResponse, FileDescriptorResponse, ListServiceResponse,
     ServerReflectionRequest, ServerReflectionResponse, ServiceResponse,
 };
-use super::{Context, Method, method};
-use crate::front::call::{Abort, Requests, Responses, Status};
 
 pub(super) const V1: [Method; 1] = [method!(
     "grpc.reflection.v1.ServerReflection"

@@ -24,7 +24,7 @@ use super::Context;
 use crate::activity::WatchHolder;
 use crate::callers::Watchers;
 use crate::front::call::{Abort, Requests, Responses};
-use crate::platform::TurnRuntime;
+use crate::scheduling::TurnRuntime;
 
 /// Requests that are read, and different responses that are sent, before other streams of the
 /// connection get their turn (WATCH-21). The turn also ends when the stream has no more room.

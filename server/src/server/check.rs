@@ -12,12 +12,13 @@ use coracle_net::socket::SocketOptions;
 use coracle_net::urls::Address;
 use rustix::fs::{Access, access};
 
+use super::announcements;
 use super::{ServeError, listen};
+use crate::backup;
 use crate::callers::LimitsFile;
 use crate::config::Config;
 use crate::secrets::Secrets;
 use crate::security::Security;
-use crate::{announcements, backup};
 
 /// Logs the warnings about `config`. Returns a line for each of the member's folders, which
 /// `coracle-from-etcd` compares with those that etcd has open.

@@ -7,7 +7,8 @@ use coracle_core::node::{Repair, StartError};
 
 use super::peer_ports::{PeerPorts, Responder};
 use super::{Restart, ServeError};
-use crate::platform::{Native, TurnRuntime};
+use crate::platform::Native;
+use crate::scheduling::TurnRuntime;
 use crate::secrets::Secrets;
 
 /// Returns whether it has repaired the cause of `error`.

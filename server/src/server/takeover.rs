@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use super::ServeError;
 use super::peer_ports::{PeerPorts, Responder};
 use crate::config::Config;
-use crate::sd_notify::notify_status;
+use crate::system::sd_notify::notify_status;
 
 const PAUSE: Duration = Duration::from_millis(50);
 const CALL_LIMIT: Duration = Duration::from_secs(30);

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::MAX_IN_FLIGHT;
 use super::frame::{self, Kind};
 use super::traffic::PeerTraffic;
-use crate::front::io::Socket;
+use crate::system::socket::Socket;
 
 pub(super) type Answer = Result<PeerResponse, TransportError>;
 

@@ -12,7 +12,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::descriptors::NAMELESS;
+use crate::system::descriptors::NAMELESS;
 
 /// How long a new connection waits for a free place. So each connection has at least this time,
 /// multiplied by the number of places, to identify itself.

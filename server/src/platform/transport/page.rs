@@ -20,7 +20,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use super::frame::invalid;
-use crate::front::io::CoalescingIo;
+use crate::system::socket::CoalescingIo;
 
 /// Largest request, in bytes.
 const MAX_REQUEST: usize = 8 * 1024;

@@ -33,7 +33,7 @@ use super::{
     HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, Reverse, check_hello, is_foreign,
     page, prepare, release_of,
 };
-use crate::front::io::{Socket, flushing};
+use crate::system::socket::{Socket, flushing};
 
 /// After a failed attempt, requests fail at once for this long, which doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle_core::raft::types::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime;
 
-use crate::turns;
+use super::turns;
 
 /// [`TokioRuntime`], except that tasks are spawned with [`turns::spawn`].
 #[derive(Debug)]

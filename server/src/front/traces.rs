@@ -25,8 +25,8 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider, Span};
 
+use super::metadata::Metadata;
 use crate::config::TracingConfig;
-use crate::front::metadata::Metadata;
 
 /// Time limit for the last batch when the server stops.
 const LAST_BATCH_LIMIT: Duration = Duration::from_secs(1);

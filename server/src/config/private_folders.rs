@@ -9,7 +9,7 @@ use std::path::{self, Path, PathBuf};
 
 use coracle_backup::destination::Address;
 
-use crate::config::Config;
+use super::Config;
 
 /// Those of the member's folders that a stop of its service deletes, each after its flag.
 pub(crate) fn find(config: &Config) -> Vec<String> {

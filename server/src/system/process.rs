@@ -6,23 +6,23 @@ use std::time::Duration;
 
 /// Clock ticks per second in `/proc` (USER_HZ, 100 on every Linux platform).
 const TICKS_PER_SECOND: u64 = 100;
-pub(in crate::http) const NANOS_PER_TICK: i64 = 1_000_000_000 / TICKS_PER_SECOND as i64;
+pub(crate) const NANOS_PER_TICK: i64 = 1_000_000_000 / TICKS_PER_SECOND as i64;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(in crate::http) struct Process {
-    pub(in crate::http) cpu: Duration,
-    pub(in crate::http) resident_bytes: u64,
-    pub(in crate::http) virtual_bytes: u64,
+pub(crate) struct Process {
+    pub(crate) cpu: Duration,
+    pub(crate) resident_bytes: u64,
+    pub(crate) virtual_bytes: u64,
     /// The largest number if there is no limit.
-    pub(in crate::http) virtual_max_bytes: u64,
-    pub(in crate::http) open_fds: u64,
-    pub(in crate::http) max_fds: u64,
+    pub(crate) virtual_max_bytes: u64,
+    pub(crate) open_fds: u64,
+    pub(crate) max_fds: u64,
     /// Seconds since the Unix epoch.
-    pub(in crate::http) start_seconds: u64,
+    pub(crate) start_seconds: u64,
 }
 
 impl Process {
-    pub(in crate::http) fn read() -> Process {
+    pub(crate) fn read() -> Process {
         let file =
             |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
         let (cpu, started) = parse_stat(&file("stat")).unwrap_or_default();

@@ -1,13 +1,15 @@
 //! A member's TLS, from its flags: which certificate serves which URLs.
 
+pub(crate) mod expiry;
+
 use std::path::Path;
 use std::sync::Arc;
 
 use coracle_net::tls::{Acceptor, Connector, Policy, SetupError, Side, TlsFlags, self_signed};
 use coracle_net::urls::Url;
 
+use self::expiry::Expiries;
 use crate::config::Config;
-use crate::console::expiry::Expiries;
 
 /// The TLS configuration of a server, for the URLs that it listens on and dials.
 pub(crate) struct Security {

@@ -1,8 +1,6 @@
 //! `/metrics`: the metrics of all hosts ([`coracle_gateway::metrics`]), and those that only the
 //! native server has: its process, its feature gates, the durations of sending on watch streams.
 
-mod process;
-
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
@@ -10,13 +8,12 @@ use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
-pub(crate) use self::process::resident_bytes;
-pub(super) use self::process::{NANOS_PER_TICK, Process};
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
-use crate::console::expiry::Expiries;
 use crate::platform::Native;
 use crate::rpc::{Member, Router, WatchSends};
+use crate::security::expiry::Expiries;
+use crate::system::process::Process;
 
 /// The data for the page besides the node itself.
 pub(super) struct Sources<'a> {

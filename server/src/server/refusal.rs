@@ -8,7 +8,7 @@ use coracle_core::node::StartError;
 use coracle_native::logging::FATAL;
 use coracle_tools::utl::recovery_advice;
 
-use crate::server::ServeError;
+use super::ServeError;
 
 /// Logs why a member with the data directory `data_dir` did not start.
 pub fn report(error: &anyhow::Error, data_dir: &Path) {

@@ -10,7 +10,7 @@ use crate::config::{Config, Warning};
 /// Logs the configuration, with etcd's names.
 pub(crate) fn starting(config: &Config) {
     config.warnings.iter().for_each(log_warning);
-    crate::private_folders::warn(config);
+    crate::config::private_folders::warn(config);
     let node = &config.node;
     let cluster = node.initial_cluster.iter().map(|(name, url)| format!("{name}={url}"));
     tracing::info!(

@@ -2,10 +2,10 @@
 //! this host uses them.
 
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
-pub(super) mod health {
-    include!("../generated/grpc.health.v1.rs");
+pub(crate) mod health {
+    include!("generated/grpc.health.v1.rs");
 }
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
-pub(super) mod reflection {
-    include!("../generated/grpc.reflection.v1.rs");
+pub(crate) mod reflection {
+    include!("generated/grpc.reflection.v1.rs");
 }

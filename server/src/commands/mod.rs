@@ -1,0 +1,4 @@
+//! The subcommands of `coracle` that serve nothing.
+
+pub mod links;
+pub mod outline;

@@ -1,0 +1,7 @@
+//! Decides what runs next: when threads wake each other, and which caller is served.
+
+pub(crate) mod fair_queue;
+mod runtime;
+pub(crate) mod turns;
+
+pub(crate) use self::runtime::TurnRuntime;
