@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 
 use crate::config::Config;
 use crate::platform::Native;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// How long a member that stops waits for the upload of its last writes.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
@@ -47,7 +47,7 @@ pub(crate) fn destination(config: &Config) -> Result<Option<Arc<dyn Destination>
 pub(crate) fn start(
     config: &Config,
     destination: Option<Arc<dyn Destination>>,
-    member: &Arc<Member>,
+    member: &Arc<Node>,
     runtime: &Handle,
 ) -> Result<Option<Threads>> {
     let source = Box::new(MemberSource {
@@ -76,7 +76,7 @@ pub(crate) fn start(
 }
 
 /// `None` if the member has no `--backup-to`, and its cluster no backup.
-pub(crate) fn status(member: &Member) -> Option<(Backup, Counts)> {
+pub(crate) fn status(member: &Node) -> Option<(Backup, Counts)> {
     match Native::of(member).backup().get()? {
         Observer::Writer(writer) => Some(writer.upgrade()?.status()),
         Observer::Onlooker(onlooker) => Some((onlooker.upgrade()?.observe()?, Counts::default())),
@@ -91,7 +91,7 @@ pub(crate) async fn stop(threads: Threads) {
     }
 }
 
-pub(crate) fn metrics(page: &mut Page, member: &Member) {
+pub(crate) fn metrics(page: &mut Page, member: &Node) {
     let Some((backup, counts)) = status(member) else { return };
     let lag = backup.lag_ms as f64 / 1e3;
     page.gauge(
@@ -120,7 +120,7 @@ pub(crate) fn metrics(page: &mut Page, member: &Member) {
     }
 }
 
-async fn retention_of(member: &Member, other: u64) -> OtherRetention {
+async fn retention_of(member: &Node, other: u64) -> OtherRetention {
     let json = member.report_of(other, REPORT_LIMIT).await.ok().flatten();
     let report = json.and_then(|json| serde_json::from_slice::<Report>(&json).ok());
     // A member that is starting has no report of the backup yet.
@@ -132,14 +132,14 @@ async fn retention_of(member: &Member, other: u64) -> OtherRetention {
 }
 
 struct MemberSource {
-    member: Arc<Member>,
+    member: Arc<Node>,
     /// The runtime of the node's thread.
     runtime: Handle,
     name: String,
 }
 
 impl MemberSource {
-    fn call<T: Send + 'static, F>(&self, call: impl FnOnce(Arc<Member>) -> F) -> Result<T>
+    fn call<T: Send + 'static, F>(&self, call: impl FnOnce(Arc<Node>) -> F) -> Result<T>
     where
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {

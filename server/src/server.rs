@@ -37,7 +37,7 @@ use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_core::api::coraclepb::Hello;
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
-use coracle_core::node::{Node, StartError, StopReason};
+use coracle_core::node::{StartError, StopReason};
 use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
@@ -67,7 +67,8 @@ use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
 use crate::platform::memory::release_caches;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
-use crate::rpc::{self, Member, Outlook, Router};
+use crate::rpc::{self, Outlook, Router};
+use crate::scheduling::Node;
 use crate::scheduling::turns;
 use crate::secrets::Secrets;
 use crate::security::Security;
@@ -157,7 +158,7 @@ struct Restart {
 
 /// A member that serves its clients and peers.
 pub struct Server {
-    member: Arc<Member>,
+    member: Arc<Node>,
     /// The first serves metrics and the console, the second clients.
     fronts: [Front; 2],
     short_calls: TaskTracker,
@@ -361,7 +362,7 @@ async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
 }
 
 /// Returns when the member may serve clients, or has stopped.
-async fn wait_until_ready(config: &Config, member: &Arc<Member>, node: &Handle) -> io::Result<()> {
+async fn wait_until_ready(config: &Config, member: &Arc<Node>, node: &Handle) -> io::Result<()> {
     let ready = async {
         if timeout(config.wait_cluster_ready, member.published()).await.is_err() {
             // etcd's text, which process supervisors wait for.
@@ -542,14 +543,14 @@ struct NodeThread {
     thread: JoinHandle<()>,
 }
 
-type Started = (Arc<Member>, watch::Receiver<Outlook>);
+type Started = (Arc<Node>, watch::Receiver<Outlook>);
 
 impl NodeThread {
     async fn start(
         restart: Restart,
         secrets: Secrets,
         peers: Peers,
-    ) -> Result<(NodeThread, Arc<Member>, watch::Receiver<Outlook>), ServeError> {
+    ) -> Result<(NodeThread, Arc<Node>, watch::Receiver<Outlook>), ServeError> {
         let runtime = turns::runtime()?;
         let handle = runtime.handle().clone();
         let stopping = CancellationToken::new();
@@ -655,7 +656,7 @@ async fn turn_away(listeners: &PeerListeners) -> Infallible {
 
 /// Serves peers, and dials them with this member's identity from now on.
 fn serve_peers(
-    member: &Arc<Member>,
+    member: &Arc<Node>,
     reporter: &Arc<Reporter>,
     listeners: PeerListeners,
     handshakes: &Handshakes,
@@ -725,7 +726,7 @@ fn serve_peers(
 struct Services {
     router: Arc<Router>,
     pages: Pages,
-    member: Arc<Member>,
+    member: Arc<Node>,
     reporter: Arc<Reporter>,
 }
 

@@ -12,11 +12,11 @@ use futures_util::FutureExt;
 use super::history::{AFTER_CRASH, DAY_MS};
 use super::{Recorder, now_ms};
 use crate::console::contacts::reaches;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 pub(super) struct Events<'a> {
     pub(super) recorder: &'a Recorder,
-    pub(super) member: &'a Member,
+    pub(super) member: &'a Node,
     /// A new member is in the member table without its name.
     pub(super) name: &'a str,
 }

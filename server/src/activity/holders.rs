@@ -15,7 +15,7 @@ use coracle_net::socket::Remote;
 
 use super::operations::shared_prefix;
 use super::{Ended, Recorder, matches, now_ms, port};
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// The most watches that are recorded, and the most leases. Each stream's first watch is recorded
 /// until there are half as many again.
@@ -84,7 +84,7 @@ impl Holders {
     }
 
     /// Called each second, with the store's revision a second ago.
-    pub(super) fn tick(&mut self, member: &Member, revision: i64) {
+    pub(super) fn tick(&mut self, member: &Node, revision: i64) {
         for Watch { flow, behind_seconds, .. } in self.watches.values_mut() {
             let is_behind = flow.is_waiting.load(Relaxed) && flow.revision.load(Relaxed) < revision;
             *behind_seconds = if is_behind { *behind_seconds + 1 } else { 0 };
@@ -113,7 +113,7 @@ impl Holders {
             .collect()
     }
 
-    pub(super) fn list(&self, member: &Member, asked: &GetClients, clients: &mut Clients) {
+    pub(super) fn list(&self, member: &Node, asked: &GetClients, clients: &mut Clients) {
         let overlaps = |it: &Watch| {
             it.key.starts_with(&asked.prefix) || it.is_range && asked.prefix.starts_with(&it.key)
         };

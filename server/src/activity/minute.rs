@@ -9,7 +9,8 @@ use coracle_core::meters::Histogram;
 use coracle_core::node::NodeInfo;
 use coracle_gateway::metrics::Rpc;
 
-use crate::rpc::{Member, Router};
+use crate::rpc::Router;
+use crate::scheduling::Node;
 
 /// There is one reading a second.
 const READINGS: usize = 61;
@@ -48,7 +49,7 @@ struct Calls {
 }
 
 impl Totals {
-    pub(super) fn read(member: &Member, info: &NodeInfo, router: Option<&Router>) -> Totals {
+    pub(super) fn read(member: &Node, info: &NodeInfo, router: Option<&Router>) -> Totals {
         let rpcs = router.into_iter().flat_map(Router::rpcs);
         let called = rpcs.filter(|rpc| rpc.counters.started.load(Relaxed) > 0);
         Totals {

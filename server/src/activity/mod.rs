@@ -43,7 +43,8 @@ pub(crate) use self::requests::Ended;
 use self::requests::Requests;
 pub(crate) use self::sampler::Sampling;
 use crate::callers::Traffic;
-use crate::rpc::{Member, Router};
+use crate::rpc::Router;
+use crate::scheduling::Node;
 
 /// How much of a user's or a certificate's name is kept, in bytes.
 const NAME_BYTES: usize = 64;
@@ -83,7 +84,7 @@ pub(crate) struct Recorded<T> {
 
 #[derive(Default)]
 pub(crate) struct Recorder {
-    member: OnceLock<Weak<Member>>,
+    member: OnceLock<Weak<Node>>,
     router: OnceLock<Weak<Router>>,
     syncs: Arc<LongSyncs>,
     requests: Requests,
@@ -131,7 +132,7 @@ impl Recorder {
         self.router.get_or_init(|| Arc::downgrade(router));
     }
 
-    fn member(&self) -> Option<Arc<Member>> {
+    fn member(&self) -> Option<Arc<Node>> {
         self.member.get()?.upgrade()
     }
 
@@ -177,7 +178,7 @@ impl Recorder {
         self.history.lock().timeline(asked, now_ms())
     }
 
-    pub(crate) fn clients(&self, member: &Member, asked: &GetClients) -> Clients {
+    pub(crate) fn clients(&self, member: &Node, asked: &GetClients) -> Clients {
         let mut clients = self.periods.lock().clients(asked, now_ms());
         self.holders.lock().list(member, asked, &mut clients);
         clients

@@ -10,7 +10,7 @@ use coracle_ctl::findings::STARVED_PERCENT;
 
 use super::operations::{self, Kind};
 use super::{Ended, Recorder};
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 impl Recorder {
     pub(crate) fn phases(
@@ -70,7 +70,7 @@ impl Recorder {
     }
 
     /// How long after `since` the leader was elected, and the round trip to it or to its majority.
-    fn way_to_leader(&self, member: &Member, since: Instant) -> (Duration, Duration) {
+    fn way_to_leader(&self, member: &Node, since: Instant) -> (Duration, Duration) {
         let (progress, has_leader, voters) =
             (member.progress(), member.has_leader(), member.raft_voters());
         let latest = self.latest.lock();

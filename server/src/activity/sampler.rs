@@ -24,7 +24,7 @@ use super::{Progress, Question, Recorder, now_ms};
 use crate::config::Config;
 use crate::console::Reporter;
 use crate::console::site::json;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 use crate::system::descriptors::client_connections;
 use crate::system::process::resident_bytes;
 
@@ -48,7 +48,7 @@ impl Sampling {
     /// `node` is the runtime of the node's thread. Returns `None` if the history is off.
     pub(crate) async fn start(
         reporter: &Reporter,
-        member: &Arc<Member>,
+        member: &Arc<Node>,
         config: &Config,
         node: &Handle,
     ) -> io::Result<Option<Sampling>> {
@@ -95,7 +95,7 @@ struct Reading {
 }
 
 impl Reading {
-    fn take(member: &Member, schedule: Option<&File>) -> Reading {
+    fn take(member: &Node, schedule: Option<&File>) -> Reading {
         let mut line = [0; 96];
         let length = schedule.and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
         let mut nanos = str::from_utf8(&line[..length]).unwrap_or_default().split(' ');
@@ -221,7 +221,7 @@ impl Sampler<'_> {
 }
 
 /// The round trip to `peer` and its progress, if it answers.
-async fn ask(member: &Member, peer: u64) -> (u64, Option<(Duration, Progress)>) {
+async fn ask(member: &Node, peer: u64) -> (u64, Option<(Duration, Progress)>) {
     let began = Instant::now();
     let answer = member.ask_host(peer, json(&Question::Progress), TRIP_LIMIT).await;
     let measured = answer.ok().map(|answer| {

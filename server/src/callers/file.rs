@@ -10,7 +10,7 @@ use coracle_core::sync::Mutex;
 use super::rules::{self, Rule};
 use super::unused;
 use crate::config::Config;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// Enough for about 10,000 rules.
 const LARGEST_FILE_BYTES: u64 = 1 << 20;
@@ -58,7 +58,7 @@ impl LimitsFile {
         self.state.lock().error.is_none()
     }
 
-    pub(super) fn status(&self, member: Option<&Member>) -> console::LimitsFile {
+    pub(super) fn status(&self, member: Option<&Node>) -> console::LimitsFile {
         let without_users = member.map(|it| self.rules_without_users(it)).unwrap_or_default();
         let state = self.state.lock();
         console::LimitsFile {
@@ -68,12 +68,12 @@ impl LimitsFile {
         }
     }
 
-    fn rules_without_users(&self, member: &Member) -> Vec<String> {
+    fn rules_without_users(&self, member: &Node) -> Vec<String> {
         unused::by_users(&self.rules(), member.auth_enabled(), |name| member.has_user(name))
     }
 
     /// Logs each such rule once.
-    pub(super) fn log_rules_without_users(&self, member: &Member) {
+    pub(super) fn log_rules_without_users(&self, member: &Node) {
         let found = self.rules_without_users(member);
         let logged = std::mem::replace(&mut self.state.lock().without_users, found.clone());
         for problem in found.iter().filter(|problem| !logged.contains(problem)) {

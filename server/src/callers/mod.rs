@@ -49,11 +49,11 @@ pub(crate) use self::link::{Link, Session};
 pub(crate) use self::pass::{Pass, Watchers};
 use self::rules::Rule;
 pub(crate) use self::upkeep::Upkeep;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// The locks are taken in this order: a link's, `accounts`, an account's.
 pub(crate) struct Callers {
-    member: OnceLock<Weak<Member>>,
+    member: OnceLock<Weak<Node>>,
     file: Option<Arc<LimitsFile>>,
     links: Mutex<BTreeMap<u64, Weak<Link>>>,
     accounts: Mutex<Accounts>,
@@ -88,7 +88,7 @@ impl Callers {
         callers
     }
 
-    fn member(&self) -> Option<Arc<Member>> {
+    fn member(&self) -> Option<Arc<Node>> {
         self.member.get()?.upgrade()
     }
 

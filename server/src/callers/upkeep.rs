@@ -12,7 +12,7 @@ use super::Callers;
 use super::account::{Account, Effect};
 use super::budget::Limit;
 use crate::activity::Recorder;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 const TICK: Duration = Duration::from_millis(500);
 const TICKS_PER_PERIOD: u64 = 60;
@@ -29,7 +29,7 @@ pub(crate) struct Upkeep {
 impl Upkeep {
     pub(crate) fn start(
         callers: Arc<Callers>,
-        member: &Arc<Member>,
+        member: &Arc<Node>,
         recorder: Option<Arc<Recorder>>,
     ) -> io::Result<Upkeep> {
         _ = callers.member.set(Arc::downgrade(member));

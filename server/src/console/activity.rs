@@ -19,7 +19,7 @@ use super::{Console, Reporter};
 use crate::activity::{Progress, Question, Recorded, short_name};
 use crate::callers::Link;
 use crate::front::slow::SHOWN_KEY_BYTES;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// How long another member may take for its answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -30,7 +30,7 @@ impl Reporter {
     /// The answer for an administrator, who has asked through `link` if that is given.
     pub(super) fn answer_question(
         &self,
-        member: &Member,
+        member: &Node,
         question: &[u8],
         link: Option<&Link>,
     ) -> Bytes {
@@ -117,7 +117,7 @@ impl Reporter {
     /// Asks all members.
     pub(super) async fn gather<T: DeserializeOwned>(
         &self,
-        member: &Member,
+        member: &Node,
         by: &Caller,
         question: &Question,
         link: Option<&Link>,
@@ -148,7 +148,7 @@ impl Reporter {
 }
 
 /// The name under which the caller's requests are counted. An empty one would match all callers.
-pub(super) fn own_name(member: &Member, by: &Caller) -> Result<String, Error> {
+pub(super) fn own_name(member: &Node, by: &Caller) -> Result<String, Error> {
     let name = member.user_of(by).filter(|name| !name.is_empty());
     Ok(short_name(&name.ok_or(Error::UserEmpty)?))
 }

@@ -15,7 +15,8 @@ use super::site::json;
 use crate::activity::Question;
 use crate::callers::Link;
 use crate::front::call::Call;
-use crate::rpc::{Member, credentials};
+use crate::rpc::credentials;
+use crate::scheduling::Node;
 
 /// The callers that are listed for each figure: in an answer, and in a member's report.
 pub(super) const LISTED: usize = 50;
@@ -24,7 +25,7 @@ pub(super) const REPORTED: usize = 3;
 impl Reporter {
     pub(super) async fn list_callers(
         &self,
-        member: &Member,
+        member: &Node,
         by: &Caller,
         mut asked: GetCallers,
     ) -> Result<Gathered<Callers>, Error> {
@@ -42,7 +43,7 @@ impl Reporter {
     /// `link` is the connection of the request, if it is a client's.
     pub(super) async fn disconnect(
         &self,
-        member: &Member,
+        member: &Node,
         by: &Caller,
         asked: Disconnect,
         link: Option<&Link>,
@@ -62,14 +63,14 @@ impl Reporter {
     }
 
     /// Answers [`coracle_api::console::CALLERS_RPC`].
-    pub(crate) async fn answer_callers(self: Arc<Self>, member: Arc<Member>, call: Call) {
+    pub(crate) async fn answer_callers(self: Arc<Self>, member: Arc<Node>, call: Call) {
         let by = credentials(&call);
         let list = async |asked| Ok(json(&self.list_callers(&member, &by, parse(asked)?).await?));
         call.unary(list).await;
     }
 
     /// Answers [`coracle_api::console::DISCONNECT_RPC`].
-    pub(crate) async fn answer_disconnect(self: Arc<Self>, member: Arc<Member>, call: Call) {
+    pub(crate) async fn answer_disconnect(self: Arc<Self>, member: Arc<Node>, call: Call) {
         let by = credentials(&call);
         let link = call.link.clone();
         call.unary(async |asked| {

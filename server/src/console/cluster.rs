@@ -29,7 +29,8 @@ use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
-use crate::rpc::{Member, credentials};
+use crate::rpc::credentials;
+use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 
 /// The number of entries at the end of the log in a report.
@@ -78,7 +79,7 @@ impl Reporter {
     /// Answers the peer `from` if it asks for a report. The node answers all other requests.
     pub(crate) fn answer(
         &self,
-        member: &Member,
+        member: &Node,
         from: u64,
         request: &PeerRequest,
     ) -> Option<PeerResponse> {
@@ -91,7 +92,7 @@ impl Reporter {
     }
 
     /// The report for an administrator.
-    fn report(&self, member: &Member) -> Report {
+    fn report(&self, member: &Node) -> Report {
         let (info, progress) = (member.info(), member.progress());
         let alarm = |it: &pb::AlarmMember| (it.member_id, it.alarm().as_str_name().to_owned());
         let entry = |(index, term, change, write): (_, _, _, Option<Change>)| Entry {
@@ -147,7 +148,7 @@ impl Reporter {
     }
 
     /// Answers [`console::CLUSTER_RPC`].
-    pub(crate) async fn answer_call(self: Arc<Self>, node: Arc<Member>, call: Call) {
+    pub(crate) async fn answer_call(self: Arc<Self>, node: Arc<Node>, call: Call) {
         let by = credentials(&call);
         let cluster = self.cluster(&node, &by, GetCluster::default());
         call.unary(|(): ()| async { Ok(json(&cluster.await?)) }).await;
@@ -155,7 +156,7 @@ impl Reporter {
 
     pub(super) async fn cluster(
         &self,
-        node: &Member,
+        node: &Node,
         by: &Caller,
         asked: GetCluster,
     ) -> Result<Cluster, Error> {
@@ -189,7 +190,7 @@ impl Reporter {
         })
     }
 
-    async fn describe(&self, node: &Member, member: pb::Member, is_local: bool) -> console::Member {
+    async fn describe(&self, node: &Node, member: pb::Member, is_local: bool) -> console::Member {
         let (report, error) = match member.id {
             own if own == node.member_id() => (Some(self.report(node)), None),
             _ if is_local => (None, None),
@@ -210,7 +211,7 @@ fn order(member: &console::Member) -> (bool, &str, u64) {
 }
 
 /// The journal also has the backup's snapshots, which the charts show.
-fn self_healing(member: &Member) -> Vec<console::SelfHealing> {
+fn self_healing(member: &Node) -> Vec<console::SelfHealing> {
     let entries = member.platform().journal().latest().into_iter();
     entries.filter(|entry| entry.action != journal::Action::Backup).map(healed).collect()
 }

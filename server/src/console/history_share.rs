@@ -6,7 +6,7 @@ use coracle_core::auth::Caller;
 use tokio::sync::Mutex;
 
 use super::keys::{SCAN_PAUSE, SCAN_PAUSE_MIN};
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// Keeps the last estimate, because each one visits all keys.
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct Estimate {
 }
 
 impl HistoryShare {
-    pub(super) async fn percent(&self, member: &Member) -> Option<u64> {
+    pub(super) async fn percent(&self, member: &Node) -> Option<u64> {
         let mut last = self.0.lock().await;
         let info = member.info();
         let began = Instant::now();

@@ -28,7 +28,8 @@ use super::preview::preview;
 use super::site::json;
 use crate::activity::{Question, Recorded};
 use crate::front::call::Call;
-use crate::rpc::{Member, credentials};
+use crate::rpc::credentials;
+use crate::scheduling::Node;
 
 /// The lengths of the lists.
 const LOCKS: usize = 100;
@@ -44,14 +45,14 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 impl Reporter {
     /// Answers [`coracle_api::console::LOCKS_RPC`].
-    pub(crate) async fn answer_locks(self: Arc<Self>, member: Arc<Member>, call: Call) {
+    pub(crate) async fn answer_locks(self: Arc<Self>, member: Arc<Node>, call: Call) {
         let by = credentials(&call);
         call.unary(async |asked| Ok(json(&self.locks(&member, &by, parse(asked)?).await?))).await;
     }
 
     pub(super) async fn locks(
         &self,
-        member: &Member,
+        member: &Node,
         by: &Caller,
         asked: ListLocks,
     ) -> Result<Locks, Error> {
@@ -80,7 +81,7 @@ impl Reporter {
     }
 
     /// Asks all members, because each knows only the leases that are renewed through it.
-    async fn name_callers(&self, member: &Member, locks: &mut [Lock], only_user: Option<&str>) {
+    async fn name_callers(&self, member: &Node, locks: &mut [Lock], only_user: Option<&str>) {
         let mut contenders = Vec::new();
         for Lock { holder, waiters, .. } in locks {
             contenders.push(holder);
@@ -106,7 +107,7 @@ impl Reporter {
 }
 
 /// The first names, and one more if there are more.
-async fn names(member: &Member, prefix: &[u8], rights: Option<&Rights>) -> BTreeSet<Vec<u8>> {
+async fn names(member: &Node, prefix: &[u8], rights: Option<&Rights>) -> BTreeSet<Vec<u8>> {
     let mut names = BTreeSet::new();
     let mut next_lease = member.lessor().first_from(i64::MIN);
     let mut from = Bytes::new();
@@ -147,7 +148,7 @@ fn name_in(key: &[u8], lease: i64) -> Option<&[u8]> {
 }
 
 /// `None` if the lock has become free meanwhile.
-async fn read_lock(member: &Member, by: &Caller, name: &[u8]) -> Result<Option<Lock>, Error> {
+async fn read_lock(member: &Node, by: &Caller, name: &[u8]) -> Result<Option<Lock>, Error> {
     let queue = range_request(below(&[name, b"/"].concat()));
     let counting = RangeRequest { count_only: true, ..queue.clone() };
     if member.range(by, counting).await?.count > QUEUE_KEYS {
@@ -183,14 +184,14 @@ async fn read_lock(member: &Member, by: &Caller, name: &[u8]) -> Result<Option<L
     }))
 }
 
-fn seconds_since(member: &Member, revision: i64) -> Option<u64> {
+fn seconds_since(member: &Node, revision: i64) -> Option<u64> {
     Some(member.cluster_time().saturating_sub(member.time_of(revision).ok()?) / 1_000)
 }
 
 /// Finds by bisection when the last of the `older` keys was deleted, which gave the holder the
 /// lock. None of them exists at the end of `revisions`.
 async fn first_revision_without(
-    member: &Member,
+    member: &Node,
     older: RangeRequest,
     mut revisions: std::ops::Range<i64>,
 ) -> i64 {

@@ -43,7 +43,7 @@ use self::page::Page;
 use self::site::{Call, Refusal, Site};
 use crate::config::Config;
 use crate::front::body::{Answer, RequestBody, whole};
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// The routes that need what a learner does not offer through the API (W-07).
 const VOTERS_ONLY: [&str; 5] =
@@ -84,14 +84,14 @@ impl Settings {
 
 pub(crate) struct Console {
     settings: Settings,
-    member: Arc<Member>,
+    member: Arc<Node>,
     reporter: Arc<Reporter>,
     /// Held during a scan for [`GetUsage`], so that scans take at most one core.
     scanning: Mutex<()>,
 }
 
 impl Console {
-    pub(crate) fn new(settings: Settings, member: Arc<Member>, reporter: Arc<Reporter>) -> Console {
+    pub(crate) fn new(settings: Settings, member: Arc<Node>, reporter: Arc<Reporter>) -> Console {
         Console { settings, member, reporter, scanning: Mutex::default() }
     }
 

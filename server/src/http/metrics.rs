@@ -11,13 +11,14 @@ use http::Response;
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
 use crate::platform::Native;
-use crate::rpc::{Member, Router, WatchSends};
+use crate::rpc::{Router, WatchSends};
+use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 use crate::system::process::Process;
 
 /// The data for the page besides the node itself.
 pub(super) struct Sources<'a> {
-    pub(super) member: &'a Member,
+    pub(super) member: &'a Node,
     pub(super) router: &'a Router,
     pub(super) callers: &'a Callers,
     pub(super) health: &'a HealthCounters,

@@ -35,12 +35,13 @@ use crate::config::gates::FeatureGates;
 use crate::console::{Console, Reporter};
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
-use crate::rpc::{Member, Router};
+use crate::rpc::Router;
+use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 
 /// Answers plain HTTP requests.
 pub(crate) struct Pages {
-    member: Arc<Member>,
+    member: Arc<Node>,
     router: Arc<Router>,
     callers: Arc<Callers>,
     access: Access,
@@ -58,7 +59,7 @@ pub(crate) struct Pages {
 
 impl Pages {
     pub(crate) fn new(
-        member: Arc<Member>,
+        member: Arc<Node>,
         router: Arc<Router>,
         reporter: &Reporter,
         config: &HttpConfig,

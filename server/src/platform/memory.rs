@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// The log's cache keeps an applied entry for one to two of these intervals.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -11,7 +11,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const READ_INTERVALS: usize = 15;
 
 /// Shrinks the caches of `member` regularly, until it is dropped.
-pub(crate) async fn release_caches(member: Weak<Member>) {
+pub(crate) async fn release_caches(member: Weak<Node>) {
     let mut applied = 0;
     for count in (1..=READ_INTERVALS).cycle() {
         tokio::time::sleep(INTERVAL).await;

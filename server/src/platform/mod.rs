@@ -17,7 +17,7 @@ pub(crate) use self::transport::{
 };
 use self::worker::ThreadWorker;
 use crate::backup::Observer;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 use crate::secrets::Secrets;
 
 /// What a native node gets from its host.
@@ -48,7 +48,7 @@ impl Native {
     }
 
     /// The platform that `member` was started with.
-    pub(crate) fn of(member: &Member) -> &Native {
+    pub(crate) fn of(member: &Node) -> &Native {
         let platform: &dyn Any = member.platform();
         platform.downcast_ref().expect("the server starts its node with `Native`")
     }
@@ -68,7 +68,7 @@ impl Native {
     }
 
     /// Tells `member` when the process of a peer has ended.
-    pub(crate) fn report_ended_peers(member: &Arc<Member>) {
+    pub(crate) fn report_ended_peers(member: &Arc<Node>) {
         // The member owns the transport, so the transport must not own the member.
         let weak = Arc::downgrade(member);
         Native::of(member).transport.on_ended(move |peer| {

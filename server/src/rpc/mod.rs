@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use coracle_core::auth::{Caller, Credentials};
 use coracle_core::error::Error;
-use coracle_core::node::{LeaderLoss, Node};
+use coracle_core::node::LeaderLoss;
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
@@ -36,11 +36,8 @@ use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::traces::Traces;
 use crate::front::unknown_method;
-use crate::scheduling::TurnRuntime;
+use crate::scheduling::Node;
 pub(crate) use watch::WatchSends;
-
-/// The node type of this server.
-pub(crate) type Member = Node<TurnRuntime>;
 
 /// One RPC.
 pub(crate) struct Method {
@@ -56,7 +53,7 @@ pub(crate) struct Method {
 
 /// What a method needs to answer a call.
 pub(crate) struct Context {
-    member: Arc<Member>,
+    member: Arc<Node>,
     outlook: watch_channel::Receiver<Outlook>,
     /// Becomes false when the server is about to stop.
     serving: watch_channel::Receiver<bool>,
@@ -148,7 +145,7 @@ const LEARNERS_SERVE: [&str; 5] = [
 
 /// All methods by path, with their counters.
 pub(crate) struct Router {
-    member: Arc<Member>,
+    member: Arc<Node>,
     by_path: HashMap<&'static str, (&'static Method, Arc<Counters>)>,
     outlook: watch_channel::Receiver<Outlook>,
     serving: watch_channel::Receiver<bool>,
@@ -165,7 +162,7 @@ impl Router {
     /// `outlook` is updated by [`keep_looking`]; `serving` becomes false when the server stops.
     /// `reflection` adds the reflection service.
     pub(crate) fn new(
-        member: Arc<Member>,
+        member: Arc<Node>,
         outlook: watch_channel::Receiver<Outlook>,
         serving: watch_channel::Receiver<bool>,
         slow: Arc<SlowLog>,
@@ -334,7 +331,7 @@ pub(crate) struct Outlook {
 /// Checks the node for ever, ten times per election timeout: a member that has just found its
 /// leader must not reject its first clients.
 pub(crate) async fn keep_looking(
-    member: Arc<Member>,
+    member: Arc<Node>,
     election_timeout: Duration,
     outlook: watch_channel::Sender<Outlook>,
 ) {

@@ -5,3 +5,5 @@ mod runtime;
 pub(crate) mod turns;
 
 pub(crate) use self::runtime::TurnRuntime;
+
+pub(crate) type Node = coracle_core::node::Node<TurnRuntime>;

@@ -17,7 +17,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 /// How often the member list is read, which `member update` may change at any time.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ enum Mismatch {
 }
 
 /// Logs each mismatch once, and its end. Runs until the member stops.
-pub(crate) fn keep_checking(config: &Config, member: Arc<Member>) -> BoxFuture<'static, ()> {
+pub(crate) fn keep_checking(config: &Config, member: Arc<Node>) -> BoxFuture<'static, ()> {
     let flags = Flags {
         advertised: parsed(&config.node.advertise_peer_urls),
         listened: config.listen_peer_urls.clone(),
@@ -59,7 +59,7 @@ pub(crate) fn keep_checking(config: &Config, member: Arc<Member>) -> BoxFuture<'
 }
 
 impl Record {
-    async fn of(member: &Member) -> Option<Record> {
+    async fn of(member: &Node) -> Option<Record> {
         let list =
             member.member_list(&Caller::Internal, MemberListRequest::default()).await.ok()?;
         let own = list.members.iter().find(|it| it.id == member.member_id())?;
@@ -68,7 +68,7 @@ impl Record {
 }
 
 impl Flags {
-    async fn follow(&self, member: &Member) {
+    async fn follow(&self, member: &Node) {
         let mut checked = None;
         let mut reported = None;
         loop {

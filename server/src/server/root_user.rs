@@ -8,7 +8,7 @@ use coracle_core::auth::Caller::Internal;
 use coracle_core::error::Error;
 
 use super::waiting::Waiting;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 
 const ROOT: &str = "root";
 /// How long a follower leaves the work to the leader, which may lack the flag.
@@ -16,7 +16,7 @@ const LEADERS_TURN: Duration = Duration::from_secs(2);
 
 /// Returns when authentication is on. Several members may do this at once, and any may be killed
 /// between two steps.
-pub(super) async fn ensure(member: Arc<Member>, password: String) {
+pub(super) async fn ensure(member: Arc<Node>, password: String) {
     let mut waiting = Waiting::new("waiting to turn authentication on before serving clients");
     let began = Instant::now();
     while !member.auth_enabled() {
@@ -29,7 +29,7 @@ pub(super) async fn ensure(member: Arc<Member>, password: String) {
     }
 }
 
-async fn enable(member: &Member, password: &str) -> Result<(), Error> {
+async fn enable(member: &Node, password: &str) -> Result<(), Error> {
     // A member that lags learns here that authentication is on, and leaves the password alone.
     if member.auth_status(&Internal, pb::AuthStatusRequest {}).await?.enabled {
         return Ok(());

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::cluster_client::{ClusterClient, in_time, is_refusal};
 use crate::config::JoinConfig;
 use crate::console::Reporter;
-use crate::rpc::Member;
+use crate::scheduling::Node;
 use crate::trust::{Introduction, Reason, leads_elsewhere};
 
 /// A URL is asked again after a tenth of the time since the start, within these limits.
@@ -27,7 +27,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const UNCHECKED: &str = "cannot check to which cluster --join leads";
 
 struct Check {
-    member: Arc<Member>,
+    member: Arc<Node>,
     reporter: Arc<Reporter>,
     cluster: ClusterClient,
 }
@@ -36,7 +36,7 @@ struct Check {
 /// thread, because the client's calls cannot move to the node's.
 pub(in crate::server) fn keep_checking(
     join: &JoinConfig,
-    member: Arc<Member>,
+    member: Arc<Node>,
     reporter: Arc<Reporter>,
 ) -> io::Result<()> {
     let urls = join.connection.endpoints.clone();
