@@ -1,7 +1,7 @@
 //! Connects the writer of the continuous backup to the member.
 
 use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -22,7 +22,6 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
-use crate::platform::Native;
 use crate::scheduling::Node;
 
 /// How long a member that stops waits for the upload of its last writes.
@@ -32,8 +31,12 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How long another member may take to tell its retention.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
 
-/// Tells how the backup is doing. Both kinds own the member, so the member must not own them.
-pub(crate) enum Observer {
+/// Tells how the backup is doing, once it has started.
+#[derive(Clone, Default)]
+pub(crate) struct BackupStatus(Arc<OnceLock<Observer>>);
+
+/// Both kinds own the node. A status that outlives them must not keep its files locked.
+enum Observer {
     Writer(Weak<Writer>),
     Onlooker(Weak<Onlooker>),
 }
@@ -49,13 +52,13 @@ pub(crate) fn start(
     destination: Option<Arc<dyn Destination>>,
     member: &Arc<Node>,
     runtime: &Handle,
+    BackupStatus(observer): &BackupStatus,
 ) -> Result<Option<Threads>> {
     let source = Box::new(MemberSource {
         member: member.clone(),
         runtime: runtime.clone(),
         name: config.node.name.clone(),
     });
-    let observer = Native::of(member).backup();
     let Some(destination) = destination else {
         let onlooker = Arc::new(Onlooker::new(source));
         observer.get_or_init(|| Observer::Onlooker(Arc::downgrade(&onlooker)));
@@ -75,14 +78,6 @@ pub(crate) fn start(
     Ok(Some(threads))
 }
 
-/// `None` if the member has no `--backup-to`, and its cluster no backup.
-pub(crate) fn status(member: &Node) -> Option<(Backup, Counts)> {
-    match Native::of(member).backup().get()? {
-        Observer::Writer(writer) => Some(writer.upgrade()?.status()),
-        Observer::Onlooker(onlooker) => Some((onlooker.upgrade()?.observe()?, Counts::default())),
-    }
-}
-
 /// A thread that hangs in its destination is left behind.
 pub(crate) async fn stop(threads: Threads) {
     let began = Instant::now();
@@ -91,32 +86,48 @@ pub(crate) async fn stop(threads: Threads) {
     }
 }
 
-pub(crate) fn metrics(page: &mut Page, member: &Node) {
-    let Some((backup, counts)) = status(member) else { return };
-    let lag = backup.lag_ms as f64 / 1e3;
-    page.gauge(
-        "coracle_backup_lag_seconds",
-        lag,
-        "The age of the oldest write that is not backed up.",
-    );
-    page.gauge("coracle_backup_revision", backup.revision, "The last revision that is backed up.");
-    page.gauge(
-        "coracle_backup_is_writer",
-        u8::from(backup.is_writer),
-        "Whether this member writes the backup.",
-    );
-    page.gauge(
-        "coracle_backup_lost_files",
-        backup.lost_files,
-        "On the writer: files that are missing although the retention needs them.",
-    );
-    for (name, count, help) in [
-        ("failures", counts.failures, "Attempts at the backup that have failed."),
-        ("gaps", counts.gaps, "Times that the log no longer had the writes for the backup."),
-        ("snapshots", counts.snapshots, "Snapshots that this member has backed up."),
-        ("written_bytes", counts.bytes, "Bytes that this member has backed up."),
-    ] {
-        page.counter(&format!("coracle_backup_{name}_total"), count, help);
+impl BackupStatus {
+    /// `None` if the member has no `--backup-to`, and its cluster no backup.
+    pub(crate) fn get(&self) -> Option<(Backup, Counts)> {
+        match self.0.get()? {
+            Observer::Writer(writer) => Some(writer.upgrade()?.status()),
+            Observer::Onlooker(onlooker) => {
+                Some((onlooker.upgrade()?.observe()?, Counts::default()))
+            }
+        }
+    }
+
+    pub(crate) fn metrics(&self, page: &mut Page) {
+        let Some((backup, counts)) = self.get() else { return };
+        let lag = backup.lag_ms as f64 / 1e3;
+        page.gauge(
+            "coracle_backup_lag_seconds",
+            lag,
+            "The age of the oldest write that is not backed up.",
+        );
+        page.gauge(
+            "coracle_backup_revision",
+            backup.revision,
+            "The last revision that is backed up.",
+        );
+        page.gauge(
+            "coracle_backup_is_writer",
+            u8::from(backup.is_writer),
+            "Whether this member writes the backup.",
+        );
+        page.gauge(
+            "coracle_backup_lost_files",
+            backup.lost_files,
+            "On the writer: files that are missing although the retention needs them.",
+        );
+        for (name, count, help) in [
+            ("failures", counts.failures, "Attempts at the backup that have failed."),
+            ("gaps", counts.gaps, "Times that the log no longer had the writes for the backup."),
+            ("snapshots", counts.snapshots, "Snapshots that this member has backed up."),
+            ("written_bytes", counts.bytes, "Bytes that this member has backed up."),
+        ] {
+            page.counter(&format!("coracle_backup_{name}_total"), count, help);
+        }
     }
 }
 

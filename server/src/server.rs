@@ -258,7 +258,7 @@ impl Server {
         let _upkeep =
             Upkeep::start(reporter.callers.clone(), &member, reporter.slow.recorder.clone())?;
         served.announce_peers();
-        let backup = backup::start(&config, destination, &member, &node.handle);
+        let backup = backup::start(&config, destination, &member, &node.handle, &reporter.backup);
         let backup = backup.map_err(ServeError::Backup)?;
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(

@@ -15,7 +15,7 @@ use super::site::json;
 use crate::activity::Question;
 use crate::callers::Link;
 use crate::front::call::Call;
-use crate::rpc::credentials;
+use crate::front::credentials;
 use crate::scheduling::Node;
 
 /// The callers that are listed for each figure: in an answer, and in a member's report.

@@ -25,11 +25,12 @@ use super::contacts::{contacts, reaches};
 use super::history_share::HistoryShare;
 use super::site::json;
 use crate::activity::Recorder;
+use crate::backup::BackupStatus;
 use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
+use crate::front::credentials;
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
-use crate::rpc::credentials;
 use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 
@@ -43,6 +44,7 @@ pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
     pub(crate) expiries: Expiries,
+    pub(crate) backup: BackupStatus,
     /// The URLs of `--join` that lead to another cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
     history_share: HistoryShare,
@@ -66,6 +68,7 @@ impl Reporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             expiries,
+            backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
             history_share: HistoryShare::default(),
             private_folders: crate::config::private_folders::find(config),
@@ -143,7 +146,7 @@ impl Reporter {
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
             self_healing: self_healing(member),
-            backup: crate::backup::status(member).map(|(backup, _)| backup),
+            backup: self.backup.get().map(|(backup, _)| backup),
         }
     }
 

@@ -28,7 +28,7 @@ use super::preview::preview;
 use super::site::json;
 use crate::activity::{Question, Recorded};
 use crate::front::call::Call;
-use crate::rpc::credentials;
+use crate::front::credentials;
 use crate::scheduling::Node;
 
 /// The lengths of the lists.

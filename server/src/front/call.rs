@@ -33,6 +33,7 @@ use http::HeaderMap;
 use prost::Message;
 
 use super::counters::{CancelOnDrop, Started};
+use super::credentials::{credentials, token};
 use super::local::{LocalRequests, Mailbox};
 use super::messages::Messages;
 use super::metadata::Metadata;
@@ -43,7 +44,6 @@ pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
 use crate::callers::{Demand, Link, Pass, Session};
-use crate::rpc::{credentials, token};
 use crate::scheduling::TurnRuntime;
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.

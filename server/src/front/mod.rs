@@ -15,6 +15,7 @@
 pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod counters;
+mod credentials;
 pub(crate) mod deadline;
 mod gzip;
 mod headers;
@@ -45,7 +46,7 @@ use std::{io as std_io, thread};
 use bytes::{Bytes, BytesMut};
 use coracle_http2::PREFACE;
 use coracle_net::socket::{Accepted, Listener, PlainStream, Remote, Stream};
-use coracle_net::tls::{self, Acceptor};
+use coracle_net::tls::Acceptor;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
@@ -56,13 +57,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::body::{Answer, RequestBody};
 use self::call::{Call, Status};
+pub(crate) use self::credentials::credentials;
 pub(crate) use self::http2::unknown_method;
 use self::places::{Entrance, Placed};
 use self::rounds::Control;
 use crate::callers::{Callers, Link};
 use crate::config::settings::KeepaliveConfig;
 use crate::scheduling::turns;
-use crate::system::socket::Socket;
+use crate::system::socket::{Socket, report_rejected};
 
 /// Answers the calls.
 pub(crate) trait Handler: Send + Sync + 'static {
@@ -353,18 +355,6 @@ async fn open(stream: PlainStream, mut tls: Option<&Acceptor>, plain: bool) -> O
     remote.address = address;
     let (http2, replay) = is_http2(&mut stream).await.ok()?;
     Some(Opened { stream, remote, http2, replay })
-}
-
-/// Logs a failed handshake with etcd's text. Clients that only check whether the port is open, such
-/// as load balancers, are logged at debug level.
-pub(crate) fn report_rejected(text: &str, remote: Option<SocketAddr>, error: &std_io::Error) {
-    let remote = remote.map(|address| address.to_string()).unwrap_or_default();
-    let (kind, error) = (error.kind(), tls::go_error_text(error));
-    if kind == std_io::ErrorKind::UnexpectedEof {
-        tracing::debug!(remote_addr = remote, error, "{text}");
-    } else {
-        tracing::warn!(remote_addr = remote, error, "{text}");
-    }
 }
 
 /// Logs why the server ends a client's connection.

@@ -19,8 +19,8 @@ use coracle_core::sync::Mutex;
 use prost::Message;
 
 use super::call::Call;
+use super::credentials::{credentials, token};
 use crate::activity::{Ended, Recorder};
-use crate::rpc::{credentials, token};
 use crate::scheduling::TurnRuntime;
 
 /// The number of slow calls that are kept.

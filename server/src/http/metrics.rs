@@ -8,6 +8,7 @@ use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
+use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
 use crate::platform::Native;
@@ -24,6 +25,7 @@ pub(super) struct Sources<'a> {
     pub(super) health: &'a HealthCounters,
     pub(super) gates: &'a FeatureGates,
     pub(super) expiries: &'a Expiries,
+    pub(super) backup: &'a BackupStatus,
     /// `--metrics=extensive`
     pub(super) extensive: bool,
     /// How many times this page was requested.
@@ -31,7 +33,8 @@ pub(super) struct Sources<'a> {
 }
 
 pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
-    let Sources { member, router, callers, health, gates, expiries, extensive, scrapes } = *sources;
+    let Sources { member, router, callers, health, gates, expiries, backup, extensive, scrapes } =
+        *sources;
     let mut page = Page::new(Time::Runs);
     let traffic = Native::of(member).traffic();
     let shared = metrics::Sources {
@@ -46,7 +49,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     metrics::write(&mut page, &shared);
     features(&mut page, gates);
     expiries.metrics(&mut page);
-    crate::backup::metrics(&mut page, member);
+    backup.metrics(&mut page);
     callers.metrics(&mut page);
     watch_sends(&mut page, router.watch_sends());
     process(&mut page, &Process::read());

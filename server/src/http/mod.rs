@@ -29,6 +29,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
 use self::access::Access;
 use self::gateway::Gateway;
+use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
@@ -51,6 +52,7 @@ pub(crate) struct Pages {
     pub(crate) console: Option<Console>,
     health: HealthCounters,
     expiries: Expiries,
+    backup: BackupStatus,
     gates: FeatureGates,
     extensive_metrics: bool,
     pprof: bool,
@@ -77,6 +79,7 @@ impl Pages {
             health: HealthCounters::default(),
             gates,
             expiries: reporter.expiries.clone(),
+            backup: reporter.backup.clone(),
             extensive_metrics: config.extensive_metrics,
             pprof: config.pprof,
             scrapes: AtomicU64::new(0),
@@ -135,6 +138,7 @@ impl Pages {
             health: &self.health,
             gates: &self.gates,
             expiries: &self.expiries,
+            backup: &self.backup,
             extensive: self.extensive_metrics,
             scrapes: &self.scrapes,
         }

@@ -23,10 +23,3 @@ pub(crate) async fn release_caches(member: Weak<Node>) {
         }
     }
 }
-
-/// Returns the pages that have been free for a second. The allocator otherwise does that only
-/// during further allocations. Each thread must call this, because each has pages of its own.
-pub(crate) fn return_free_pages() {
-    // SAFETY: the call has no preconditions, and touches no memory that is in use.
-    unsafe { libmimalloc_sys::mi_collect(false) };
-}

@@ -5,7 +5,7 @@ mod transport;
 mod worker;
 
 use std::any::Any;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::journal::Journal;
@@ -16,7 +16,6 @@ pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
-use crate::backup::Observer;
 use crate::scheduling::Node;
 use crate::secrets::Secrets;
 
@@ -27,7 +26,6 @@ pub(crate) struct Native {
     secrets: Secrets,
     journal: Arc<Journal>,
     started: Instant,
-    backup: OnceLock<Observer>,
 }
 
 impl Native {
@@ -37,24 +35,13 @@ impl Native {
         secrets: Secrets,
         journal: Arc<Journal>,
     ) -> Native {
-        Native {
-            disk,
-            transport,
-            secrets,
-            journal,
-            started: Instant::now(),
-            backup: OnceLock::new(),
-        }
+        Native { disk, transport, secrets, journal, started: Instant::now() }
     }
 
     /// The platform that `member` was started with.
     pub(crate) fn of(member: &Node) -> &Native {
         let platform: &dyn Any = member.platform();
         platform.downcast_ref().expect("the server starts its node with `Native`")
-    }
-
-    pub(crate) fn backup(&self) -> &OnceLock<Observer> {
-        &self.backup
     }
 
     /// The traffic with other members.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coracle_core::platform::Worker;
 
-use super::memory::return_free_pages;
+use crate::system::process::return_free_pages;
 
 /// After this time without a job, the thread gives its free memory back.
 const IDLE: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_core::auth::{Caller, Credentials};
+use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::node::LeaderLoss;
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
@@ -35,7 +35,7 @@ use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::traces::Traces;
-use crate::front::unknown_method;
+use crate::front::{credentials, unknown_method};
 use crate::scheduling::Node;
 pub(crate) use watch::WatchSends;
 
@@ -102,7 +102,7 @@ macro_rules! method {
         $crate::rpc::method!(@ $service $name "bidi_stream", |mut context, call| {
             Box::pin(async move {
                 // Authentication may be enabled while the stream is open.
-                let by = $crate::rpc::credentials(&call);
+                let by = $crate::front::credentials(&call);
                 let session = call.session();
                 let (requests, mut responses) = call.stream();
                 context.session = session.await;
@@ -249,19 +249,6 @@ impl Router {
             Some(Rpc { service, name, kind, counters })
         })
     }
-}
-
-/// The client's credentials. A gateway's connection does not identify the client behind it.
-pub(crate) fn credentials(call: &Call) -> Caller {
-    let gateway = call.metadata("grpcgateway-accept").is_some();
-    let common_name = call.client_common_name().filter(|_| !gateway).map(str::to_owned);
-    Caller::Client(Credentials { token: token(call).map(str::to_owned), common_name })
-}
-
-/// The token of a call: `token`, or `authorization` with or without `Bearer` (W-06).
-pub(crate) fn token(call: &Call) -> Option<&str> {
-    let given = call.metadata("token").or_else(|| call.metadata("authorization"))?;
-    Some(given.strip_prefix("Bearer ").unwrap_or(given))
 }
 
 impl Context {

@@ -33,7 +33,7 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::platform::memory::return_free_pages;
+use crate::system::process::return_free_pages;
 
 /// A turn announces its wakes after so many, so that the other thread can begin to work. This and
 /// [`MOST_POLLS`] take effect only once [`SPACING`] has passed.

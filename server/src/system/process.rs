@@ -1,5 +1,4 @@
-//! The operating system's figures about this process, for `/metrics`. Only Linux provides them;
-//! elsewhere they are zero.
+//! This process's resource usage. Only Linux provides the figures; elsewhere they are zero.
 
 use std::fs;
 use std::time::Duration;
@@ -45,6 +44,13 @@ impl Process {
 /// Much cheaper than [`Process::read`], which lists the open files.
 pub(crate) fn resident_bytes() -> Option<u64> {
     Some(field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
+}
+
+/// Returns the pages that have been free for a second. The allocator otherwise does that only
+/// during further allocations. Each thread must call this, because each has pages of its own.
+pub(crate) fn return_free_pages() {
+    // SAFETY: the call has no preconditions, and touches no memory that is in use.
+    unsafe { libmimalloc_sys::mi_collect(false) };
 }
 
 /// User plus system time, and the start time after boot, from `/proc/self/stat`.

@@ -10,6 +10,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, ready};
@@ -17,6 +18,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use coracle_core::sync::Mutex;
 use coracle_net::socket::Stream;
+use coracle_net::tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Unwritten bytes above which a write waits for the socket.
@@ -195,6 +197,18 @@ impl AsyncWrite for CoalescingIo {
         let mut inner = self.socket.lock();
         ready!(inner.poll_drain(cx))?;
         Pin::new(&mut inner.stream).poll_shutdown(cx)
+    }
+}
+
+/// Logs a failed handshake with etcd's text. Clients that only check whether the port is open, such
+/// as load balancers, are logged at debug level.
+pub(crate) fn report_rejected(text: &str, remote: Option<SocketAddr>, error: &io::Error) {
+    let remote = remote.map(|address| address.to_string()).unwrap_or_default();
+    let (kind, error) = (error.kind(), tls::go_error_text(error));
+    if kind == io::ErrorKind::UnexpectedEof {
+        tracing::debug!(remote_addr = remote, error, "{text}");
+    } else {
+        tracing::warn!(remote_addr = remote, error, "{text}");
     }
 }
 

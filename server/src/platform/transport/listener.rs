@@ -28,8 +28,7 @@ use super::{
     HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, RecentCallers, Reverse,
     STRANGER_IDLE, check_hello, hello, is_foreign, prepare, release_of,
 };
-use crate::front::report_rejected;
-use crate::system::socket::{Socket, flushing};
+use crate::system::socket::{Socket, flushing, report_rejected};
 
 /// Pause after a failed `accept`, because file descriptors are not available again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

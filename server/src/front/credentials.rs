@@ -1,0 +1,18 @@
+//! Reads who a client claims to be from its call.
+
+use coracle_core::auth::{Caller, Credentials};
+
+use super::call::Call;
+
+/// The client's credentials. A gateway's connection does not identify the client behind it.
+pub(crate) fn credentials(call: &Call) -> Caller {
+    let gateway = call.metadata("grpcgateway-accept").is_some();
+    let common_name = call.client_common_name().filter(|_| !gateway).map(str::to_owned);
+    Caller::Client(Credentials { token: token(call).map(str::to_owned), common_name })
+}
+
+/// The token of a call: `token`, or `authorization` with or without `Bearer` (W-06).
+pub(super) fn token(call: &Call) -> Option<&str> {
+    let given = call.metadata("token").or_else(|| call.metadata("authorization"))?;
+    Some(given.strip_prefix("Bearer ").unwrap_or(given))
+}
