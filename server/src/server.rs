@@ -250,13 +250,13 @@ impl Server {
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
         let served = Served::of(&config);
-        let (http, gates) = (config.http.clone(), config.gates.clone());
         let traces = config.tracing.as_ref().map(Traces::start).transpose();
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
-        let sampling = Sampling::start(&reporter, &member, &config, &node.handle).await?;
-        let _upkeep =
-            Upkeep::start(reporter.callers.clone(), &member, reporter.slow.recorder.clone())?;
+        let recorder = reporter.slow.recorder.clone();
+        let sampling = Sampling::start(recorder.clone(), &member, &config, &node.handle).await?;
+        let peers = move || recorder.as_ref().map(|it| it.peers()).unwrap_or_default();
+        let _upkeep = Upkeep::start(reporter.callers.clone(), &member, peers)?;
         served.announce_peers();
         let backup = backup::start(&config, destination, &member, &node.handle, &reporter.backup);
         let backup = backup.map_err(ServeError::Backup)?;
@@ -274,8 +274,8 @@ impl Server {
             member.clone(),
             router.clone(),
             &reporter,
-            &http,
-            gates,
+            &config.http,
+            config.gates.clone(),
             max_message_bytes,
             max_concurrent_streams,
         );

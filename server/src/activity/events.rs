@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 
 use super::history::{AFTER_CRASH, DAY_MS};
 use super::{Recorder, now_ms};
-use crate::console::contacts::reaches;
+use crate::platform::reaches;
 use crate::scheduling::Node;
 
 pub(super) struct Events<'a> {

@@ -9,7 +9,6 @@ use coracle_core::meters::Histogram;
 use coracle_core::node::NodeInfo;
 use coracle_gateway::metrics::Rpc;
 
-use crate::rpc::Router;
 use crate::scheduling::Node;
 
 /// There is one reading a second.
@@ -27,6 +26,12 @@ const FAILURES: [Code; 7] = [
     Code::DataLoss,
     Code::DeadlineExceeded,
 ];
+
+/// The outcomes of calls, which the router counts.
+pub(crate) trait CallCounters: Send + Sync {
+    /// Every method with its counters, in the order of the tables.
+    fn rpcs(&self) -> Vec<Rpc<'_>>;
+}
 
 /// The readings of the last minute, the oldest first.
 #[derive(Default)]
@@ -49,8 +54,12 @@ struct Calls {
 }
 
 impl Totals {
-    pub(super) fn read(member: &Node, info: &NodeInfo, router: Option<&Router>) -> Totals {
-        let rpcs = router.into_iter().flat_map(Router::rpcs);
+    pub(super) fn read(
+        member: &Node,
+        info: &NodeInfo,
+        source: Option<&dyn CallCounters>,
+    ) -> Totals {
+        let rpcs = source.into_iter().flat_map(CallCounters::rpcs);
         let called = rpcs.filter(|rpc| rpc.counters.started.load(Relaxed) > 0);
         Totals {
             long_syncs: above(&info.wal_fsync, LONG_SYNC),

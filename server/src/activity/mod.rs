@@ -37,17 +37,17 @@ use serde::{Deserialize, Serialize};
 use self::history::History;
 use self::holders::Holders;
 pub(crate) use self::holders::{Holder, WatchHolder};
+pub(crate) use self::minute::CallCounters;
 use self::minute::Counters;
 use self::periods::Periods;
 pub(crate) use self::requests::Ended;
 use self::requests::Requests;
 pub(crate) use self::sampler::Sampling;
-use crate::callers::Traffic;
-use crate::rpc::Router;
+use crate::callers::{Peers, Traffic, short_name};
 use crate::scheduling::Node;
 
-/// How much of a user's or a certificate's name is kept, in bytes.
-const NAME_BYTES: usize = 64;
+/// How much of a key the console shows for a request, in bytes.
+pub(crate) const SHOWN_KEY_BYTES: usize = 128;
 /// The round trips from which a report has the least and the median.
 const RECENT_TRIPS: usize = 5;
 /// etcd's alert takes a longer round trip for slow.
@@ -85,7 +85,7 @@ pub(crate) struct Recorded<T> {
 #[derive(Default)]
 pub(crate) struct Recorder {
     member: OnceLock<Weak<Node>>,
-    router: OnceLock<Weak<Router>>,
+    calls: OnceLock<Weak<dyn CallCounters>>,
     syncs: Arc<LongSyncs>,
     requests: Requests,
     holders: Mutex<Holders>,
@@ -127,9 +127,10 @@ impl Recorder {
         Recorder { syncs, ..Recorder::default() }
     }
 
-    /// Reads the counts of failed calls from `router` from now on.
-    pub(crate) fn follow(&self, router: &Arc<Router>) {
-        self.router.get_or_init(|| Arc::downgrade(router));
+    /// Reads the counts of failed calls from `calls` from now on.
+    pub(crate) fn follow(&self, calls: &Arc<impl CallCounters + 'static>) {
+        let calls = Arc::downgrade(calls);
+        self.calls.get_or_init(|| calls);
     }
 
     fn member(&self) -> Option<Arc<Node>> {
@@ -163,15 +164,13 @@ impl Recorder {
         ids.iter().filter_map(|id| holders.of_lease(id)).collect()
     }
 
-    /// What the connected peers have last told about their clients.
-    pub(crate) fn peer_traffic(&self) -> Vec<Traffic> {
-        self.latest.lock().traffic.values().cloned().collect()
-    }
-
-    /// The shortest recent round trip to the farthest peer.
-    pub(crate) fn distance(&self) -> Option<Duration> {
-        let trips = self.latest.lock().round_trips();
-        trips.iter().map(|trip| Duration::from_secs_f64(trip.least_ms / 1e3)).max()
+    pub(crate) fn peers(&self) -> Peers {
+        let latest = self.latest.lock();
+        let trips = latest.round_trips();
+        Peers {
+            distance: trips.iter().map(|trip| Duration::from_secs_f64(trip.least_ms / 1e3)).max(),
+            traffic: latest.traffic.values().cloned().collect(),
+        }
     }
 
     pub(crate) fn timeline(&self, asked: &GetTimeline) -> Timeline {
@@ -183,16 +182,6 @@ impl Recorder {
         self.holders.lock().list(member, asked, &mut clients);
         clients
     }
-}
-
-/// A long name ends with its hash, so that a user cannot see the counts of one with a similar name.
-pub(crate) fn short_name(name: &str) -> String {
-    if name.len() <= NAME_BYTES {
-        return name.to_owned();
-    }
-    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
-    let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}…{hash}", &name[..name.floor_char_boundary(NAME_BYTES)])
 }
 
 /// Whether `who` has those names of `wanted` that are not empty.

@@ -11,7 +11,7 @@ use coracle_core::api::etcdserverpb::{DeleteRangeResponse, TxnResponse};
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::front::slow::SHOWN_KEY_BYTES;
+use super::SHOWN_KEY_BYTES;
 
 /// From these sizes of the response on, a range without and with a limit is a large list.
 const LIST_BYTES: u64 = 500_000;

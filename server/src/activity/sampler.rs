@@ -22,8 +22,6 @@ use super::file::HistoryFile;
 use super::minute::Totals;
 use super::{Progress, Question, Recorder, now_ms};
 use crate::config::Config;
-use crate::console::Reporter;
-use crate::console::site::json;
 use crate::scheduling::Node;
 use crate::system::descriptors::client_connections;
 use crate::system::process::resident_bytes;
@@ -47,12 +45,12 @@ pub(crate) struct Sampling {
 impl Sampling {
     /// `node` is the runtime of the node's thread. Returns `None` if the history is off.
     pub(crate) async fn start(
-        reporter: &Reporter,
+        recorder: Option<Arc<Recorder>>,
         member: &Arc<Node>,
         config: &Config,
         node: &Handle,
     ) -> io::Result<Option<Sampling>> {
-        let Some(recorder) = reporter.slow.recorder.clone() else { return Ok(None) };
+        let Some(recorder) = recorder else { return Ok(None) };
         let member = member.clone();
         recorder.member.get_or_init(|| Arc::downgrade(&member));
         let schedule = node.spawn(async { File::open("/proc/thread-self/schedstat").ok() });
@@ -187,8 +185,8 @@ impl Sampler<'_> {
         let [cpu_us, node_cpu_us, node_wait_us] =
             [0, 1, 2].map(|at| cpu[at].saturating_sub(before.cpu[at]));
         let (syncs, earlier) = (&info.wal_fsync, &before.info.wal_fsync);
-        let router = recorder.router.get().and_then(Weak::upgrade);
-        let totals = Totals::read(member, info, router.as_deref());
+        let calls = recorder.calls.get().and_then(Weak::upgrade);
+        let totals = Totals::read(member, info, calls.as_deref());
         recorder.latest.lock().counters.add(totals);
         let mut sample = Sample {
             at_ms: until_ms,
@@ -223,7 +221,8 @@ impl Sampler<'_> {
 /// The round trip to `peer` and its progress, if it answers.
 async fn ask(member: &Node, peer: u64) -> (u64, Option<(Duration, Progress)>) {
     let began = Instant::now();
-    let answer = member.ask_host(peer, json(&Question::Progress), TRIP_LIMIT).await;
+    let question = serde_json::to_vec(&Question::Progress).unwrap_or_default();
+    let answer = member.ask_host(peer, question.into(), TRIP_LIMIT).await;
     let measured = answer.ok().map(|answer| {
         let progress = answer.and_then(|json| serde_json::from_slice::<Progress>(&json).ok());
         (began.elapsed(), progress.unwrap_or_default())

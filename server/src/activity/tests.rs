@@ -13,8 +13,8 @@ use super::history::{DAY_MS, EVENTS, History};
 use super::operations::shared_prefix;
 use super::periods::Periods;
 use super::phases::divide;
-use super::short_name;
 use super::tally::{Pair, ROWS, Tally};
+use crate::callers::short_name;
 
 fn write(address: &str, prefix: &str) -> (Pair, Counts) {
     let who = Arc::new(Who { address: address.into(), ..Who::default() });

@@ -14,8 +14,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::budget::{Budget, Limit, Resource, Totals};
-use crate::activity::short_name;
-use crate::front::rounds::caller_id;
+use super::short_name;
+use crate::scheduling::caller_id;
 
 /// The most lines that limits write to the log between two rotations.
 const LOGGED_LINES: u64 = 20;

@@ -7,7 +7,7 @@ use coracle_core::api::etcdserverpb::request_op::Request;
 use coracle_core::api::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 use coracle_core::apply::is_read_only;
 
-use crate::rpc::is_health_check;
+use crate::proto::health::{HealthCheckRequest, HealthListRequest};
 
 /// A request takes about as long as this many bytes of a large one.
 const REQUEST_COST: u64 = 2_048;
@@ -129,7 +129,8 @@ fn is_monitoring(request: &dyn Any) -> bool {
     let is_for_console = request.is::<()>() || request.is::<Bytes>();
     let alarm = request.downcast_ref::<pb::AlarmRequest>();
     is_for_console
-        || is_health_check(request)
+        || request.is::<HealthCheckRequest>()
+        || request.is::<HealthListRequest>()
         || request.is::<pb::StatusRequest>()
         || alarm.is_some_and(|it| it.action() == pb::alarm_request::AlarmAction::Get)
 }

@@ -19,7 +19,7 @@ use super::Callers;
 use super::account::{Account, Effect, Names};
 use super::budget::{Limit, Resource};
 use super::competition::Usage;
-use crate::front::rounds::Control;
+use crate::scheduling::Control;
 use crate::system::descriptors;
 
 /// The tokens whose users a connection remembers, because checking a signed token is costly.

@@ -48,8 +48,11 @@ use self::lane::Lane;
 pub(crate) use self::link::{Link, Session};
 pub(crate) use self::pass::{Pass, Watchers};
 use self::rules::Rule;
-pub(crate) use self::upkeep::Upkeep;
+pub(crate) use self::upkeep::{Peers, Upkeep};
 use crate::scheduling::Node;
+
+/// How much of a user's or a certificate's name is kept, in bytes.
+const NAME_BYTES: usize = 64;
 
 /// The locks are taken in this order: a link's, `accounts`, an account's.
 pub(crate) struct Callers {
@@ -121,4 +124,14 @@ impl Callers {
     fn all_links(&self) -> Vec<Arc<Link>> {
         self.links.lock().values().filter_map(Weak::upgrade).collect()
     }
+}
+
+/// A long name ends with its hash, so that a user cannot see the counts of one with a similar name.
+pub(crate) fn short_name(name: &str) -> String {
+    if name.len() <= NAME_BYTES {
+        return name.to_owned();
+    }
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
+    let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{}…{hash}", &name[..name.floor_char_boundary(NAME_BYTES)])
 }

@@ -14,7 +14,7 @@ use super::demand::Kind;
 use super::lane::{Ticket, Work};
 use super::window::{SMALLEST_ALONE, Window};
 use super::*;
-use crate::front::rounds::Control;
+use crate::scheduling::Control;
 
 const GRANT: Kind = Kind::Grant { lease: 5 };
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::rules::{Addresses, Rule};
-use crate::activity::short_name;
+use super::short_name;
 
 /// A file can have thousands of rules, and the sentences travel in each report of the member.
 const MOST_SENTENCES: usize = 10;

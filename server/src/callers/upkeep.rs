@@ -8,10 +8,9 @@ use std::{io, thread};
 
 use tokio::time::Instant;
 
-use super::Callers;
 use super::account::{Account, Effect};
 use super::budget::Limit;
-use crate::activity::Recorder;
+use super::{Callers, Traffic};
 use crate::scheduling::Node;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -20,6 +19,15 @@ const TICKS_PER_PERIOD: u64 = 60;
 pub(super) const ABSENT_CALLERS: usize = 4_096;
 /// The idle connections beyond a limit that stay open. A closed one would often come back at once.
 const SPARE_CONNECTIONS: usize = 4;
+
+/// What is known about the other members; nothing with `--activity-history=false`.
+#[derive(Default)]
+pub(crate) struct Peers {
+    /// The shortest recent round trip to the farthest one.
+    pub(crate) distance: Option<Duration>,
+    /// What the connected ones have last reported about their clients.
+    pub(crate) traffic: Vec<Traffic>,
+}
 
 /// The thread ends after this is dropped.
 pub(crate) struct Upkeep {
@@ -30,7 +38,7 @@ impl Upkeep {
     pub(crate) fn start(
         callers: Arc<Callers>,
         member: &Arc<Node>,
-        recorder: Option<Arc<Recorder>>,
+        peers: impl Fn() -> Peers + Send + 'static,
     ) -> io::Result<Upkeep> {
         _ = callers.member.set(Arc::downgrade(member));
         let (running, stopped) = mpsc::channel();
@@ -38,11 +46,9 @@ impl Upkeep {
             move |_: &u64| stopped.recv_timeout(TICK) == Err(mpsc::RecvTimeoutError::Timeout);
         let run = move || {
             (1..=u64::MAX).take_while(is_due).for_each(|tick| {
-                let distance = recorder.as_deref().and_then(Recorder::distance);
+                let Peers { distance, traffic } = peers();
                 callers.writes.change_window(|window| window.distance = distance);
-                callers.judge_competition(
-                    recorder.as_deref().map(Recorder::peer_traffic).unwrap_or_default(),
-                );
+                callers.judge_competition(traffic);
                 callers.tick(tick);
             })
         };

@@ -16,9 +16,8 @@ use serde::de::DeserializeOwned;
 use super::callers::LISTED;
 use super::site::{Refusal, json};
 use super::{Console, Reporter};
-use crate::activity::{Progress, Question, Recorded, short_name};
-use crate::callers::Link;
-use crate::front::slow::SHOWN_KEY_BYTES;
+use crate::activity::{Progress, Question, Recorded, SHOWN_KEY_BYTES};
+use crate::callers::{Link, short_name};
 use crate::scheduling::Node;
 
 /// How long another member may take for its answer.

@@ -21,16 +21,17 @@ use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
 
 use super::activity::{own_name, redact_recent};
-use super::contacts::{contacts, reaches};
+use super::contacts::contacts;
 use super::history_share::HistoryShare;
 use super::site::json;
-use crate::activity::Recorder;
+use crate::activity::{Recorder, SHOWN_KEY_BYTES};
 use crate::backup::BackupStatus;
 use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::credentials;
-use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
+use crate::front::slow::SlowLog;
+use crate::platform::reaches;
 use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 

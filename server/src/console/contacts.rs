@@ -2,16 +2,8 @@
 
 use coracle_api::console::Contact;
 
-use crate::platform::Native;
+use crate::platform::{Native, reaches};
 use crate::scheduling::Node;
-
-/// A relay, or the system of a paused peer, keeps a connection open that carries no answers. So
-/// the probes count too.
-pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
-    let traffic = Native::of(member).traffic();
-    let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
-    is_connected && !member.contact(peer).is_some_and(|contact| contact.is_silent)
-}
 
 pub(super) fn contacts(member: &Node) -> Vec<Contact> {
     let contact = |peer| {

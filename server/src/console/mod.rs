@@ -9,7 +9,7 @@ mod activity;
 mod bulk;
 mod callers;
 mod cluster;
-pub(crate) mod contacts;
+mod contacts;
 mod history_share;
 mod keys;
 mod locks;

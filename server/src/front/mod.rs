@@ -29,7 +29,7 @@ pub(crate) mod metadata;
 mod parked;
 mod pieces;
 mod places;
-pub(crate) mod rounds;
+mod rounds;
 pub(crate) mod slow;
 mod stream;
 pub(crate) mod traces;
@@ -60,10 +60,9 @@ use self::call::{Call, Status};
 pub(crate) use self::credentials::credentials;
 pub(crate) use self::http2::unknown_method;
 use self::places::{Entrance, Placed};
-use self::rounds::Control;
 use crate::callers::{Callers, Link};
 use crate::config::settings::KeepaliveConfig;
-use crate::scheduling::turns;
+use crate::scheduling::{Control, turns};
 use crate::system::socket::{Socket, report_rejected};
 
 /// Answers the calls.

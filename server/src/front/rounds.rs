@@ -12,19 +12,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::hash::{BuildHasher, Hash, RandomState};
-use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::LazyLock;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
-use tokio_util::sync::CancellationToken;
-
 use crate::scheduling::fair_queue::{FairQueue, Position, Queue, Queued};
-use crate::scheduling::turns;
+use crate::scheduling::{Control, turns};
 
 /// Beginning a round takes a few microseconds.
 const ROUND: Duration = Duration::from_millis(2);
@@ -38,32 +32,6 @@ const SHORT_COST: u64 = 80;
 
 thread_local! {
     static ROUNDS: RefCell<Rounds> = RefCell::default();
-}
-
-/// How other parts of the server act on a connection's task.
-pub(crate) struct Control {
-    pub(crate) id: u64,
-    /// The [`caller_id`] of its latest call, and before that of its address.
-    pub(crate) caller: AtomicU64,
-    /// Closes the connection at once.
-    pub(crate) closing: CancellationToken,
-}
-
-impl Control {
-    pub(crate) fn new(address: Option<IpAddr>) -> Control {
-        static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
-        Control {
-            id: CONNECTIONS.fetch_add(1, Relaxed),
-            caller: caller_id(address).into(),
-            closing: CancellationToken::new(),
-        }
-    }
-}
-
-/// The number under which a caller with these names takes turns.
-pub(crate) fn caller_id(names: impl Hash) -> u64 {
-    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    HASHER.hash_one(names)
 }
 
 #[derive(Default)]
@@ -190,6 +158,7 @@ impl Drop for Running<'_> {
 mod tests {
     use std::pin::pin;
     use std::sync::Arc;
+    use std::sync::atomic::AtomicU64;
 
     use super::*;
 

@@ -20,13 +20,11 @@ use prost::Message;
 
 use super::call::Call;
 use super::credentials::{credentials, token};
-use crate::activity::{Ended, Recorder};
+use crate::activity::{Ended, Recorder, SHOWN_KEY_BYTES};
 use crate::scheduling::TurnRuntime;
 
 /// The number of slow calls that are kept.
 const KEPT: usize = 10;
-/// How much of a key the console shows for a request, in bytes.
-pub(crate) const SHOWN_KEY_BYTES: usize = 128;
 
 /// The latest slow calls, the newest first.
 pub(crate) struct SlowLog {

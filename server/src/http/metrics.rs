@@ -8,6 +8,7 @@ use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
+use crate::activity::CallCounters;
 use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
@@ -40,7 +41,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     let shared = metrics::Sources {
         node: member,
         health,
-        rpcs: router.rpcs().collect(),
+        rpcs: router.rpcs(),
         client_versions: router.client_versions(),
         peer_counts: &|id| traffic.counts(id),
         extensive,

@@ -71,6 +71,14 @@ impl Native {
     }
 }
 
+/// Whether `member` reaches `peer`. A relay, or the system of a paused peer, keeps a connection
+/// open that carries no answers. So the probes count too.
+pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
+    let traffic = Native::of(member).traffic();
+    let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
+    is_connected && !member.contact(peer).is_some_and(|contact| contact.is_silent)
+}
+
 impl Platform for Native {
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()

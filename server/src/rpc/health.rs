@@ -62,7 +62,3 @@ async fn watch(
         responses.unless_gone(serving.changed()).await?.map_err(|_| Error::Stopped)?;
     }
 }
-
-pub(crate) fn is_health_check(request: &dyn std::any::Any) -> bool {
-    request.is::<HealthCheckRequest>() || request.is::<HealthListRequest>()
-}

@@ -26,11 +26,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-pub(crate) use self::health::is_health_check;
 use self::kv::{delete_range, put, range, txn};
 use self::sessions::{campaign_in, lock, proclaim};
 use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
+use crate::activity::CallCounters;
 use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
@@ -239,15 +239,17 @@ impl Router {
     pub(crate) fn client_versions(&self) -> &ClientVersions {
         &self.client_versions
     }
+}
 
-    /// Every method with its counters, in the order of the tables.
-    pub(crate) fn rpcs(&self) -> impl Iterator<Item = Rpc<'_>> {
+impl CallCounters for Router {
+    fn rpcs(&self) -> Vec<Rpc<'_>> {
         let methods = SERVICES.into_iter().flatten();
-        methods.filter_map(|method| {
+        let rpcs = methods.filter_map(|method| {
             let (_, counters) = self.by_path.get(method.path)?;
             let Method { service, name, kind, .. } = *method;
             Some(Rpc { service, name, kind, counters })
-        })
+        });
+        rpcs.collect()
     }
 }
 
