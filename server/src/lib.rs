@@ -2,12 +2,21 @@
 //!
 //! [`embed`] runs members inside another program.
 //!
-//! The modules in the order of a call: [`config`] has the flags, [`server`] starts and stops
-//! everything, `front` reads calls from sockets, `rpc` and `http` translate them for
-//! [`coracle_core::node::Node`], and `platform` provides the node's files and transport.
-//! `console` serves the page for a live cluster, and [`demo`] runs three members behind it.
-//! `activity` records the history and the clients that the console shows.
-//! [`proxy`] puts the same front before other members.
+//! The modules form layers. Each imports only from the rows below its own, which
+//! `xtask/tests/source/layers.rs` checks. To reach upwards, a module takes a trait or a closure.
+//!
+//! | modules | job |
+//! |---|---|
+//! | `commands` | the subcommands that serve nothing |
+//! | [`embed`], [`demo`], [`proxy`] | members in a program or behind a page; a front for others |
+//! | [`server`] | starts and stops everything |
+//! | `http` | the JSON gateway, health checks and metrics |
+//! | `rpc`, `console` | the services: translate calls for [`coracle_core::node::Node`] |
+//! | `front` | the clients' transport: reads calls from sockets, and passes them to a handler |
+//! | `activity` | records the history and the clients |
+//! | `callers`, `platform`, `backup` | rate limits; the node's files and peers; its backup |
+//! | `scheduling`, `secrets`, `security`, `discovery` | fair queuing; tokens; TLS; bootstrap |
+//! | [`config`], `system`, `proto`, `trust` | flags; the OS; gRPC's messages; rules for joining |
 //!
 //! What a request does is decided in core.
 

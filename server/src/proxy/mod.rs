@@ -34,7 +34,7 @@ use crate::front::body::{Answer, RequestBody, whole};
 use crate::front::call::{Abort, Call, Requests, Responses, Status, decode, no_message};
 use crate::front::{Front, Handler, Settings, unknown_method};
 use crate::rpc::{self, Method};
-use crate::{descriptors, sd_notify};
+use crate::system::{descriptors, sd_notify};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const FORWARDED_METADATA: [&str; 4] = ["token", "authorization", "hasleader", "client-api-version"];

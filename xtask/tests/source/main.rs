@@ -7,6 +7,7 @@ mod compatibility;
 mod concurrency;
 mod doctests;
 mod flags_page;
+mod layers;
 mod licenses;
 mod provoked;
 mod tidy;
