@@ -64,8 +64,10 @@ impl Action {
 pub struct Entry {
     pub action: Action,
     pub unix_millis: u64,
-    /// A sentence without its subject, which is the member. It names no key and no user.
+    /// A sentence without its subject, which is the member. It names no key, user or file.
     pub text: String,
+    /// The corruption that made it necessary. It may name files.
+    pub cause: Option<String>,
 }
 
 /// The journal of one process.
@@ -106,18 +108,28 @@ pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
 
 /// Logs and counts an action of the member on `platform`.
 pub fn record(platform: &dyn Platform, action: Action, text: String) {
+    add(platform, action, text, None);
+}
+
+/// As [`record`], for an action that `cause` made necessary.
+pub(crate) fn record_repair(platform: &dyn Platform, action: Action, text: String, cause: String) {
+    add(platform, action, text, Some(cause));
+}
+
+fn add(platform: &dyn Platform, action: Action, text: String, cause: Option<String>) {
+    let line = cause.as_ref().map_or_else(|| text.clone(), |it| format!("{text} because {it}"));
     match action.follows_damage() {
-        true => crate::log!(warn, action = action.name(), "self-healing: {text}"),
-        false if action == Action::Backup => crate::log!(info, "backup: {text}"),
-        false => crate::log!(info, action = action.name(), "self-healing: {text}"),
+        true => crate::log!(warn, action = action.name(), "self-healing: {line}"),
+        false if action == Action::Backup => crate::log!(info, "backup: {line}"),
+        false => crate::log!(info, action = action.name(), "self-healing: {line}"),
     }
     let (journal, unix_millis) = (platform.journal(), platform.unix_millis());
     if action == Action::Scrub {
         journal.attempts.lock().clear();
     }
-    platform.trace().emit(|| Event::Note(Note::SelfHealing { text: text.clone() }));
+    platform.trace().emit(|| Event::Note(Note::SelfHealing { text: line }));
     let (count, kept) = &mut journal.actions.lock()[action as usize];
     *count += 1;
-    kept.push_front(Entry { action, unix_millis, text });
+    kept.push_front(Entry { action, unix_millis, text, cause });
     kept.truncate(KEPT);
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use coracle_api::console::{Occurrence, OccurrenceKind};
+use coracle_api::console::{Occurrence, OccurrenceKind, Sentence};
 use coracle_core::api::etcdserverpb::{AlarmMember, MemberListRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::NodeInfo;
 use futures_util::FutureExt;
 
-use super::history::{AFTER_CRASH, DAY_MS};
+use super::history::DAY_MS;
 use super::{Recorder, now_ms};
 use crate::platform::reaches;
 use crate::scheduling::Node;
@@ -23,8 +23,7 @@ pub(super) struct Events<'a> {
 
 impl Events<'_> {
     fn note(&self, kind: OccurrenceKind, text: String) {
-        let event = Occurrence { at_ms: now_ms(), kind, text, deletion: None };
-        self.recorder.history.lock().note(event);
+        self.recorder.history.lock().note(occurrence(kind, text));
     }
 
     fn name_of(&self, id: u64) -> String {
@@ -36,18 +35,15 @@ impl Events<'_> {
     }
 
     pub(super) fn started(&self) {
-        let history = self.recorder.history.lock();
+        let mut history = self.recorder.history.lock();
         let last = |kind| history.of_kind(&kind).last().map(|event| event.at_ms);
-        let how = match last(OccurrenceKind::Start).max(history.last_ms()) {
-            None => "started",
-            running if last(OccurrenceKind::Stop) >= running => "restarted",
-            _ => AFTER_CRASH,
+        let (how, follows_crash) = match last(OccurrenceKind::Start).max(history.last_ms()) {
+            None => ("started", false),
+            running if last(OccurrenceKind::Stop) >= running => ("restarted", false),
+            _ => ("restarted after a crash or a kill", true),
         };
-        drop(history);
-        self.note(
-            OccurrenceKind::Start,
-            format!("{} {how}, with release {}", self.name, env!("CARGO_PKG_VERSION")),
-        );
+        let text = format!("{} {how}, with release {}", self.name, env!("CARGO_PKG_VERSION"));
+        history.note(Occurrence { follows_crash, ..occurrence(OccurrenceKind::Start, text) });
     }
 
     pub(super) fn stopped(&self) {
@@ -89,12 +85,9 @@ impl Events<'_> {
         for entry in self.member.platform().journal().latest().into_iter().rev() {
             let at_ms = entry.unix_millis;
             let kind = OccurrenceKind::from(entry.action.name().to_owned());
-            let event = Occurrence {
-                at_ms,
-                kind,
-                text: format!("{} {}", self.name, entry.text),
-                deletion: None,
-            };
+            let text =
+                Sentence { action: format!("{} {}", self.name, entry.text), cause: entry.cause };
+            let event = Occurrence { at_ms, kind, text, ..Occurrence::default() };
             let mut history = self.recorder.history.lock();
             if now_ms().saturating_sub(at_ms) < DAY_MS
                 && !history.of_kind(&event.kind).contains(&event)
@@ -121,4 +114,9 @@ impl Events<'_> {
             }
         }
     }
+}
+
+/// An event that happens now.
+pub(super) fn occurrence(kind: OccurrenceKind, text: String) -> Occurrence {
+    Occurrence { at_ms: now_ms(), kind, text: Sentence::new(text), ..Occurrence::default() }
 }

@@ -13,7 +13,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use coracle_api::console::Sample;
+use coracle_api::console::{OccurrenceKind, Sample};
 use coracle_core::sync::Mutex;
 use serde_json::{Value, json};
 
@@ -28,6 +28,8 @@ const QUIET_REQUESTS: u64 = 5;
 /// The least time between two replacements, or two attempts at one.
 const REPLACE_PAUSE: Duration = Duration::from_secs(30);
 const READ_BYTES: u64 = 8 << 20;
+/// Releases up to 0.5.0 mark a start after a crash only by these words.
+const OLD_CRASH_TEXT: &str = "restarted after a crash or a kill";
 
 pub(super) struct HistoryFile {
     path: PathBuf,
@@ -47,7 +49,7 @@ impl HistoryFile {
         let Ok(file) = File::open(&self.path) else { return };
         let mut lines = BufReader::new(file.take(READ_BYTES)).split(b'\n').map_while(Result::ok);
         if lines.next().is_some_and(|head| head == self.head.as_bytes()) {
-            let records = lines.filter_map(|line| serde_json::from_slice(&line).ok());
+            let records = lines.filter_map(|line| decode(&line));
             records.for_each(|record| history.lock().insert(record));
         }
     }
@@ -100,6 +102,16 @@ impl HistoryFile {
         // A full disk gets its space back.
         create(&part).inspect_err(|_| _ = fs::remove_file(&part))
     }
+}
+
+fn decode(line: &[u8]) -> Option<Record> {
+    let mut record = serde_json::from_slice(line).ok()?;
+    if let Record::Event(event) = &mut record
+        && event.kind == OccurrenceKind::Start
+    {
+        event.follows_crash |= event.text.action.contains(OLD_CRASH_TEXT);
+    }
+    Some(record)
 }
 
 fn is_quiet(record: &Record) -> bool {

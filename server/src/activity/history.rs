@@ -20,7 +20,6 @@ pub(super) const EVENTS: usize = 300;
 /// The elections and deletions in a report.
 const NOTABLE_ELECTIONS: usize = 50;
 const NOTABLE_DELETIONS: usize = 3;
-pub(super) const AFTER_CRASH: &str = "restarted after a crash or a kill";
 /// With more records that wait for the disk, the whole file is written instead.
 const UNSAVED: usize = 500;
 /// Each half of a shorter period says too little about the database's growth.
@@ -171,7 +170,7 @@ impl History {
         let mut deletions: Vec<_> = recent(OccurrenceKind::Deletion).collect();
         deletions.sort_by_key(|event| Reverse(deleted(event)));
         deletions.truncate(NOTABLE_DELETIONS);
-        let crash = recent(OccurrenceKind::Start).find(|event| event.text.contains(AFTER_CRASH));
+        let crash = recent(OccurrenceKind::Start).find(|event| event.follows_crash);
         recent(OccurrenceKind::Election)
             .take(NOTABLE_ELECTIONS)
             .chain(deletions)

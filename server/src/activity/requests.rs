@@ -16,9 +16,10 @@ use coracle_core::auth::Caller;
 use coracle_core::sync::Mutex;
 use coracle_net::socket::Remote;
 
+use super::events::occurrence;
 use super::operations::{self, Kind, Operation, folder};
 use super::tally::{Pair, Tally};
-use super::{Recorder, now_ms, port};
+use super::{Recorder, port};
 
 /// Threads beyond this number share their tables.
 const SHARDS: usize = 16;
@@ -179,10 +180,8 @@ impl Recorder {
         });
         let revision = header.map_or(0, |header| header.revision);
         self.history.lock().note(Occurrence {
-            at_ms: now_ms(),
-            kind: OccurrenceKind::Deletion,
-            text: format!("A request deleted {keys} keys"),
             deletion: Some(Deletion { who: who.clone(), prefix: prefix.into(), keys, revision }),
+            ..occurrence(OccurrenceKind::Deletion, format!("A request deleted {keys} keys"))
         });
     }
 }

@@ -23,7 +23,7 @@ fn write(address: &str, prefix: &str) -> (Pair, Counts) {
 
 fn deletion(at_ms: u64, keys: u64) -> Occurrence {
     let deletion = Some(Deletion { keys, ..Deletion::default() });
-    Occurrence { at_ms, kind: OccurrenceKind::Deletion, text: String::new(), deletion }
+    Occurrence { at_ms, kind: OccurrenceKind::Deletion, deletion, ..Occurrence::default() }
 }
 
 const DAY: GetTimeline = GetTimeline { seconds: u64::MAX, until_ms: None };
@@ -186,6 +186,23 @@ fn a_history_of_format_1_is_read_and_saved_as_format_2() {
     assert!(day.samples.iter().all(|it| it.leases.is_none() && it.p99_ms().is_none()));
     assert_eq!(std::fs::read_to_string(&path).unwrap().lines().nth(1), Some(r#"{"format":2}"#));
     assert_eq!(open(), day);
+}
+
+#[test]
+fn a_released_history_yields_its_crashes_and_causes() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("history");
+    std::fs::copy("../tests/data/released/history-repair.txt", &path).unwrap();
+    let history = Mutex::<History>::default();
+    HistoryFile::new(path, 0xcdf818194e3a8c32, 0x8e9e05c52164694d).load(&history);
+    let history = history.lock();
+    let starts = history.of_kind(&OccurrenceKind::Start);
+    assert_eq!(Vec::from_iter(starts.iter().map(|it| it.follows_crash)), [false, true]);
+    assert_eq!(history.notable(starts[1].at_ms), starts[1..]);
+    let mut repair = history.of_kind(&OccurrenceKind::Other("repair_log".into()))[0].text.clone();
+    assert!(repair.to_string().contains(" because wal-0000000000000001 "), "{repair}");
+    repair.redact();
+    assert_eq!(repair.to_string(), "default began a new log");
 }
 
 #[test]

@@ -162,8 +162,30 @@ pub(super) fn redact_recent(recent: &mut Recent, user: &str) {
 
 fn redact_events(events: &mut Vec<Occurrence>) {
     events.retain(|event| event.deletion.is_none());
-    // The causes of repairs name the server's files.
-    for Occurrence { text, .. } in events {
-        text.truncate(text.find(" because ").unwrap_or(usize::MAX));
+    events.iter_mut().for_each(|event| event.text.redact());
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::{SelfHealing, Sentence};
+
+    use super::*;
+
+    /// Older members send this form, and cut what they receive at the first " because ".
+    #[test]
+    fn a_cause_travels_as_older_members_expect() {
+        let sent = r#"{"at_ms":1,"follows_damage":true,"text":"restarts because db-1 is bad"}"#;
+        let text = Sentence { action: "restarts".into(), cause: Some("db-1 is bad".into()) };
+        let repair = SelfHealing { at_ms: 1, follows_damage: true, text };
+        assert_eq!(serde_json::to_string(&repair).unwrap(), sent);
+        assert_eq!(serde_json::from_str::<SelfHealing>(sent).unwrap(), repair);
+    }
+
+    #[test]
+    fn the_whole_cause_of_a_received_event_is_redacted() {
+        let sent = r#"[{"kind":"restart","text":"m1 restarts because db-1 is bad because of x"}]"#;
+        let mut events = serde_json::from_str(sent).unwrap();
+        redact_events(&mut events);
+        assert_eq!(serde_json::to_value(&events[0]).unwrap()["text"], "m1 restarts");
     }
 }

@@ -224,7 +224,7 @@ fn healed(entry: journal::Entry) -> console::SelfHealing {
     console::SelfHealing {
         at_ms: entry.unix_millis,
         follows_damage: entry.action.follows_damage(),
-        text: entry.text,
+        text: console::Sentence { action: entry.text, cause: entry.cause },
     }
 }
 
@@ -255,10 +255,7 @@ fn shortened(mut change: Change) -> Change {
 fn redact(report: &mut Report, rights: &Rights, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
     report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
-    // The causes name the server's files.
-    for entry in &mut report.self_healing {
-        entry.text.truncate(entry.text.find(" because ").unwrap_or(usize::MAX));
-    }
+    report.self_healing.iter_mut().for_each(|entry| entry.text.redact());
     if let Some(error) = report.backup.as_mut().and_then(|backup| backup.error.as_mut()) {
         *error = "its log has the cause".to_owned();
     }

@@ -93,10 +93,11 @@ impl Healing {
             && (fatal.damage().is_some() || follows_damage)
             && journal::allow_repair(&*self.platform)
         {
-            journal::record(
+            journal::record_repair(
                 &*self.platform,
                 Action::Restart,
-                format!("restarts because {}", fatal.without_advice()),
+                "restarts".to_owned(),
+                fatal.without_advice(),
             );
             return self.stop.stop(StopReason::Damaged(fatal.to_string()));
         }

@@ -85,8 +85,8 @@ impl<R: AsyncRuntime> Healer<R> {
             }
             _ => return Err(fatal),
         };
-        let text = format!("{what} because {}", fatal.without_advice());
-        journal::record(&*self.healing.platform, action, text);
+        let cause = fatal.without_advice();
+        journal::record_repair(&*self.healing.platform, action, what.to_owned(), cause);
         Ok(())
     }
 

@@ -407,10 +407,8 @@ impl Repair {
         }
         let named = self.member.others.iter().find(|it| it.id == peer && !it.name.is_empty());
         let peer = named.map_or_else(|| format!("member {peer:x}"), |it| it.name.clone());
-        let (index, cause) = (applied.index, &self.cause_text);
-        let text =
-            format!("replaced its {what} by the state of {peer} at entry {index} because {cause}");
-        journal::record(&*self.peers.platform, action, text);
+        let text = format!("replaced its {what} by the state of {peer} at entry {}", applied.index);
+        journal::record_repair(&*self.peers.platform, action, text, self.cause_text.clone());
         Ok(())
     }
 

@@ -38,8 +38,8 @@ pub(super) async fn repair<R: AsyncRuntime>(
         }
     }
     if let Some(cause) = first {
-        let text = format!("fetched {count} of its values again because {cause}");
-        journal::record(&*peers.platform, Action::RepairValues, text);
+        let text = format!("fetched {count} of its values again");
+        journal::record_repair(&*peers.platform, Action::RepairValues, text, cause);
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Sentence;
 use super::{Data, Durations};
 
 /// The RPC on the client port that answers like [`GetCluster`](super::GetCluster). Its request is
@@ -161,8 +162,11 @@ pub struct Occurrence {
     pub at_ms: u64,
     pub kind: OccurrenceKind,
     /// A whole sentence, without keys and users. Members word an event of the cluster alike.
-    pub text: String,
+    pub text: Sentence,
     pub deletion: Option<Deletion>,
+    /// Whether this start follows a crash or a kill.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub follows_crash: bool,
 }
 
 /// What has happened. In JSON it is its [name](OccurrenceKind::name).

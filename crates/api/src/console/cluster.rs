@@ -3,6 +3,7 @@
 use crate::raft::{Change, Role};
 use serde::{Deserialize, Serialize};
 
+use super::Sentence;
 use super::{Callers, Data, Recent, Who};
 
 /// Asks for the state of all members. It needs a user, like etcd's `Status`, and no leader. The
@@ -181,7 +182,7 @@ pub struct SelfHealing {
     pub at_ms: u64,
     pub follows_damage: bool,
     /// A sentence without its subject, which is the member.
-    pub text: String,
+    pub text: Sentence,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,7 @@ mod durations;
 mod keys;
 mod locks;
 mod past;
+mod sentence;
 
 use std::ops::Deref;
 
@@ -36,6 +37,7 @@ pub use self::durations::*;
 pub use self::keys::*;
 pub use self::locks::*;
 pub use self::past::*;
+pub use self::sentence::*;
 
 /// The beginning of all paths.
 pub const PATH: &str = "/console/";

@@ -125,8 +125,8 @@ fn elections_count_once_and_become_a_note() {
         let event = |term: u8| Occurrence {
             at_ms: NOW_MS - age_ms,
             kind: OccurrenceKind::Election,
-            text: term.to_string(),
-            deletion: None,
+            text: term.to_string().into(),
+            ..Occurrence::default()
         };
         only(|it| it.events = (2..6).map(event).collect())
     };

@@ -31,11 +31,11 @@ pub(crate) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
         reports.extend(events.map(|event| (member.id.as_str(), event)));
     }
     reports.sort_by_key(|(_, event)| event.at_ms);
-    let mut known = BTreeMap::<&str, Sighting>::new();
+    let mut known = BTreeMap::<_, Sighting>::new();
     let mut events = Vec::new();
     for (member, event) in reports {
         // The text of an election has its term, so it is the same event at any distance.
-        if let Some(same) = known.get_mut(event.text.as_str())
+        if let Some(same) = known.get_mut(&event.text)
             && (event.kind == OccurrenceKind::Election || event.at_ms - same.at_ms < SAME_MS)
             && event.deletion.is_none()
             && same.members.insert(member)
@@ -87,8 +87,10 @@ pub(super) fn EventList(Props { events, place, is_restricted, onchoose }: &Props
     };
     let item = |event: &&Occurrence| {
         let at_ms = event.at_ms;
-        let sentence =
-            event.deletion.as_ref().map_or_else(|| visible(&event.text).into(), deletion);
+        let sentence = event
+            .deletion
+            .as_ref()
+            .map_or_else(|| visible(&event.text.to_string()).into(), deletion);
         html! {
             <li>
                 <button onclick={onchoose.reform(move |_| at_ms)}>{ clock(at_ms) }</button>

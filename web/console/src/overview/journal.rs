@@ -68,7 +68,7 @@ pub(super) fn self_healing(seen: &Observation) -> Html {
         html! {
             <tr>
                 <td>{ text::ago(seen.cluster.now_ms.saturating_sub(done.at_ms)) }</td>
-                <td>{ words::name(member) }{ " " }{ &done.text }</td>
+                <td>{ words::name(member) }{ " " }{ done.text.to_string() }</td>
             </tr>
         }
     };

@@ -131,7 +131,7 @@ pub(crate) fn headline(event: &Occurrence) -> Heading {
         };
         return Heading { title: format!("{} deleted", counted(*keys, "key")), detail };
     }
-    let text = visible(&event.text);
+    let text = visible(&event.text.to_string());
     let breaks = [", ", ": ", " of term ", " of revision ", " to ", " because ", " at ", " in "];
     let end = breaks.iter().filter_map(|it| text.find(it)).min().unwrap_or(text.len());
     let detail = text[end..].trim_start_matches([',', ':', ' ']).to_owned();
