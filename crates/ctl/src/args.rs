@@ -82,6 +82,9 @@ impl Flag {
     }
 }
 
+/// The commands that etcdctl lacks.
+const OWN_COMMANDS: [&str; 6] = ["backup", "caller", "diagnose", "locks", "revision", "undo"];
+
 /// A command, or a group of commands.
 pub(crate) struct Command {
     pub(crate) name: &'static str,
@@ -111,7 +114,7 @@ impl Command {
     /// Whether etcdctl lacks the command. It has no abbreviations then, so that etcdctl's keep
     /// working.
     pub(crate) fn is_own(&self) -> bool {
-        self.short.ends_with("(not in etcd)")
+        OWN_COMMANDS.contains(&self.name)
     }
 }
 

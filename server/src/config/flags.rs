@@ -31,12 +31,6 @@ impl Flag {
         }
     }
 
-    /// Whether etcd lacks the flag. Such a flag takes more spellings, and gets more warnings.
-    pub(super) fn is_own(&self) -> bool {
-        // Of this one, etcd only lacks the value `space`.
-        self.help.contains("(not in etcd)") && self.name != "auto-compaction-mode"
-    }
-
     /// Whether it needs no value after it.
     pub(super) fn is_bool(&'static self) -> bool {
         matches!(self.today().kind, Kind::Bool | Kind::Ignored)
@@ -55,18 +49,18 @@ impl Flag {
             if is_valid { Ok(()) } else { Err(format!("it must be {allowed}")) }
         };
         match self.today().kind {
-            Kind::Bool if self.is_own() => {
+            Kind::Bool if self.is_own => {
                 require(spelling::switch(value).is_some(), spelling::SWITCH)
             }
-            Kind::Number if self.is_own() => require(
+            Kind::Number if self.is_own => require(
                 parse_number(value).is_some(),
                 "a number of bytes, such as 500000000, 500MB or 512MiB",
             ),
-            Kind::Duration if self.is_own() => require(
+            Kind::Duration if self.is_own => require(
                 parse_duration(self.name, value).is_ok(),
                 "a duration with its unit, such as 500ms, 30s, 10m, 6h or 7d",
             ),
-            Kind::Urls if self.is_own() && !value.is_empty() => {
+            Kind::Urls if self.is_own && !value.is_empty() => {
                 let allowed = "it must be URLs with commas between, such as http://127.0.0.1:2390";
                 Url::parse_list(value).map(drop).map_err(|error| format!("{allowed} ({error})"))
             }
@@ -94,7 +88,7 @@ impl Flag {
 /// whether optional durations are above zero. Coracle's own flags also take days and weeks.
 pub(super) fn parse_duration(name: &str, value: &str) -> Result<Duration, String> {
     match value.strip_prefix('-') {
-        None if find(name).is_some_and(Flag::is_own) => {
+        None if find(name).is_some_and(|flag| flag.is_own) => {
             go::parse_duration(value).or_else(|error| {
                 Ok(coracle_backup::time::parse_duration(value).ok_or(error)?.min(LONGEST_DURATION))
             })
@@ -174,6 +168,10 @@ mod tests {
             if !flag.default.is_empty() {
                 assert_eq!(flag.check(flag.default), Ok(()), "{}", flag.name);
             }
+            // Of this one, etcd only lacks the value `space`.
+            let says_so =
+                flag.help.contains("(not in etcd)") && flag.name != "auto-compaction-mode";
+            assert_eq!(flag.is_own, says_so, "{}", flag.name);
             match flag.effect {
                 Effect::Former(name) => assert!(find(name).is_some(), "{name}"),
                 Effect::Gate(name) => assert!(gates::find(name).is_some(), "{name}"),

@@ -17,7 +17,7 @@ const SHORTEST_DURATION: Duration = Duration::from_millis(1);
 
 /// Whether `flag` is Coracle's own, and is lost if it is empty or overridden.
 pub(super) fn takes_one_value(flag: &Flag) -> bool {
-    flag.is_own() && flag.name != backup::KEYS
+    flag.is_own && flag.name != backup::KEYS
 }
 
 /// `source` is the flag, the variable or the key of the file.
@@ -72,7 +72,7 @@ pub(super) fn replaced_by_file(
 /// The warnings about the values that count.
 pub(super) fn warnings(values: &Values) -> Vec<String> {
     let mut warnings = Vec::new();
-    for flag in FLAGS.iter().filter(|flag| flag.is_own() && values.is_given(flag.name)) {
+    for flag in FLAGS.iter().filter(|flag| flag.is_own && values.is_given(flag.name)) {
         let name = flag.name;
         if values.get(name).is_empty() {
             let counts_as_given = super::join::keeps_empty(name);

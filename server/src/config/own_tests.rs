@@ -17,7 +17,7 @@ enum Source {
 const SOURCES: [Source; 3] = [Source::Argument, Source::Variable, Source::File];
 
 fn own_flags() -> impl Iterator<Item = &'static Flag> {
-    FLAGS.iter().filter(|flag| flag.is_own())
+    FLAGS.iter().filter(|flag| flag.is_own)
 }
 
 /// `every_given_key_counts` tests the other one.

@@ -68,6 +68,8 @@ pub(super) struct Flag {
     pub(super) section: Section,
     pub(super) effect: Effect,
     pub(super) help: &'static str,
+    /// Whether etcd lacks the flag. Such a flag takes more spellings, and gets more warnings.
+    pub(super) is_own: bool,
 }
 
 pub(super) const SECTIONS: &[(Section, &str)] = &[

@@ -182,7 +182,7 @@ fn read_flags(arguments: &[String]) -> Result<Result<Flags, Parsed>, ConfigError
         }
         let is_bool = name == "version" || flag.is_some_and(Flag::is_bool);
         let next = arguments.peek().filter(|_| inline.is_none());
-        if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_own()), next) {
+        if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_own), next) {
             if !is_bool {
                 read.warnings.extend(own::swallowed(flag, next));
             } else if spelling::switch(next).is_some() {

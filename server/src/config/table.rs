@@ -25,7 +25,7 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Member, "data-dir", Text, "", "Path to the data directory ('<name>.etcd' if empty)."),
     acts(Member, "wal-dir", Text, "",
         "Path to a separate folder for the log (in the data directory if empty)."),
-    acts(Member, "container", Bool, "false",
+    own(Member, "container", Bool, "false",
         "Use the defaults for containers: listen for clients on all addresses, and keep the data \
          in /var/lib/coracle (not in etcd)."),
     acts(Member, "snapshot-count", Number, "10000",
@@ -56,11 +56,11 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Member, "max-txn-ops", Number, "128", "Maximum number of operations in a transaction."),
     acts(Member, "max-request-bytes", Number, "1572864",
         "Maximum size of a client request, in bytes; more than 1 GiB counts as 1 GiB."),
-    acts(Member, "max-buffered-read-bytes", Number, "268435456",
+    own(Member, "max-buffered-read-bytes", Number, "268435456",
         "How much a write may read and compare, and the memory of a read that sorts by value or \
          has several ranges, in bytes; 0: no limit. A memory limit below 2 GiB lowers the default \
          (not in etcd)."),
-    acts(Member, "limits-file", Text, "",
+    own(Member, "limits-file", Text, "",
         "Path to a YAML file with limits for users, certificates and addresses. Changes apply \
          without a restart (not in etcd)."),
     acts(Member, "max-concurrent-streams", Unsigned32, "4294967295",
@@ -76,9 +76,9 @@ pub(super) const FLAGS: &[Flag] = &[
         .help("Set SO_REUSEPORT on listening sockets."),
     flag(Member, "socket-reuse-address", Bool, "false", Accepted("SO_REUSEADDR is always set")),
     acts(Member, "enable-grpc-gateway", Bool, "true", "Serve the JSON gateway."),
-    acts(Member, "enable-grpc-reflection", Bool, "false",
+    own(Member, "enable-grpc-reflection", Bool, "false",
         "Serve gRPC's server reflection, for tools such as grpcurl (not in etcd)."),
-    acts(Member, "gateway-error-key", Bool, "false",
+    own(Member, "gateway-error-key", Bool, "false",
         "Repeat the message of JSON errors as 'error', as etcd did until 3.5 (not in etcd)."),
     flag(Member, "raft-read-timeout", Time, "5s",
         Accepted("calls between members have their own time limit")),
@@ -95,17 +95,17 @@ pub(super) const FLAGS: &[Flag] = &[
         "Keeps clusters with the same configuration apart."),
     acts(Clustering, "advertise-client-urls", Urls, "http://localhost:2379",
         "This member's client URLs, to advertise to the public."),
-    acts(Clustering, "join", List, "",
+    own(Clustering, "join", List, "",
         "Client URLs of the cluster that this member joins, or returns to, if it has no data (not \
          in etcd)."),
-    acts(Clustering, "join-cacert", Text, "",
+    own(Clustering, "join-cacert", Text, "",
         "Trusted authorities for --join, instead of --trusted-ca-file (not in etcd)."),
-    acts(Clustering, "join-cert", Text, "",
+    own(Clustering, "join-cert", Text, "",
         "Client certificate for --join, instead of the member's own (not in etcd)."),
-    acts(Clustering, "join-key", Text, "", "Key of that certificate (not in etcd)."),
-    acts(Clustering, "join-user", Text, "",
+    own(Clustering, "join-key", Text, "", "Key of that certificate (not in etcd)."),
+    own(Clustering, "join-user", Text, "",
         "User with the role root for --join: 'name' or 'name:password' (not in etcd)."),
-    acts(Clustering, "join-password", Text, "", "The password of that user (not in etcd)."),
+    own(Clustering, "join-password", Text, "", "The password of that user (not in etcd)."),
     acts(Clustering, "discovery-token", Text, "", "Token of the cluster at the discovery service."),
     acts(Clustering, "discovery-endpoints", List, "", "Endpoints of the discovery service."),
     acts(Clustering, "discovery-dial-timeout", Time, "2s",
@@ -184,7 +184,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "Host names that are accepted in HTTP requests without TLS; '*': all."),
     acts(Auth, "auth-token", Text, "simple",
         "Tokens: 'simple', or 'jwt,sign-method=M[,pub-key=F][,priv-key=F][,ttl=5m]'."),
-    acts(Auth, "root-password-file", Text, "",
+    own(Auth, "root-password-file", Text, "",
         "If authentication is off at a start, turn it on with this password for root. --join logs \
          in with it (not in etcd)."),
     acts(Auth, "bcrypt-cost", Number, "10", "Cost of hashing passwords, 4 to 31."),
@@ -192,11 +192,11 @@ pub(super) const FLAGS: &[Flag] = &[
         "Time after its last use when a simple token expires, in seconds."),
     acts(Monitoring, "listen-metrics-urls", Urls, "",
         "Additional URLs to listen on for '/metrics', '/health', '/livez' and '/readyz'."),
-    acts(Monitoring, "listen-console-urls", Urls, "",
+    own(Monitoring, "listen-console-urls", Urls, "",
         "URLs to listen on for the console, a web page with the members and keys (not in etcd)."),
-    acts(Monitoring, "activity-history", Bool, "true",
+    own(Monitoring, "activity-history", Bool, "true",
         "Record the last day and count requests by client, for the console (not in etcd)."),
-    acts(Monitoring, "console-write", Bool, "false",
+    own(Monitoring, "console-write", Bool, "false",
         "Let the console change keys, leases, users and roles, if its user may (not in etcd)."),
     acts(Monitoring, "metrics", Text, "basic",
         "Level of detail of the metrics; 'extensive' adds the duration of calls."),
@@ -246,41 +246,41 @@ pub(super) const FLAGS: &[Flag] = &[
         "Interval between checks whether all members run the version of a downgrade."),
     acts(Features, "wait-cluster-ready-timeout", Time, "5s",
         "How long clients wait at the start while the cluster has no quorum."),
-    acts(Features, "backup-to", Text, "",
+    own(Features, "backup-to", Text, "",
         "Back up continuously to this folder, or to s3://BUCKET/PREFIX (not in etcd)."),
-    acts(Features, "backup-encrypt-to", List, "",
+    own(Features, "backup-encrypt-to", List, "",
         "Encrypt the backup to these public keys of age, or to those in a file (not in etcd)."),
-    acts(Features, "backup-compress", Bool, "false",
+    own(Features, "backup-compress", Bool, "false",
         "Compress the backup with zstd (not in etcd)."),
-    acts(Features, "start-from-backup", Bool, "false",
+    own(Features, "start-from-backup", Bool, "false",
         "If all members are empty, restore the end of the backup in --backup-to (not in etcd)."),
-    acts(Features, "start-from-snapshot", Bool, "false",
+    own(Features, "start-from-snapshot", Bool, "false",
         "If all members are empty, wait for `coracle utl snapshot receive`, and begin with that \
          snapshot (not in etcd)."),
-    acts(Features, "backup-identity", Text, "",
+    own(Features, "backup-identity", Text, "",
         "File with age's private key, for --start-from-backup (not in etcd)."),
-    acts(Features, "backup-max-lag", Time, "10s",
+    own(Features, "backup-max-lag", Time, "10s",
         "How far the backup may be behind while its destination keeps up (not in etcd)."),
-    acts(Features, "backup-snapshot-interval", Time, "6h",
+    own(Features, "backup-snapshot-interval", Time, "6h",
         "How often the backup gets a full snapshot (not in etcd)."),
-    acts(Features, "backup-retention", Time, "168h",
+    own(Features, "backup-retention", Time, "168h",
         "How far back the backup must reach; 0 deletes nothing. The longest one of all members \
          counts (not in etcd)."),
-    acts(Features, "backup-log-bytes", Number, "536870912",
+    own(Features, "backup-log-bytes", Number, "536870912",
         "How much more log a member keeps while the backup is behind (not in etcd)."),
-    acts(Features, "self-healing", Bool, "true",
+    own(Features, "self-healing", Bool, "true",
         "Repair damaged files from other members, defragment, and disarm NOSPACE without an \
          operator (not in etcd)."),
-    acts(Features, "scrub-interval", Time, "24h",
+    own(Features, "scrub-interval", Time, "24h",
         "How often --self-healing reads all files to find damage; 0: never (not in etcd)."),
-    acts(Features, "compare-interval", Time, "24h",
+    own(Features, "compare-interval", Time, "24h",
         "How often the members compare all their stored data; 0: only after an upgrade or a \
          restore. They always compare what they apply (not in etcd)."),
-    acts(Features, "former-peers-wait", Time, "500ms",
+    own(Features, "former-peers-wait", Time, "500ms",
         "How long a new cluster of one member listens before it starts: if members of a cluster \
          with its ID call, its data is missing, and it stops. It does not wait with the default \
          peer URL (not in etcd)."),
-    acts(Features, "lease-reads", Bool, "false",
+    own(Features, "lease-reads", Bool, "false",
         "Linearizable reads do not ask a quorum while the leader's lease lasts (not in etcd). Set \
          this on every member; unless a majority has it, reads ask a quorum. A member that has or \
          had this flag waits an election timeout before it votes, after its start and after the \
@@ -369,7 +369,7 @@ const fn flag(
     default: &'static str,
     effect: super::row::Effect,
 ) -> Flag {
-    Flag { name, kind, default, section, effect, help: "" }
+    Flag { name, kind, default, section, effect, help: "", is_own: false }
 }
 
 const fn acts(
@@ -380,6 +380,17 @@ const fn acts(
     help: &'static str,
 ) -> Flag {
     flag(section, name, kind, default, Acts).help(help)
+}
+
+/// A flag that etcd lacks.
+const fn own(
+    section: Section,
+    name: &'static str,
+    kind: super::row::Kind,
+    default: &'static str,
+    help: &'static str,
+) -> Flag {
+    Flag { is_own: true, ..acts(section, name, kind, default, help) }
 }
 
 const fn security(

@@ -598,3 +598,12 @@ fn ctl_08_deleting_the_written_keys_has_a_separate_limit() {
         assert!(ran.took > Duration::from_secs(59 + seconds.min(30)), "{:?}", ran.took);
     }
 }
+
+#[test]
+fn the_help_marks_the_commands_that_etcdctl_lacks() {
+    let mut commands = vec![&super::ROOT];
+    while let Some(command) = commands.pop() {
+        assert_eq!(command.is_own(), command.short.ends_with("(not in etcd)"), "{}", command.name);
+        commands.extend(command.subcommands);
+    }
+}
