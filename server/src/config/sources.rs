@@ -37,11 +37,13 @@ struct Given {
 impl Values {
     /// The value of the flag `name`, which must be in the table.
     pub(super) fn get(&self, name: &str) -> &str {
+        debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
         let default = flags::find(name).map_or("", |flag| flag.default);
         self.given.get(name).map_or(default, |given| given.value.as_str())
     }
 
     pub(super) fn is_given(&self, name: &str) -> bool {
+        debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
         self.given.contains_key(name)
     }
 

@@ -1,4 +1,4 @@
-//! Generates and checks `docs/flags.md`.
+//! Generates and checks `docs/flags.md`, and checks the names by which the server reads its flags.
 
 #[path = "../../../server/src/config/gate_table.rs"]
 #[expect(unreachable_pub, reason = "the server exports these types")]
@@ -70,4 +70,36 @@ fn the_page_of_flags_is_the_table() {
     }
     let page = std::fs::read_to_string(path).unwrap_or_default();
     assert!(page == markdown(), "docs/flags.md is old: run this test with CORACLE_BLESS=1");
+}
+
+/// A misspelt name would read as an empty value. `Values::get` asserts the name too, but only on
+/// the paths that a test takes.
+#[test]
+fn the_configuration_names_only_flags_that_exist() {
+    // Options of `--auth-token`, and keys that only the configuration file has.
+    let others = "priv-key pub-key sign-method config-file allowed-cn allowed-hostname crl-file \
+                  client-transport-security peer-transport-security discovery-config \
+                  socket-options";
+    let is_known = |name: &str| {
+        FLAGS.iter().any(|flag| flag.name == name) || others.split(' ').any(|it| it == name)
+    };
+    let is_in_name = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
+    let is_word = |word: &str| !word.is_empty() && word.chars().all(is_in_name);
+    for entry in std::fs::read_dir(crate::root().join("server/src/config")).unwrap() {
+        let path = entry.unwrap().path();
+        if ["tests.rs", "table.rs"].iter().any(|end| path.to_string_lossy().ends_with(end)) {
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).unwrap();
+        let pieces = Vec::from_iter(text.split("\nmod tests {").next().unwrap().split('"'));
+        for pair in pieces.windows(2) {
+            let (before, name) = (pair[0], pair[1]);
+            let getter = before.strip_suffix('(').and_then(|it| it.rsplit_once("values."));
+            let is_read = getter.is_some_and(|(_, method)| method.split('_').all(is_word));
+            let looks_like_flag = name.contains('-') && name.split('-').all(is_word);
+            if is_read || looks_like_flag {
+                assert!(is_known(name), "{}: there is no flag --{name}", path.display());
+            }
+        }
+    }
 }
