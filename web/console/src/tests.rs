@@ -11,8 +11,7 @@ use super::picture::picture;
 use crate::overview::figures::{self, Figure};
 use crate::overview::findings::{Group, sorted};
 use crate::words::health::health;
-use crate::words::overview::{brief, quoted_error};
-use crate::words::warnings::{Warning, warnings};
+use crate::words::warnings::{Layout, Warning, warnings};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
@@ -92,16 +91,17 @@ fn a_silent_member_is_not_called_dead() {
         only_warning(&cluster).commands[1],
         "etcdctl --endpoints=http://m1:2379 member remove 3"
     );
+    assert_eq!(only_warning(&cluster).irreversible, Some(1));
 }
 
 #[test]
 fn the_error_of_a_silent_member_is_set_apart_from_the_advice() {
     let mut cluster = cluster(3);
     silence(&mut cluster, 3);
-    let advice = only_warning(&cluster).advice;
-    let [before, whose, error, after] = quoted_error(&advice).unwrap();
-    assert_eq!([whose, error], ["The error for m3: ", "timed out"]);
-    assert_eq!(format!("{before}{whose}{error}. {after}"), advice);
+    let Warning { advice, layout, .. } = only_warning(&cluster);
+    let Layout::Quote { before, label, error, after } = layout else { panic!("{layout:?}") };
+    assert_eq!([&label, &error], ["The error for m3: ", "timed out"]);
+    assert_eq!(format!("{before}{label}{error}. {after}"), advice);
 }
 
 #[test]
@@ -110,7 +110,8 @@ fn the_advice_for_a_slow_disk_begins_with_the_expected_time() {
     observer.observe(cluster.clone(), 0.0);
     report(&mut cluster, 1).disk = Disk { syncs: 10, sync_seconds: 0.5, ..Disk::default() };
     let found = warnings(&observer.observe(cluster, 500.0));
-    assert!(brief(&found[0].advice).starts_with("One should take less than 10 ms. Move "));
+    let Layout::Brief(remedy) = &found[0].layout else { panic!("{found:?}") };
+    assert!(remedy.starts_with("One should take less than 10 ms. Move "));
 }
 
 #[test]

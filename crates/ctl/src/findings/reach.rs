@@ -5,7 +5,7 @@ use coracle_api::console::{Contact, Member, Report};
 use super::differences;
 use super::observation::Observation;
 use super::standing::{Standing, misses, no_answer, standing, voters};
-use super::warnings::{Warning, absence, contact, warning};
+use super::warnings::{Layout, Warning, absence, contact, warning};
 use super::words::{duration, name, names};
 
 /// Members ask at different moments, so their last answers from a dead one differ by this much.
@@ -64,23 +64,30 @@ pub(super) fn silence(seen: &Observation) -> Option<Warning> {
     let silent: Vec<_> = seen.cluster.members.iter().filter(is_silent).collect();
     let first = silent.first()?;
     let times: String = silent.iter().map(|member| since(seen, member)).collect();
-    let advice = format!(
+    let before = format!(
         "A member may be down, overloaded or cut off.{times} Check its process, its log and the \
-         network. The error for {}: {}.",
-        name(first),
-        first.error.as_deref()?
+         network. "
     );
-    let mut found =
-        warning("silent", no_answer(seen, &silent), advice).command(&silent, "endpoint health");
-    if let Some(lost) = silent.iter().find(|member| is_lost_to_majority(seen, member)) {
-        found.advice += &format!(
-            " A majority does not reach {}. Remove it only if it is lost for good.",
-            name(lost)
-        );
-        found = found.command(&contact(seen), &format!("member remove {:x}", lost.id));
-    } else if !connected(seen, first).is_empty() {
-        let others = names(&connected(seen, first));
-        found.advice += &format!(" It is still connected to {others}, so it may be a dead link.");
+    let (label, error) = (format!("The error for {}: ", name(first)), first.error.clone()?);
+    let lost = silent.iter().find(|member| is_lost_to_majority(seen, member));
+    let after = match (lost, &connected(seen, first)[..]) {
+        (Some(lost), _) => {
+            format!(
+                "A majority does not reach {}. Remove it only if it is lost for good.",
+                name(lost)
+            )
+        }
+        (None, []) => String::new(),
+        (None, others) => {
+            format!("It is still connected to {}, so it may be a dead link.", names(others))
+        }
+    };
+    let advice = format!("{before}{label}{error}. {after}");
+    let mut found = warning("silent", no_answer(seen, &silent), advice.trim_end())
+        .command(&silent, "endpoint health");
+    found.layout = Layout::Quote { before, label, error, after };
+    if let Some(lost) = lost {
+        found = found.removal(&contact(seen), lost);
     }
     Some(if silent.iter().all(|member| member.is_learner) { found } else { found.critical() })
 }

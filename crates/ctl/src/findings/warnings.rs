@@ -44,6 +44,26 @@ pub struct Warning {
     /// The console's view with the details.
     #[serde(skip)]
     pub details: Option<Details>,
+    /// How the console shows the advice.
+    #[serde(skip)]
+    pub layout: Layout,
+    /// The index of the command that cannot be undone.
+    #[serde(skip)]
+    pub irreversible: Option<usize>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Layout {
+    Whole,
+    /// Only this remedy, so that it fits on one line.
+    Brief(String),
+    /// The advice in parts, around an error that it quotes.
+    Quote {
+        before: String,
+        label: String,
+        error: String,
+        after: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +82,8 @@ pub(super) fn warning(kind: &'static str, title: String, advice: impl Into<Strin
         advice: advice.into(),
         commands: vec![],
         details: None,
+        layout: Layout::Whole,
+        irreversible: None,
     }
 }
 
@@ -81,6 +103,12 @@ impl Warning {
     /// Adds a command of etcdctl for these members.
     pub(super) fn command(self, members: &[&Member], arguments: &str) -> Warning {
         self.command_of("etcdctl", members, arguments)
+    }
+
+    /// Adds the command that removes `member`, to be sent to `contact`.
+    pub(super) fn removal(self, contact: &[&Member], member: &Member) -> Warning {
+        let found = Warning { irreversible: Some(self.commands.len()), ..self };
+        found.command(contact, &format!("member remove {:x}", member.id))
     }
 
     pub(super) fn command_of(mut self, tool: &str, members: &[&Member], arguments: &str) -> Self {
@@ -136,6 +164,9 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
     for warning in &mut all {
         warning.title = visible(&warning.title);
         warning.advice = visible(&warning.advice);
+        if let Layout::Quote { before, label, error, after } = &mut warning.layout {
+            [before, label, error, after].into_iter().for_each(|part| *part = visible(part));
+        }
     }
     all.sort_by_key(|warning| warning.severity);
     all
@@ -180,7 +211,6 @@ fn leadership(seen: &Observation) -> Option<Warning> {
 pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
     let name = name(member);
     let again = "Click it in the picture, and choose “Restart”.";
-    let removal = format!("member remove {:x}", member.id);
     let mut found = match (&member.process, &member.error) {
         (Some(Process::Removed), _) => return None,
         (Some(Process::Killed), _) => warning("down", format!("{name} was killed"), again),
@@ -207,7 +237,7 @@ pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
                 [] => {
                     warning("unstarted", title, "Start it with --initial-cluster-state=existing.")
                 }
-                ref contact => warning("unstarted", title, advice).command(contact, &removal),
+                ref contact => warning("unstarted", title, advice).removal(contact, member),
             }
         }
         (_, Some(_)) => return None,
@@ -246,12 +276,12 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
         return Some(warning("stalled", title, advice).critical());
     }
     let title = format!("The disk of {name} takes {} for a sync", millis(trend.sync_ms));
-    let advice = format!(
-        "That is the mean of its last {} syncs; one should take less than 10 ms. Move other \
-         programs off this disk, or give the log a faster one with --wal-dir.",
-        count(trend.syncs)
-    );
-    has_slow_syncs(trend).then(|| warning("slow-disk", title, advice).see(Details::Charts))
+    let remedy = "should take less than 10 ms. Move other programs off this disk, or give the log \
+                  a faster one with --wal-dir.";
+    let advice = format!("That is the mean of its last {} syncs; one {remedy}", count(trend.syncs));
+    let found = warning("slow-disk", title, advice).see(Details::Charts);
+    has_slow_syncs(trend)
+        .then(|| Warning { layout: Layout::Brief(format!("One {remedy}")), ..found })
 }
 
 pub fn has_slow_syncs(trend: Trend) -> bool {

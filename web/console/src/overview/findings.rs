@@ -9,7 +9,7 @@ use yew::prelude::*;
 use crate::parts;
 use crate::place::{Place, Show, Tab, View};
 use crate::words::health::Health;
-use crate::words::warnings::{Details, Severity, Warning};
+use crate::words::warnings::{Details, Layout, Severity, Warning};
 use crate::words::{overview as text, rights};
 
 /// The findings of one kind.
@@ -106,7 +106,7 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
         html! {
             <details class={severity_class(finding)} data-testid={test_id(finding)}>
                 <summary>{ &finding.title }{ icon(Icon::Down) }</summary>
-                { advice(&finding.advice) }
+                { advice(finding) }
                 { commands(visitor, finding) }
                 { details(finding, "onward") }
             </details>
@@ -120,7 +120,7 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
                     { &first.title }
                     if first.severity == Severity::Critical { <small>{ text::CRITICAL }</small> }
                 </h2>
-                { advice(&first.advice) }
+                { advice(first) }
                 { commands(visitor, first) }
             </div>
             { details(first, if is_worst { "button primary" } else { "button" }) }
@@ -132,14 +132,16 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
 }
 
 /// An error that it quotes begins a line of its own.
-fn advice(sentences: &str) -> Html {
-    html! {
-        if let Some([before, whose, error, after]) = text::quoted_error(sentences) {
-            <p>{ with_flags(before) }</p>
-            <p>{ whose }<samp>{ error }</samp>{ " " }{ with_flags(after) }</p>
-        } else {
-            <p>{ with_flags(&text::brief(sentences)) }</p>
-        }
+fn advice(finding: &Warning) -> Html {
+    match &finding.layout {
+        Layout::Whole => html! { <p>{ with_flags(&finding.advice) }</p> },
+        Layout::Brief(remedy) => html! { <p>{ with_flags(remedy) }</p> },
+        Layout::Quote { before, label, error, after } => html! {
+            <>
+                <p>{ with_flags(before) }</p>
+                <p>{ label }<samp>{ error }</samp>{ " " }{ with_flags(after) }</p>
+            </>
+        },
     }
 }
 
@@ -180,15 +182,16 @@ fn details(finding: &Warning, class: &'static str) -> Html {
 }
 
 fn commands(visitor: &Visitor, finding: &Warning) -> Html {
+    let item = |(at, line): (_, &String)| command(visitor, line, finding.irreversible == Some(at));
     html! {
         if !finding.commands.is_empty() {
-            <ol class="remedies">{ for finding.commands.iter().map(|it| command(visitor, it)) }</ol>
+            <ol class="remedies">{ for finding.commands.iter().enumerate().map(item) }</ol>
         }
     }
 }
 
 /// A command with a button that copies it. One with a revision can change too often to be selected.
-fn command(visitor: &Visitor, line: &str) -> Html {
+fn command(visitor: &Visitor, line: &str, is_irreversible: bool) -> Html {
     let visitor = visitor.clone();
     let copied = line.to_owned();
     let copy = move || {
@@ -201,7 +204,7 @@ fn command(visitor: &Visitor, line: &str) -> Html {
     };
     html! {
         <li>
-            if line.contains(" member remove ") { <strong>{ text::IRREVERSIBLE }</strong> }
+            if is_irreversible { <strong>{ text::IRREVERSIBLE }</strong> }
             <pre>{ line }</pre>
             { parts::button("copy", text::COPY, copy) }
         </li>

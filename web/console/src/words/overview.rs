@@ -103,22 +103,6 @@ pub(crate) fn later(seconds: u64) -> String {
     format!("{seconds} s later")
 }
 
-/// Leaves out how a slow sync was measured, so that the remedy fits on one line.
-pub(crate) fn brief(advice: &str) -> String {
-    match advice.split_once(" syncs; one ") {
-        Some((_, remedy)) => format!("One {remedy}"),
-        None => advice.to_owned(),
-    }
-}
-
-/// Splits advice that quotes an error: the sentences before it, whose it is, the error, the rest.
-pub(crate) fn quoted_error(advice: &str) -> Option<[&str; 4]> {
-    let (before, rest) = advice.split_at(advice.find("The error for ")?);
-    let (whose, rest) = rest.split_at(rest.find(": ")? + 2);
-    let (error, after) = rest.split_once(". ").unwrap_or((rest.trim_end_matches('.'), ""));
-    Some([before, whose, error, after])
-}
-
 pub(crate) fn failed(requests: u64) -> String {
     match requests {
         0 => "none failed".into(),
