@@ -9,13 +9,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use coracle_core::sync::Mutex;
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{self, FormatTime};
 
-use super::{LogOutput, LogRotation};
+use super::{FATAL, LogOutput, LogRotation};
 
 const JOURNAL_SOCKET: &str = "/run/systemd/journal/socket";
+/// syslog's priority for a line with the target [`FATAL`].
+const CRITICAL: u8 = 2;
 const MEGABYTE: u64 = 1024 * 1024;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -23,6 +26,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone)]
 pub(super) struct Outputs {
     all: Arc<Mutex<Vec<Output>>>,
+    /// syslog's priority of the lines that this writer gets.
+    priority: u8,
 }
 
 enum Output {
@@ -36,7 +41,7 @@ impl Outputs {
     /// Opens all destinations. Fails if a file cannot be opened, because lines would be lost.
     pub(super) fn open(outputs: &[LogOutput]) -> io::Result<Outputs> {
         let all = outputs.iter().map(Output::open).collect::<io::Result<_>>()?;
-        Ok(Outputs { all: Arc::new(Mutex::new(all)) })
+        Ok(Outputs { all: Arc::new(Mutex::new(all)), priority: priority(&Level::INFO) })
     }
 }
 
@@ -62,11 +67,11 @@ impl Output {
         })
     }
 
-    fn write(&mut self, line: &[u8]) -> io::Result<()> {
+    fn write(&mut self, line: &[u8], priority: u8) -> io::Result<()> {
         match self {
             Output::Stderr => io::stderr().write_all(line),
             Output::Stdout => io::stdout().write_all(line),
-            Output::Journal(socket) => socket.send(&journal_message(line)).map(drop),
+            Output::Journal(socket) => socket.send(&journal_message(line, priority)).map(drop),
             Output::File(file) => file.write(line),
         }
     }
@@ -78,6 +83,20 @@ impl<'a> MakeWriter<'a> for Outputs {
     fn make_writer(&'a self) -> Outputs {
         self.clone()
     }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Outputs {
+        let priority = if event.target() == FATAL { CRITICAL } else { priority(event.level()) };
+        Outputs { priority, ..self.clone() }
+    }
+}
+
+fn priority(level: &Level) -> u8 {
+    match *level {
+        Level::ERROR => 3,
+        Level::WARN => 4,
+        Level::DEBUG => 7,
+        _ => 6,
+    }
 }
 
 /// tracing's layer writes a whole line at once.
@@ -87,7 +106,7 @@ impl Write for Outputs {
         let mut failed = None;
         for output in all.iter_mut() {
             // If one destination fails, for example because its disk is full, the others continue.
-            failed = output.write(line).err().or(failed);
+            failed = output.write(line, self.priority).err().or(failed);
         }
         failed.map_or(Ok(line.len()), Err)
     }
@@ -97,18 +116,9 @@ impl Write for Outputs {
     }
 }
 
-/// A message in the journal's format (systemd's "Native Journal Protocol"). Both formats of a line
-/// have the level near their beginning, from which the priority is taken.
-fn journal_message(line: &[u8]) -> Vec<u8> {
+/// A message in the journal's format (systemd's "Native Journal Protocol").
+fn journal_message(line: &[u8], priority: u8) -> Vec<u8> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
-    let head = String::from_utf8_lossy(&line[..line.len().min(64)]).into_owned();
-    let priority = [("debug", 7), ("warn", 4), ("error", 3), ("fatal", 2), ("info", 6)]
-        .into_iter()
-        .find(|(level, _)| {
-            head.contains(&format!("\"level\":\"{level}\""))
-                || head.contains(&format!("\t{level}\t"))
-        })
-        .map_or(6, |(_, priority)| priority);
     let mut message =
         format!("PRIORITY={priority}\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n").into_bytes();
     message.extend_from_slice(&(line.len() as u64).to_le_bytes());
@@ -327,11 +337,13 @@ mod tests {
 
     #[test]
     fn log_01_the_journal_receives_priority_and_message() {
-        let message = journal_message(b"{\"level\":\"warn\",\"msg\":\"x\"}\n");
+        let message =
+            journal_message(b"{\"level\":\"warn\",\"msg\":\"x\"}\n", priority(&Level::WARN));
         let text = String::from_utf8_lossy(&message);
         assert!(text.starts_with("PRIORITY=4\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n"), "{text}");
         assert!(message.ends_with(b"\"msg\":\"x\"}\n"));
-        let console = journal_message(b"2026-01-02T15:04:05Z\terror\ta.rs:1\tx\n");
+        let console =
+            journal_message(b"2026-01-02T15:04:05Z\terror\ta.rs:1\tx\n", priority(&Level::ERROR));
         assert!(console.starts_with(b"PRIORITY=3\n"));
     }
 }
