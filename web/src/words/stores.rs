@@ -1,6 +1,6 @@
 //! The texts of the panel that compares the keys.
 
-use coracle_lab::looks::{Key, Lease};
+use coracle_lab::looks::{Key, Lease, LookError};
 use coracle_lab::protocol::NodeNumber;
 
 use super::{bytes, node_first};
@@ -85,14 +85,13 @@ pub(crate) fn about(at: NodeNumber, name: &[u8], cell: &Cell, lease: Option<&Lea
 /// Why the keys of a node are not shown. `error` is the node's answer.
 pub(crate) fn no_answer(at: NodeNumber, error: &str) -> String {
     let who = node_first(at);
-    if error.contains("future revision") {
-        format!("{who} has not reached this revision yet.")
-    } else if error.contains("compacted") {
-        format!("{who} has compacted this revision.")
-    } else if error.contains("is not running") {
-        format!("{who} is not running, so it cannot be queried. Its data is still on disk.")
-    } else {
-        format!("{who} cannot be queried: {error}")
+    match LookError::from_wire(at, error) {
+        Some(LookError::FutureRevision) => format!("{who} has not reached this revision yet."),
+        Some(LookError::Compacted) => format!("{who} has compacted this revision."),
+        Some(LookError::NotRunning) => {
+            format!("{who} is not running, so it cannot be queried. Its data is still on disk.")
+        }
+        None => format!("{who} cannot be queried: {error}"),
     }
 }
 

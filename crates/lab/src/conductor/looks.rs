@@ -14,7 +14,7 @@ use super::outcome::Awaiting;
 use super::{Conductor, Task};
 use crate::looks::condition::fits;
 use crate::looks::requests::Request;
-use crate::looks::{Condition, Look, Seen, State};
+use crate::looks::{Condition, Look, LookError, Seen, State};
 use crate::protocol::{Answer, Flight, MILLISECOND, Nanos, NodeNumber, Speed};
 
 /// A condition is checked after each event of a node, and at least once per this virtual time.
@@ -269,9 +269,7 @@ impl Conductor {
             | Look::KeysDigest => {
                 let node = look.node().unwrap_or_else(|| self.best_informed());
                 let state = self.nodes.get(&node).filter(|state| state.has_process());
-                state.ok_or_else(|| {
-                    format!("node {node} is not running: its data is on its disk")
-                })?;
+                state.ok_or_else(|| LookError::NotRunning.to_wire(node))?;
                 return Ok(Source::Node(node));
             }
         };

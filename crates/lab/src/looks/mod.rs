@@ -24,6 +24,7 @@ pub mod requests;
 pub mod state;
 
 pub use condition::Condition;
+use coracle_core::error::Error;
 pub use events::Events;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -382,5 +383,31 @@ impl From<ClientView> for Client {
         let ClientView { id, name, condition, does, status, lines } = client;
         let (condition, does) = (condition.name().to_owned(), does.name().to_owned());
         Client { id, name, condition, does, status, lines }
+    }
+}
+
+/// The failures of a look that the page explains. They reach it as text, like all errors of
+/// `window.coracle`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LookError {
+    FutureRevision,
+    Compacted,
+    NotRunning,
+}
+
+impl LookError {
+    /// The text of this failure at `node`.
+    pub(crate) fn to_wire(self, node: NodeNumber) -> String {
+        match self {
+            LookError::FutureRevision => Error::FutureRev.to_string(),
+            LookError::Compacted => Error::Compacted.to_string(),
+            LookError::NotRunning => format!("node {node} is not running: its data is on its disk"),
+        }
+    }
+
+    /// `None` for any other failure.
+    pub fn from_wire(node: NodeNumber, text: &str) -> Option<LookError> {
+        let all = [LookError::FutureRevision, LookError::Compacted, LookError::NotRunning];
+        all.into_iter().find(|error| error.to_wire(node) == text)
     }
 }
