@@ -24,7 +24,7 @@ pub mod protocol;
 pub mod shell;
 mod trouble;
 
-pub use client::{replicas, split_words};
+pub use client::{REFUSED, replicas, split_words};
 pub use shell::{ShellCommand, split_commands};
 
 /// Encodes a message between conductor and node.

@@ -1,7 +1,7 @@
 //! Raft's messages with the names of the paper's figure 2, and the reasons for their answers.
 
 use coracle_lab::looks::diagram::Exchange;
-use coracle_lab::protocol::{Flight, MessageKind};
+use coracle_lab::protocol::{Flight, Message, MessageKind};
 
 use super::{Names, node_first, trace};
 
@@ -9,7 +9,7 @@ pub(crate) const DELIVER: &str = "Deliver now";
 
 /// The index and the term in a field such as `8 (term 2)`.
 fn log_id(value: &str) -> (&str, &str) {
-    value.trim_end_matches(')').split_once(" (term ").unwrap_or((value, value))
+    Message::decode_log_id(value).unwrap_or((value, value))
 }
 
 /// The fields of a message. Its own names stay as they are, because the trace's hash contains them.

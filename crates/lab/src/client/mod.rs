@@ -29,7 +29,7 @@ use self::files::Files;
 pub(crate) use self::operator::Operation;
 pub(crate) use self::program::SharedNotebook;
 pub use self::program::replicas;
-pub(crate) use self::rpc::REFUSED;
+pub use self::rpc::REFUSED;
 use self::rpc::{LabClient, SharedWire};
 use self::terminal::{Keyboard, Outbox, Terminal};
 pub use self::words::split as split_words;

@@ -24,7 +24,7 @@ use crate::protocol::{Body, Method, NodeNumber, Who};
 const UNAVAILABLE: u32 = 14;
 const INTERNAL: u32 = 13;
 /// The error of a node without a process. The request was certainly not carried out.
-pub(crate) const REFUSED: &str = "connection refused";
+pub const REFUSED: &str = "connection refused";
 /// Pause before a refused connection is tried again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -216,7 +216,7 @@ impl LabClient {
                     Ok(data) => return Ok(data),
                     Err(error) => error,
                 };
-                let refused = error.code == UNAVAILABLE && error.message.contains(REFUSED);
+                let refused = error.code == UNAVAILABLE && error.message == REFUSED;
                 let unavailable = error.code == UNAVAILABLE && index + 1 < self.nodes.len();
                 let learns = is_of_learner(&error) && index + 1 < self.nodes.len();
                 let again = refused || learns || (effect == Effect::Reads && unavailable);

@@ -27,7 +27,7 @@ impl Fields {
 
     fn log_id(self, name: &str, id: Option<&pb::LogId>) -> Fields {
         match id {
-            Some(id) => self.add(name, format!("{} (term {})", id.index, id.term)),
+            Some(id) => self.add(name, Message::encode_log_id(id.index, id.term)),
             None => self.add(name, "none"),
         }
     }

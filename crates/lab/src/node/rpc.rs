@@ -23,6 +23,7 @@ use prost::Message;
 
 use super::watchers::Watchers;
 use super::{LabNode, Shared};
+use crate::client::REFUSED;
 use crate::protocol::{Body, Method, NodeNumber, Who};
 
 /// gRPC's status codes for errors of the transport.
@@ -91,7 +92,7 @@ impl Calls {
             Body::Rpc { call, method, data } => {
                 let replies = Replies { shared: shared.clone(), client, call };
                 let Some(node) = node.cloned() else {
-                    return replies.end(Err((UNAVAILABLE, "connection refused".to_owned())));
+                    return replies.end(Err((UNAVAILABLE, REFUSED.to_owned())));
                 };
                 let (requests, stream) = mpsc::unbounded();
                 // This cannot fail, because the channel is new.

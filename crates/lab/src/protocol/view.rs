@@ -229,6 +229,16 @@ impl Message {
             || self.kind == MessageKind::PreVote && self.field("term") == Some("0")
     }
 
+    /// The value of a field that holds a log id. It is text, because the trace's hash contains it.
+    pub(crate) fn encode_log_id(index: u64, term: u64) -> String {
+        format!("{index} (term {term})")
+    }
+
+    /// The index and the term in `value`, if it is a log id.
+    pub fn decode_log_id(value: &str) -> Option<(&str, &str)> {
+        value.strip_suffix(')')?.split_once(" (term ")
+    }
+
     pub fn field(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }

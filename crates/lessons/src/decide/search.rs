@@ -9,7 +9,7 @@ use coracle_core::trace::{Event, Note, Role, VoteRefusal};
 use coracle_lab::looks::diagram::Exchange;
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
-    Flight, Lab, MILLISECOND, MessageKind, Nanos, Network, NodeNumber, NodeView, PacketId,
+    self, Flight, Lab, MILLISECOND, MessageKind, Nanos, Network, NodeNumber, NodeView, PacketId,
     Settings, StorageKind, Tuning, What,
 };
 
@@ -195,7 +195,7 @@ impl Search {
 
 /// Reads `7 (term 2)`.
 fn entry(field: &str) -> Option<Entry> {
-    let (index, term) = field.strip_suffix(')')?.split_once(" (term ")?;
+    let (index, term) = protocol::Message::decode_log_id(field)?;
     Some(Entry { index: index.parse().ok()?, term: term.parse().ok()? })
 }
 

@@ -9,6 +9,7 @@ use coracle_core::api::etcdserverpb::{
     RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
 };
 use coracle_core::api::mvccpb::event::EventType;
+use coracle_lab::REFUSED;
 use coracle_lab::looks::activity::KeyRange;
 use coracle_lab::protocol::{Body, Method, Nanos, NodeNumber};
 
@@ -21,7 +22,6 @@ const VALUE_BYTES_MAX: usize = 256;
 /// gRPC's status codes for a request whose fate is unknown: `DeadlineExceeded`, `Unavailable`.
 const UNDECIDED: [u32; 2] = [4, 14];
 const NOT_FOUND: u32 = 5;
-const REFUSED: &str = "connection refused";
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transcript {
@@ -276,7 +276,7 @@ impl Call {
 
     /// Whether it reached no process.
     pub(super) fn is_refused(&self) -> bool {
-        self.error.as_ref().is_some_and(|(_, text)| text.contains(REFUSED))
+        self.error.as_ref().is_some_and(|(_, text)| text == REFUSED)
     }
 
     /// Whether it ended without a decision of the cluster.
