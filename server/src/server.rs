@@ -37,7 +37,7 @@ use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_core::api::coraclepb::Hello;
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
-use coracle_core::node::{StartError, StopReason};
+use coracle_core::node::{Node, StartError, StopReason};
 use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
@@ -68,7 +68,7 @@ use crate::http::Pages;
 use crate::platform::memory::release_caches;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
 use crate::rpc::{self, Outlook, Router};
-use crate::scheduling::Node;
+use crate::scheduling::TurnRuntime;
 use crate::scheduling::turns;
 use crate::secrets::Secrets;
 use crate::security::Security;
@@ -197,7 +197,9 @@ impl Server {
         evidence.remove();
         if was_etcd {
             let member = server.member.clone();
-            server.node.handle.spawn(async move { member.check_after_takeover().await }.boxed());
+            server.node.handle.spawn(
+                async move { member.corruption_checker().check_after_takeover().await }.boxed(),
+            );
         }
         Ok(server)
     }
@@ -609,7 +611,7 @@ fn run_node(
                 former_peers::expect_none(&listeners, own, wait).await?;
             }
             let member = tokio::select! {
-                member = Node::start(config.node, Arc::new(native)) => member?,
+                member = Node::start::<TurnRuntime>(config.node, Arc::new(native)) => member?,
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
             node = Some(member.clone());
@@ -618,7 +620,7 @@ fn run_node(
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
             tokio::spawn(async move { watched.stop_if_superseded().await }.boxed());
-            member.check_before_serving().await?;
+            member.corruption_checker().check_before_serving().await?;
             let (seen, outlook) = watch::channel(Outlook::default());
             tokio::spawn(release_caches(Arc::downgrade(&member)).boxed());
             tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen).boxed());
@@ -692,7 +694,7 @@ fn serve_peers(
         let traffic = Native::of(&member).traffic().clone();
         let known = member.clone();
         let knows = move |id| known.others().contains(&id);
-        let protocol = move || ruled.protocol();
+        let protocol = move || ruled.reporter().protocol();
         let version = move || crate::http::version_of(&told);
         let reporter = reporter.clone();
         let handle = move |from, request| {

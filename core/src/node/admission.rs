@@ -4,31 +4,58 @@
 //! The member that was asked measures the write's reads on its current state. Writes that are
 //! applied in between can add to them.
 
-use futures_util::future::join_all;
+use std::sync::Arc;
 
-use super::Node;
-use super::response_budget::{Reservation, budget_exhausted};
-use crate::api::coraclepb::Members;
+use super::NodeConfig;
+use super::authenticator::Authenticator;
+use super::handles::Handles;
+use super::healing::Healing;
+use super::read_index::Reader;
+use super::request_path::RequestPath;
+use super::response_budget::{Reservation, ResponseBudget, budget_exhausted};
 use crate::api::coraclepb::command::Request;
-use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::etcdserverpb::RangeRequest;
 use crate::apply::{Access, reads_little};
 use crate::auth::Identity;
+use crate::backend::Backend;
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::key_range::KeyRange;
-use crate::limits::{
-    BUDGET_RETRY, PORTABLE_MESSAGE_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS,
-};
-use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader};
-use crate::platform::yield_now;
-use crate::raft::types::AsyncRuntime;
+use crate::limits::{BUDGET_RETRY, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS};
+use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader, Store};
+use crate::platform::{Clock, Runtime, yield_now};
 
 /// Values that every member must read count this many times.
 const EVERYWHERE: usize = 4;
 
-impl<R: AsyncRuntime> Node<R> {
+/// Reserves memory for the reads of a write.
+pub(super) struct WriteAdmission {
+    reader: Arc<Reader>,
+    authenticator: Arc<Authenticator>,
+    backend: Arc<Backend>,
+    store: Arc<Store>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    response_budget: Arc<ResponseBudget>,
+    healing: Arc<Healing>,
+}
+
+impl WriteAdmission {
+    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(WriteAdmission {
+            reader: path.reader.clone(),
+            authenticator: path.authenticator.clone(),
+            backend: handles.state.backend.clone(),
+            store: handles.state.store.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            response_budget: handles.response_budget.clone(),
+            healing: handles.healing.clone(),
+        })
+    }
+
     /// Reserves the memory for what `request` reads; `None` if that is certainly little.
     pub(super) async fn admit(
         &self,
@@ -55,10 +82,10 @@ impl<R: AsyncRuntime> Node<R> {
         });
         // A member that lags would measure too little, or miss a new permission. Locks and
         // elections read only the first key of a range, and are spared the round trip.
-        let is_denied = self.permit(who).command(request).is_err();
+        let is_denied = self.authenticator.permit(who).command(request).is_err();
         if is_denied || !branches.iter().all(|accesses| returns_few_keys(accesses)) {
-            self.linearize().await?;
-            self.permit(who).command(request)?;
+            self.reader.linearize().await?;
+            self.authenticator.permit(who).command(request)?;
         }
         let begun = self.clock.now();
         let (mut share, mut taken) = (self.response_budget.reserve(), 0);
@@ -78,7 +105,7 @@ impl<R: AsyncRuntime> Node<R> {
                 if self.clock.since(begun) > RESPONSE_BUDGET_WAIT {
                     return Err(budget_exhausted());
                 }
-                R::sleep(BUDGET_RETRY).await;
+                self.runtime.sleep(BUDGET_RETRY).await;
             }
             // The keys may have grown during the wait.
             taken = bytes;
@@ -105,19 +132,19 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// The memory for the range, or its work in bytes if that is more. Stops above `limit`.
     async fn measure_range(&self, range: &RangeRequest, limit: usize) -> Result<usize, Error> {
-        let store = &self.state.store;
+        let store = &self.store;
         for _ in 0..READ_ATTEMPTS {
             // A future revision may exist when the write is applied.
             let revision = range.revision.min(store.current_revision());
             let range = &RangeRequest { revision, ..range.clone() };
             let mut reader = RangeReader::new(store.view(), range)?;
-            while let Ok(is_read) = self.or_stop(reader.step(store, range))? {
+            while let Ok(is_read) = self.healing.or_stop(reader.step(store, range))? {
                 let work = if range.range_end.is_empty() { 0 } else { reader.work };
                 let bytes = reader.decoded_bytes().max(work);
                 if is_read || bytes > limit {
                     return Ok(bytes);
                 }
-                reader.encode_rest(range, || self.state.backend.client_view());
+                reader.encode_rest(range, || self.backend.client_view());
                 reader.save_memory();
 
                 yield_now().await;
@@ -128,25 +155,6 @@ impl<R: AsyncRuntime> Node<R> {
             }
         }
         Err(Error::Compacted)
-    }
-
-    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
-    /// cannot would never get past its entry.
-    pub(super) async fn check_large_command(&self) -> Result<(), Error> {
-        let ask = |id| self.call_peer(id, PeerMessage::Members(Members {}), self.request_timeout());
-        let answers = join_all(self.others().into_iter().map(ask)).await;
-        if answers
-            .iter()
-            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
-        {
-            return Ok(());
-        }
-        let text = format!(
-            "etcdserver: a request above {} needs all members, and one of them does not answer or \
-             runs an older release; start or upgrade it",
-            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
-        );
-        Err(Error::Other(Code::FailedPrecondition, text))
     }
 }
 

@@ -5,18 +5,19 @@
 //! jumps too, as a single member's may, commands get no time until it has returned or has lasted.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::moment::{CLIENT_TOLERANCE, Moment, MomentRequest, check_next_write};
-use futures_util::future::select_ok;
 use prost::Message;
 
-use super::Node;
+use super::NodeConfig;
+use super::handles::Handles;
+use super::healing::Healing;
 use crate::api::coraclepb::Command;
-use crate::auth::Caller;
-use crate::error::{Code, Error};
-use crate::raft::types::AsyncRuntime;
+use crate::apply::Applier;
+use crate::error::Error;
+use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
 /// The difference to the median up to which a member uses its own clock, in milliseconds.
@@ -31,13 +32,6 @@ const JUMP: u64 = 60_000;
 const JUMP_AT_START: u64 = 30 * 86_400_000;
 /// A jump that lasts for so long is accepted. The machine may have slept, or its clock was wrong.
 const DOUBT: Duration = Duration::from_secs(300);
-
-#[derive(Default)]
-pub(super) struct PeerClocks {
-    /// For each peer: the monotonic time of its last answer, and its clock then.
-    readings: Mutex<BTreeMap<u64, (Duration, u64)>>,
-    jumps: Mutex<Jumps>,
-}
 
 /// The cluster's time at one monotonic time.
 #[derive(Clone, Copy)]
@@ -92,14 +86,38 @@ impl Jumps {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+/// The wall-clock time on which the members agree.
+pub struct ClusterClock {
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    clock: Clock,
+    state: Arc<Applier>,
+    healing: Arc<Healing>,
+    /// For each peer: the monotonic time of its last answer, and its clock then.
+    readings: Mutex<BTreeMap<u64, (Duration, u64)>>,
+    jumps: Mutex<Jumps>,
+}
+
+impl ClusterClock {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(ClusterClock {
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            clock: handles.clock.clone(),
+            state: handles.state.clone(),
+            healing: handles.healing.clone(),
+            readings: Mutex::default(),
+            jumps: Mutex::default(),
+        })
+    }
+
     pub(super) fn note_clock(&self, peer: u64, unix_millis: u64) {
-        self.peer_clocks.readings.lock().insert(peer, (self.clock.now(), unix_millis));
+        self.readings.lock().insert(peer, (self.clock.now(), unix_millis));
     }
 
     /// The clocks of the peers that have answered lately; `None` for one of an older release.
-    fn peer_times(&self) -> Vec<Option<u64>> {
-        let (now, mut readings) = (self.clock.now(), self.peer_clocks.readings.lock());
+    pub(super) fn peer_times(&self) -> Vec<Option<u64>> {
+        let (now, mut readings) = (self.clock.now(), self.readings.lock());
         readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_LIFE);
         let current = |&(at, read): &(Duration, u64)| {
             (read != 0).then(|| read.saturating_add(now.saturating_sub(at).as_millis() as u64))
@@ -107,25 +125,16 @@ impl<R: AsyncRuntime> Node<R> {
         readings.values().map(current).collect()
     }
 
-    /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
-    pub(super) async fn compare_clocks(&self) {
-        let others = self.others();
-        if self.config.revision_times && !others.is_empty() && self.peer_times().is_empty() {
-            // A leader without any answer commits nothing.
-            _ = select_ok(others.into_iter().map(|id| Box::pin(self.probe(id)))).await;
-        }
-    }
-
     /// The cluster's time, in milliseconds since 1970.
     pub fn cluster_time(&self) -> u64 {
         agreed(self.platform.unix_millis(), self.peer_times().into_iter().flatten())
     }
 
-    /// As [`Node::cluster_time`], but `None` for some minutes after that has jumped.
+    /// As [`ClusterClock::cluster_time`], but `None` for some minutes after that has jumped.
     pub fn trusted_time(&self) -> Option<u64> {
-        let last_command = self.position().map_or(0, |it| it.unix_millis);
+        let last_command = self.state.timeline.position().map_or(0, |it| it.unix_millis);
         let now = Reading { at: self.clock.now(), unix_millis: self.cluster_time() };
-        self.peer_clocks.jumps.lock().trusts(now, last_command).then_some(now.unix_millis)
+        self.jumps.lock().trusts(now, last_command).then_some(now.unix_millis)
     }
 
     /// Adds the time to an encoded command. Protobuf merges messages that follow each other.
@@ -141,33 +150,9 @@ impl<R: AsyncRuntime> Node<R> {
         stamped.into()
     }
 
-    /// Finds a revision and its time. Every user may ask, as every response tells the revision.
-    pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
-        self.require_user(by).await?;
-        if !request.serializable {
-            self.linearize().await?;
-        }
-        let Some(at) = request.unix_millis else {
-            let newest =
-                self.position().map_or(self.state.store.current_revision(), |it| it.revision);
-            let revision = if request.revision > 0 { request.revision } else { newest };
-            return Ok(Moment { revision, unix_millis: Some(self.time_of(revision)?) });
-        };
-        let latest = self.cluster_time().max(self.position().map_or(0, |it| it.unix_millis));
-        if at > latest.saturating_add(CLIENT_TOLERANCE) {
-            let text = "that time is in the future; check the date and the time zone";
-            return Err(Error::Other(Code::OutOfRange, text.to_owned()));
-        }
-        let revision = self.or_stop(self.state.timeline.revision_at(at))??;
-        if let Ok(next) = self.time_of(revision + 1) {
-            check_next_write(at, next, self.cluster_time())?;
-        }
-        Ok(Moment { revision, unix_millis: self.time_of(revision).ok() })
-    }
-
     /// When `revision` was made, in milliseconds since 1970.
     pub fn time_of(&self, revision: i64) -> Result<u64, Error> {
-        self.or_stop(self.state.timeline.time_of(revision))?
+        self.healing.or_stop(self.state.timeline.time_of(revision))?
     }
 }
 

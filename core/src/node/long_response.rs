@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::Node;
+use super::healing::Healing;
 use super::response_budget::Reservation;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
@@ -20,7 +20,7 @@ use crate::limits::RANGE_STEP_BYTES;
 use crate::mvcc::encoded::{
     EncodedKvs, EncodedPart, KVS_FIELD, begin_field, begin_key_value, field_length,
 };
-use crate::raft::types::AsyncRuntime;
+use crate::platform::Clock;
 use crate::sync::Mutex;
 
 /// The numbers of `responses` in `TxnResponse`, and of `prev_kvs` in `DeleteRangeResponse`.
@@ -32,16 +32,17 @@ const DELETE_FIELD: u32 = 3;
 const TXN_FIELD: u32 = 4;
 
 /// The answer to a request.
-pub enum Response<T, R: AsyncRuntime> {
+pub enum Response<T> {
     Whole(T),
-    Long(Box<LongResponse<R>>),
+    Long(Box<LongResponse>),
 }
 
 /// A range that is read: a response, and key-values that follow those in it.
 pub(super) type Ranged = (RangeResponse, Option<(EncodedKvs, BackendView)>);
 
-pub struct LongResponse<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub struct LongResponse {
+    clock: Clock,
+    healing: Arc<Healing>,
     /// `None` if the response was ended to free its memory.
     unsent: Arc<Mutex<Option<Encoder>>>,
     length: usize,
@@ -211,13 +212,26 @@ impl Encoder {
     }
 }
 
-impl<R: AsyncRuntime> LongResponse<R> {
-    pub(super) fn new(node: Arc<Node<R>>, encoder: Encoder, reservation: Reservation) -> Self {
+impl LongResponse {
+    pub(super) fn new(
+        encoder: Encoder,
+        reservation: Reservation,
+        clock: Clock,
+        healing: Arc<Healing>,
+    ) -> Self {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();
-        reservation.begin_sending(node.clock.now(), move || drop(evicted.lock().take()));
-        LongResponse { node, unsent, length, count, reservation, ended: Error::read_too_slowly }
+        reservation.begin_sending(clock.now(), move || drop(evicted.lock().take()));
+        LongResponse {
+            clock,
+            healing,
+            unsent,
+            length,
+            count,
+            reservation,
+            ended: Error::read_too_slowly,
+        }
     }
 
     /// The length of all pieces together, in bytes.
@@ -239,9 +253,9 @@ impl<R: AsyncRuntime> LongResponse<R> {
             Err(_) if encoder.view.as_ref().is_some_and(BackendView::is_revoked) => {
                 return Err(Error::read_too_slowly());
             }
-            piece => self.node.or_stop(piece)?,
+            piece => self.healing.or_stop(piece)?,
         };
-        self.reservation.sent(encoder.memory(), self.node.clock.now());
+        self.reservation.sent(encoder.memory(), self.clock.now());
         Ok((!piece.is_empty()).then(|| piece.into()))
     }
 }

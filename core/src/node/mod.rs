@@ -1,15 +1,22 @@
-//! A running member: [`Node`] has a method for each request of etcd's API, and every host calls
-//! those.
+//! A running member. [`Node`] starts its parts, stops them, and hands them out to the host.
 //!
-//! A node owns the replicated state (key space, leases, members, alarms), its Raft group, and tasks
-//! of its own (`task`), which run on the runtime on which [`Node::start`] was called. The methods
-//! for etcd's API are in `service`; they may be called from any thread.
+//! Each part is a struct with one job. It holds only the handles that it uses, and never the node.
+//! The layers, from the bottom:
 //!
-//! A write: [`Node::put`] validates it, `propose` encodes it once and has Raft replicate it,
-//! `raft::storage::state_machine` applies it, and the proposal returns the outcome. A read:
-//! `read_index` confirms the leader, then the store is read on the caller's own thread.
+//! | layer | content |
+//! |---|---|
+//! | `handles` | the host, Raft, the log and the replicated state |
+//! | `request_path` | proposals, linearizable reads, authentication, membership, calls to peers |
+//! | `service`, `task` | one struct for each of etcd's services, and for each background task |
+//! | `api` | etcd's API as methods of [`Node`] |
+//!
+//! The tasks run on the runtime on which [`Node::start`] was called. Requests may come from any
+//! thread, and run on it.
 
 mod admission;
+mod api;
+mod append_entries;
+mod authenticator;
 mod backup;
 mod blank;
 mod bootstrap;
@@ -18,21 +25,29 @@ mod comparison;
 mod config;
 mod contacts;
 mod forward;
+mod forwarded;
 mod hand_over;
+mod handles;
+mod header;
 mod healing;
 mod incoming;
 mod info;
 mod inspect;
 mod join;
+mod leader;
 mod leadership;
 mod lease_promise;
 mod long_response;
 mod look;
-mod lost_log;
 mod member_change;
 mod peer;
+mod peer_client;
+mod primary_lessor;
 mod propose;
+mod quota;
 mod read_index;
+mod report;
+mod request_path;
 mod response_budget;
 mod service;
 mod sleep;
@@ -42,280 +57,292 @@ mod stop;
 mod superseded;
 mod task;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
 
+use self::admission::WriteAdmission;
+use self::append_entries::AppendReceiver;
+use self::forwarded::ForwardReceiver;
+use self::handles::Handles;
+use self::incoming::SnapshotReceiver;
+use self::peer::PeerService;
+use self::request_path::RequestPath;
+use self::service::auth::AuthService;
+use self::service::cluster::ClusterService;
+use self::service::concurrency::WaitQueue;
+use self::service::election::ElectionService;
+use self::service::lease::LeaseService;
+use self::service::lock::LockService;
+use self::service::maintenance::MaintenanceService;
+use self::service::watch::WatchService;
+use self::superseded::ClusterIdMonitor;
+use self::task::commit_stall::CommitMonitor;
+use self::task::compaction::Compactor;
+use self::task::initial_members::InitialMembers;
+use self::task::leases::LeaseExpirer;
+use self::task::publish::Publisher;
+use self::task::role::RoleMonitor;
+use self::task::version::VersionMonitor;
+use crate::api::coraclepb::{PeerRequest, PeerResponse};
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::lease::Lessor;
+use crate::meters::Meters;
+use crate::platform::{Platform, on_worker};
+
+pub use authenticator::Authenticator;
+pub use backup::BackupSource;
 pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
+pub use clock::ClusterClock;
 pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REFUSAL, REPLACE_FILE, Standing};
 pub use config::{InitialClusterState, Limits, NodeConfig};
 pub use contacts::Contact;
 pub use healing::{MEMBER_FILE, MissingState, Repair};
 pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
+pub use inspect::Inspector;
 pub use leadership::LeaderLoss;
 pub use long_response::{LongResponse, Response};
+pub use quota::QuotaGuard;
+pub use report::Reporter;
 pub use service::election::NodeObserver;
 pub use service::keep_alive::{KeepAliveStep, NodeKeepAlive};
+pub use service::kv::KvService;
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
+pub use sleep::Hibernation;
 pub use superseded::OTHER_CLUSTER_REMEDY;
 pub use task::auto_compaction::AutoCompaction;
+pub use task::corruption::CorruptionChecker;
 
-use self::comparison::Comparison;
-use self::forward::ForwardQueue;
-use self::hand_over::HandOver;
-use self::healing::{Healing, Source};
-use self::incoming::IncomingSnapshot;
-use self::leadership::Leadership;
-use self::member_change::MemberChanges;
-use self::read_index::ReadIndexQueue;
-use self::response_budget::ResponseBudget;
-use self::service::keep_alive::Renewing;
-use self::space::SpaceKeeper;
-use self::stop::StopSignal;
-use self::task::commit_stall::CommitStall;
-use self::task::leader_link::LeaderLink;
-use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
-use crate::apply::Applier;
-use crate::cluster::MemberIdentity;
-use crate::error::Error;
-use crate::lease::GrantThrottle;
-use crate::meters::{Histogram, Meters};
-use crate::platform::{Clock, Platform, Transport};
-use crate::raft::storage::log::LogMetrics;
-use crate::raft::types::AsyncRuntime;
-use crate::raft::{Consensus, LogStore, StateMachineShared};
-use crate::trace::Trace;
+/// A running member.
+pub struct Node {
+    handles: Handles,
+    path: RequestPath,
 
-/// A running member. `R` provides its tasks, timers and channels: tokio in the server, and the step
-/// executor in all other hosts.
-pub struct Node<R: AsyncRuntime> {
-    platform: Arc<dyn Platform>,
-    clock: Clock,
-    /// Compares the members' data with each request.
-    transport: Arc<dyn Transport>,
-    config: Arc<NodeConfig>,
-    identity: MemberIdentity,
-    state: Arc<Applier>,
+    // etcd's services.
+    kv: Arc<KvService>,
+    watch: Arc<WatchService>,
+    lease: Arc<LeaseService>,
+    cluster: Arc<ClusterService>,
+    maintenance: Arc<MaintenanceService>,
+    auth: Arc<AuthService>,
+    lock: Arc<LockService>,
+    election: Arc<ElectionService>,
+    queue: Arc<WaitQueue>,
 
-    // Raft.
-    consensus: Arc<Consensus<R>>,
-    log: LogStore<R>,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
-    hand_over: Arc<HandOver<R>>,
-    peer_clocks: clock::PeerClocks,
-    contacts: contacts::Contacts,
-    lost_cluster: LostCluster,
+    // Requests of other members.
+    peer_service: Arc<PeerService>,
+    forward_receiver: Arc<ForwardReceiver>,
+    snapshot_receiver: Arc<SnapshotReceiver>,
 
-    // Work in progress.
-    read_index: ReadIndexQueue,
-    forwards: ForwardQueue,
-    grant_throttle: GrantThrottle,
-    incoming: IncomingSnapshot,
-    member_changes: MemberChanges,
-    leader_link: LeaderLink,
-    response_budget: Arc<ResponseBudget>,
-    stop: Arc<StopSignal>,
+    // Requests of the host.
+    reporter: Arc<Reporter>,
+    inspector: Arc<Inspector>,
+    backup: Arc<BackupSource>,
+    hibernation: Arc<Hibernation>,
+    cluster_id_monitor: Arc<ClusterIdMonitor>,
 
-    // Parts that hold only the handles which they use.
-    healing: Arc<Healing>,
-    source: Source,
-    space: SpaceKeeper,
-    comparison: Arc<Comparison>,
-
-    // Measurements.
-    trace: Trace,
-    counters: Counters,
-    commit_stall: CommitStall,
-    meters: Arc<Meters>,
-    /// When the node was started, by `clock`.
-    started: Duration,
+    // Tasks that other parts call too.
+    commit_monitor: Arc<CommitMonitor>,
+    compactor: Arc<Compactor>,
+    corruption_checker: Arc<CorruptionChecker>,
+    lease_expirer: Arc<LeaseExpirer>,
+    publisher: Arc<Publisher>,
+    quota_guard: Arc<QuotaGuard>,
+    role_monitor: Arc<RoleMonitor>,
+    versions: Arc<VersionMonitor>,
 }
 
-/// What remains of the former cluster after `--force-new-cluster`.
-struct LostCluster {
-    /// Whether this member still has to remove the other members.
-    has_members: AtomicBool,
-    /// The initial members that its log had not recorded yet.
-    seeds: Vec<Member>,
-}
-
-#[derive(Default)]
-struct Counters {
-    /// The newest revision whose compaction was reported as finished.
-    finished_compaction: AtomicI64,
-    proposals_pending: AtomicU64,
-    /// Messages with forwarded writes that this member has not answered yet.
-    forwarded_messages: AtomicU64,
-    /// Requests for a lease's time to live that the leader has not answered yet.
-    forwarded_ttl_requests: AtomicU64,
-    renewing: Renewing,
-    proposals_failed: AtomicU64,
-}
-
-impl<R: AsyncRuntime> Node<R> {
-    /// A reply's header, with the term of this moment.
-    fn header(&self, revision: i64) -> ResponseHeader {
-        ResponseHeader {
-            cluster_id: self.identity.cluster_id,
-            member_id: self.identity.member_id,
-            revision,
-            raft_term: self.leadership.term(),
+impl Node {
+    fn new(handles: Handles) -> Node {
+        let request_path = RequestPath::new(&handles);
+        let (base, path) = (&handles, &request_path);
+        let admission = WriteAdmission::new(base, path);
+        let quota_guard = QuotaGuard::new(base, path);
+        let compactor = Compactor::new(base);
+        let kv = KvService::new(base, path, &admission, &quota_guard, &compactor);
+        let watch = WatchService::new(base, path);
+        let lease = LeaseService::new(base, path, &quota_guard);
+        let queue = WaitQueue::new(base, &kv, &watch, &lease);
+        let commit_monitor = CommitMonitor::new(base);
+        let reporter = Reporter::new(base, path, &commit_monitor);
+        let versions = VersionMonitor::new(base, path);
+        let corruption_checker = CorruptionChecker::new(base, path);
+        let lease_expirer = LeaseExpirer::new(base, path);
+        let forward_receiver = ForwardReceiver::new(base, path);
+        let snapshot_receiver = SnapshotReceiver::new(base);
+        let append_receiver = AppendReceiver::new(base, &commit_monitor);
+        Node {
+            cluster: ClusterService::new(base, path),
+            maintenance: MaintenanceService::new(
+                base,
+                path,
+                &reporter,
+                &versions,
+                &corruption_checker,
+            ),
+            auth: AuthService::new(base, path),
+            lock: LockService::new(&kv, &queue),
+            election: ElectionService::new(&kv, &watch, &queue),
+            peer_service: PeerService::new(
+                base,
+                path,
+                &forward_receiver,
+                &lease,
+                &corruption_checker,
+                &snapshot_receiver,
+                &append_receiver,
+            ),
+            inspector: Inspector::new(base, path),
+            backup: BackupSource::new(base, path),
+            hibernation: Hibernation::new(base, path, &lease_expirer),
+            cluster_id_monitor: ClusterIdMonitor::new(base, path),
+            role_monitor: RoleMonitor::new(base, path, &InitialMembers::new(base, path, &versions)),
+            publisher: Publisher::new(base, path),
+            kv,
+            watch,
+            lease,
+            queue,
+            forward_receiver,
+            snapshot_receiver,
+            reporter,
+            commit_monitor,
+            compactor,
+            corruption_checker,
+            lease_expirer,
+            quota_guard,
+            versions,
+            path: request_path,
+            handles,
         }
     }
 
-    pub fn member_id(&self) -> u64 {
-        self.identity.member_id
+    pub fn kv(&self) -> &Arc<KvService> {
+        &self.kv
     }
 
-    pub fn cluster_id(&self) -> u64 {
-        self.identity.cluster_id
+    pub fn authenticator(&self) -> &Authenticator {
+        &self.path.authenticator
     }
 
-    pub fn platform(&self) -> &dyn Platform {
-        &*self.platform
+    pub fn cluster_clock(&self) -> &ClusterClock {
+        &self.path.cluster_clock
+    }
+
+    pub fn reporter(&self) -> &Reporter {
+        &self.reporter
+    }
+
+    pub fn inspector(&self) -> &Inspector {
+        &self.inspector
+    }
+
+    pub fn backup(&self) -> &BackupSource {
+        &self.backup
+    }
+
+    pub fn hibernation(&self) -> &Hibernation {
+        &self.hibernation
+    }
+
+    pub fn corruption_checker(&self) -> &CorruptionChecker {
+        &self.corruption_checker
+    }
+
+    pub fn quota_guard(&self) -> &QuotaGuard {
+        &self.quota_guard
     }
 
     /// This node's view of itself and its cluster.
     pub fn info(&self) -> NodeInfo {
-        let role = self.leadership.role();
-        let status = self.consensus.status();
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let log = self.log.metrics();
-        let watches = self.state.hub.stats();
-        let operations = self.state.store.operations();
-        NodeInfo {
-            member_id: self.identity.member_id,
-            cluster_id: self.identity.cluster_id,
-            leader: self.live_leader().unwrap_or(0),
-            term: role.term,
-            committed: status.committed,
-            applied: self.shared.applied.get(),
-            is_leader: role.is_leader,
-            is_learner: self.is_learner(),
-            alarms: self.state.alarms.list(AlarmType::None),
-            db_size: self.state.backend.size(),
-            db_size_in_use: self.state.backend.size_in_use(),
-            db_disk_bytes: self.state.backend.disk_bytes(),
-            disk_free_bytes: self.state.backend.disk_free_bytes(),
-            db_quota: self.state.quota.bytes(),
-            revision: self.state.store.current_revision(),
-            auth_revision: self.state.auth.revision(),
-            compact_revision: self.state.store.compact_revision(),
-            keys: self.state.store.key_count(),
-            leases: self.state.lessor.count() as u64,
-            watchers: watches.watchers as u64,
-            watch_streams: watches.streams as u64,
-            leader_changes_seen: self.leadership.changes_seen(),
-            proposals_pending: count(&self.counters.proposals_pending),
-            proposals_failed: count(&self.counters.proposals_failed),
-            puts: operations.puts,
-            ranges: operations.ranges,
-            deletes: operations.deletes,
-            txns: self.state.store.txns(),
-            slow_applies: self.shared.slow.count(),
-            slow_watchers: watches.slow_watchers as u64,
-            watch_events: watches.events,
-            put_bytes: operations.put_bytes,
-            compacted_keys: self.state.store.compacted_keys(),
-            open_reads: self.state.backend.open_reads(),
-            wal_fsync: doubling(log.fsync_buckets, log.fsyncs, log.fsync_time),
-            wal_write: doubling(log.write_buckets, log.writes, log.write_time),
-            wal_bytes_written: log.written_bytes,
-        }
+        self.reporter.info()
     }
 
-    /// The members whose data differs from this one's, and whether it therefore refuses clients.
-    pub fn standing(&self) -> Standing {
-        self.comparison.standing()
-    }
-
-    /// The error for all reads and writes, while this member may have the wrong data.
-    pub fn refusal(&self) -> Option<Error> {
-        self.comparison.has_stopped_serving().then(comparison::refusal)
-    }
-
-    /// This node's metrics.
-    pub fn meters(&self) -> &Meters {
-        &self.meters
+    /// Its position in Raft and in the store; cheap enough to ask for after every step.
+    pub fn progress(&self) -> NodeProgress {
+        self.reporter.progress()
     }
 
     /// Every member of the cluster but this one.
     pub fn others(&self) -> Vec<u64> {
-        let members = self.state.members.list().into_iter().map(|member| member.id);
-        members.filter(|id| *id != self.identity.member_id).collect()
-    }
-
-    /// The members that were removed from the cluster.
-    pub fn removed(&self) -> Vec<u64> {
-        self.state.members.removed()
-    }
-
-    /// This node's position in Raft and in the store; cheap enough to ask for after every step.
-    pub fn progress(&self) -> NodeProgress {
-        let role = self.leadership.role();
-        let progress = self.consensus.progress();
-        NodeProgress {
-            role: role.state,
-            term: role.term,
-            leader: role.leader,
-            last_log_index: progress.last_log_index,
-            committed: progress.committed,
-            applied: self.shared.applied.get(),
-            revision: self.state.store.current_revision(),
-        }
-    }
-
-    /// The members that vote according to the last membership in the log, committed or not, as Raft
-    /// counts them.
-    pub fn raft_voters(&self) -> BTreeSet<u64> {
-        self.consensus.voters()
-    }
-
-    /// Stands for election now, without waiting for the election timer.
-    pub async fn campaign(&self) {
-        self.consensus.elect().await;
-    }
-
-    pub fn is_learner(&self) -> bool {
-        self.state.members.get(self.identity.member_id).is_some_and(|member| member.is_learner)
-    }
-
-    /// Returns once the leader is lost; see [`LeaderLoss`].
-    pub async fn leader_lost(&self) {
-        let mut loss = LeaderLoss::default();
-        while !loss.look(self.has_leader()) {
-            R::sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
-        }
+        self.path.peers.others()
     }
 
     /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
     pub fn has_leader(&self) -> bool {
-        self.live_leader().is_some()
+        self.path.leader.has_leader()
     }
 
-    /// The leader, unless a quorum has not answered it for two election timeouts. Raft alone names
-    /// the last leader until it learns of another one.
-    fn live_leader(&self) -> Option<u64> {
-        let role = self.leadership.role();
-        let silence = if role.is_leader {
-            self.consensus.quorum_silence()
-        } else {
-            let heard = Duration::from_millis(self.leadership.heard_millis.load(Ordering::Relaxed));
-            self.clock.since(heard)
-        };
-        role.leader.filter(|_| silence < self.config.election_timeout * 2)
+    /// Returns once the leader is lost; see [`LeaderLoss`].
+    pub fn leader_lost(&self) -> impl Future<Output = ()> {
+        self.path.leader.leader_lost()
+    }
+
+    /// The error for all reads and writes, while this member may have the wrong data.
+    pub fn refusal(&self) -> Option<Error> {
+        self.handles.comparison.refusal()
+    }
+
+    /// Answers a request of member `from` (0 for a process that has not joined yet).
+    pub fn handle_peer(
+        &self,
+        from: u64,
+        request: PeerRequest,
+    ) -> impl Future<Output = PeerResponse> {
+        self.peer_service.handle_peer(from, request)
+    }
+
+    /// A host calls this when all connections with `member` have closed, in both directions, and
+    /// its address refuses a new one. If it was the leader, the election then begins at once.
+    pub fn peer_ended(&self, member: u64) {
+        self.handles.consensus.note_ended(member);
+    }
+
+    /// Grants the lease for a lock or an election whose client brings none. A host that counts its
+    /// clients' leases calls this first, with an `id` of its choice.
+    pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
+        self.queue.grant_session(by, id).await
+    }
+
+    /// Waits until this member may serve clients: the member table has its name and client URLs.
+    pub async fn published(&self) {
+        self.publisher.published().await;
+    }
+
+    /// Stops this member once another cluster answers in place of a majority of the voters. Hosts
+    /// whose members are restored one by one run this as a task.
+    pub async fn stop_if_superseded(&self) {
+        self.cluster_id_monitor.stop_if_superseded().await;
+    }
+
+    pub fn member_id(&self) -> u64 {
+        self.handles.identity.member_id
+    }
+
+    pub fn cluster_id(&self) -> u64 {
+        self.handles.identity.cluster_id
+    }
+
+    pub fn platform(&self) -> &dyn Platform {
+        &*self.handles.platform
+    }
+
+    /// This node's metrics.
+    pub fn meters(&self) -> &Meters {
+        &self.handles.meters
+    }
+
+    /// Stands for election now, without waiting for the election timer.
+    pub async fn campaign(&self) {
+        self.handles.consensus.elect().await;
     }
 
     /// Waits until the node has stopped; returns the reason.
     pub async fn stopped(&self) -> StopReason {
-        self.stop.wait().await
+        self.handles.stop.wait().await
     }
 
     /// Transfers leadership if this member leads, makes its state durable and stops.
@@ -329,52 +356,49 @@ impl<R: AsyncRuntime> Node<R> {
     /// As [`Node::shutdown`]. The node serves until `drained` has ended, which it polls once
     /// another member leads.
     pub async fn shutdown_after(&self, drained: BoxFuture<'_, ()>) {
-        let is_damaged = matches!(self.stop.reason(), Some(StopReason::Damaged(_)));
+        let is_damaged = matches!(self.handles.stop.reason(), Some(StopReason::Damaged(_)));
         if !is_damaged {
-            self.hand_over.to_any_voter().await;
-            join(drained, self.refuse_last_writes()).await;
+            self.handles.hand_over.to_any_voter().await;
+            join(drained, self.forward_receiver.refuse_last_writes()).await;
         }
-        self.stop.stop(StopReason::Shutdown);
-        self.state.hub.close();
-        self.consensus.shutdown().await;
-        if let Err(error) = self.log.flush().await
+        self.handles.stop.stop(StopReason::Shutdown);
+        self.handles.state.hub.close();
+        self.handles.consensus.shutdown().await;
+        if let Err(error) = self.handles.log.flush().await
             && !is_damaged
         {
             crate::log!(error, %error, "the log could not be flushed");
         }
-        let backend = self.state.backend.clone();
+        let backend = self.handles.state.backend.clone();
         if is_damaged {
-            self.log.wait_until_idle().await;
+            self.handles.log.wait_until_idle().await;
             return backend.abandon();
         }
-        let closed = crate::platform::on_worker(&self.shared.worker, move || backend.close()).await;
+        let closed = on_worker(&self.handles.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
             crate::log!(error, %fatal, "the state could not be made durable; the WAL holds it");
         }
     }
 
-    fn committed_index(&self) -> u64 {
-        self.consensus.committed()
+    /// Frees the memory of the log's entries up to `index`. They can still be read from the disk.
+    pub fn release_entries(&self, index: u64) {
+        self.handles.log.release_cached(index);
     }
 
-    /// How long a request may take before it is answered with a timeout (etcd: `ReqTimeout`).
-    fn request_timeout(&self) -> Duration {
-        self.config.request_timeout()
+    /// Frees the memory of the revisions that were read before the last call, but not since.
+    pub async fn release_unread(&self) {
+        let backend = self.handles.state.backend.clone();
+        let release = move || {
+            backend.release_unread();
+            Ok(())
+        };
+        // Fails only if the worker has ended.
+        _ = on_worker(&self.handles.shared.worker, release).await;
     }
-}
 
-/// Converts a histogram of the log. Its bounds start at 1 ms and double, and each of its buckets
-/// excludes the ones before it.
-fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Histogram {
-    let mut seen = 0;
-    let mut bound = 0.001;
-    let mut buckets = Vec::with_capacity(counts.len());
-    for count in counts {
-        seen += count;
-        buckets.push((bound, seen));
-        bound *= 2.0;
+    pub fn lessor(&self) -> &Lessor {
+        &self.handles.state.lessor
     }
-    Histogram { buckets, count, sum: sum.as_secs_f64() }
 }
 
 #[cfg(test)]

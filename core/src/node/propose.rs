@@ -2,32 +2,37 @@
 //! the outcome.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
-use crate::raft::types::AsyncRuntime;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::join_all;
 use prost::Message;
 
-use super::member_change::MemberChange;
-use super::{Node, comparison};
+use super::clock::ClusterClock;
+use super::comparison::Comparison;
+use super::forward::Forwarder;
+use super::handles::Handles;
+use super::leader::LeaderTracker;
+use super::leadership::Leadership;
+use super::member_change::{MemberChange, MemberChanges};
+use super::peer_client::PeerClient;
+use super::stop::StopSignal;
+use super::{NodeConfig, comparison};
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::{
-    Command, ComparisonMark, Propose, ProposeResponse, ProposeResult, Status,
-};
-use crate::apply::{self, Outcome, Reply};
+use crate::api::coraclepb::peer_request::Request as PeerMessage;
+use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::{Command, ComparisonMark, Members, Status};
+use crate::apply::{Outcome, Reply};
 use crate::auth::Identity;
+use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
-use crate::limits;
-use crate::raft::{Awaited, ProposeError};
-use crate::trace::{Event, Note};
-
-/// Pause before a refused proposal is tried again, unless the leader changes earlier.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Behind this many unapplied entries, the leader responds to a forwarded command at its commit.
-/// Waiting messages would otherwise use up the connection, which also carries renewals.
-const EARLY_RESPONSE_BACKLOG: u64 = 256;
+use crate::humanize::humanize_bytes;
+use crate::limits::PORTABLE_MESSAGE_BYTES;
+use crate::lineage::Lineage;
+use crate::platform::Runtime;
+use crate::raft::{Awaited, ProposeError, RaftGroup, StateMachineShared};
+use crate::trace::{Event, Note, Trace};
 
 /// The outcome of one attempt.
 pub(super) enum Attempt {
@@ -36,45 +41,57 @@ pub(super) enum Attempt {
     Refused,
 }
 
-/// How the parts of a node that act by themselves propose commands for the cluster.
-pub(super) trait Proposer: Sync {
-    /// See [`Node::propose`].
-    fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome>;
-    /// See [`Node::propose_as_leader`].
-    fn propose_in_term(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome>;
-    /// The same for a command that only carries `mark`.
-    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome>;
-    fn has_leader(&self) -> bool;
+/// The entry point for every command that this member adds to the log.
+pub(super) struct Proposer {
+    leader: Arc<LeaderTracker>,
+    peers: Arc<PeerClient>,
+    cluster_clock: Arc<ClusterClock>,
+    member_changes: Arc<MemberChanges>,
+    forwarder: Arc<Forwarder>,
+    lineage: Arc<Lineage>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    consensus: Arc<dyn RaftGroup>,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    comparison: Arc<Comparison>,
+    trace: Trace,
+    pending: AtomicU64,
+    failed: AtomicU64,
 }
 
-impl<R: AsyncRuntime> Proposer for Node<R> {
-    fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
-        Box::pin(self.propose(&Identity::Internal, request))
+impl Proposer {
+    pub(super) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        peers: &Arc<PeerClient>,
+        cluster_clock: &Arc<ClusterClock>,
+        member_changes: &Arc<MemberChanges>,
+        forwarder: &Arc<Forwarder>,
+    ) -> Arc<Self> {
+        Arc::new(Proposer {
+            leader: leader.clone(),
+            peers: peers.clone(),
+            cluster_clock: cluster_clock.clone(),
+            member_changes: member_changes.clone(),
+            forwarder: forwarder.clone(),
+            lineage: handles.state.lineage.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            consensus: handles.consensus.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            comparison: handles.comparison.clone(),
+            trace: handles.trace.clone(),
+            pending: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+        })
     }
 
-    fn propose_in_term(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome> {
-        Box::pin(self.propose_as_leader(term, request))
-    }
-
-    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome> {
-        let command = Command {
-            id: self.shared.command_ids.next(),
-            // Every release applies this without any effect.
-            request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
-            asker: Identity::Internal.to_asker(),
-            comparison_mark: Some(mark),
-            ..Command::default()
-        };
-        let encoded = command.encode_to_vec().into();
-        Box::pin(self.propose_encoded_as_leader(term, encoded, Awaited::Apply))
-    }
-
-    fn has_leader(&self) -> bool {
-        Node::has_leader(self)
-    }
-}
-
-impl<R: AsyncRuntime> Node<R> {
     /// Replicates and applies `request` for `who`; returns the result of applying it on this
     /// member.
     ///
@@ -89,7 +106,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.propose_up_to(self.config.max_request_bytes, who, request)
     }
 
-    /// As [`Node::propose`], with another limit for the size of the command.
+    /// As [`Proposer::propose`], with another limit for the size of the command.
     pub(super) async fn propose_up_to(
         &self,
         max_bytes: usize,
@@ -100,7 +117,7 @@ impl<R: AsyncRuntime> Node<R> {
         let change = MemberChange::of(&request);
         let encoded = self.encode(id, who, request, max_bytes)?;
         check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
-        if encoded.len() > limits::PORTABLE_MESSAGE_BYTES {
+        if encoded.len() > PORTABLE_MESSAGE_BYTES {
             Box::pin(self.check_large_command()).await?;
         }
         let refused = AtomicBool::new(false);
@@ -140,7 +157,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// How many committed entries wait to be applied. A member that has just installed a snapshot
     /// may have applied more than it knows to be committed.
     pub(super) fn backlog(&self) -> u64 {
-        self.committed_index().saturating_sub(self.shared.applied.get())
+        self.consensus.committed().saturating_sub(self.shared.applied.get())
     }
 
     async fn propose_encoded_as_leader(
@@ -151,14 +168,18 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Outcome {
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
-            while !self.is_writable() {
+            while !self.member_changes.is_writable() {
                 let role = self.leadership.role();
                 if !role.is_leader || role.term != term {
                     return Err(Error::NotLeader);
                 }
-                self.pause_for_leader().await?;
+                self.leader.pause_for_leader().await?;
             }
-            match self.consensus.propose_in_term(term, self.stamped(encoded), awaited).await {
+            match self
+                .consensus
+                .propose_in_term(term, self.cluster_clock.stamped(encoded), awaited)
+                .await
+            {
                 Ok((_, outcome)) => outcome,
                 Err(ProposeError::NotAccepted) => Err(Error::NotLeader),
                 Err(ProposeError::Unknown) => Err(Error::TimeoutDueToLeaderFail),
@@ -186,7 +207,7 @@ impl<R: AsyncRuntime> Node<R> {
         if command.encoded_len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
-        let offers_origin = self.state.lineage.origin().is_none();
+        let offers_origin = self.lineage.origin().is_none();
         Ok(Command { offers_origin, ..command }.encode_to_vec().into())
     }
 
@@ -195,10 +216,10 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         proposed: impl Future<Output = Outcome> + Send,
     ) -> Outcome {
-        let _pending = Pending::count(&self.counters.proposals_pending);
-        let outcome = R::timeout(self.request_timeout(), proposed).await;
+        let _pending = Pending::count(&self.pending);
+        let outcome = self.runtime.timeout(self.config.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
-            self.counters.proposals_failed.fetch_add(1, Ordering::Relaxed);
+            self.failed.fetch_add(1, Ordering::Relaxed);
             Err(Error::Timeout)
         })
     }
@@ -213,7 +234,7 @@ impl<R: AsyncRuntime> Node<R> {
         refused: &AtomicBool,
     ) -> Outcome {
         loop {
-            let leader = self.live_leader();
+            let leader = self.leader.live_leader();
             if let Some(leader) = leader {
                 self.trace.emit(|| Event::Note(Note::Proposed { command: id, leader }));
             }
@@ -221,7 +242,7 @@ impl<R: AsyncRuntime> Node<R> {
                 Some(leader) if leader == self.identity.member_id => {
                     self.propose_here(command.clone(), change).await
                 }
-                Some(leader) => self.forward(leader, id, command.clone()).await,
+                Some(leader) => self.forwarder.forward(leader, id, command.clone()).await,
                 // Raft may still name a leader that lost its quorum. A command that it accepts
                 // waits for that quorum, and is dropped if another leader comes first.
                 None => Attempt::Refused,
@@ -230,26 +251,15 @@ impl<R: AsyncRuntime> Node<R> {
                 Attempt::Done(outcome) => return outcome,
                 Attempt::Refused => {
                     refused.store(true, Ordering::Relaxed);
-                    self.pause_for_leader().await?;
+                    self.leader.pause_for_leader().await?;
                     refused.store(false, Ordering::Relaxed);
                 }
             }
         }
     }
 
-    /// Waits a moment, or until the leader changes, before the caller tries again. Fails if this
-    /// member has stopped.
-    pub(super) async fn pause_for_leader(&self) -> Result<(), Error> {
-        // Whether it timed out does not matter: the caller tries again.
-        let _ = R::timeout(RETRY_PAUSE, self.leadership.changed()).await;
-        match self.stop.reason() {
-            Some(_) => Err(Error::Stopped),
-            None => Ok(()),
-        }
-    }
-
     async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
-        match self.submit(command, change, Awaited::Apply).await {
+        match self.member_changes.submit(command, change, Awaited::Apply).await {
             Ok((_, outcome)) => Attempt::Done(outcome),
             Err(ProposeError::NotAccepted) => Attempt::Refused,
             Err(ProposeError::Unknown) if self.stop.reason().is_none() => {
@@ -261,79 +271,61 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// Proposes the commands that another member forwarded. They are never forwarded again.
-    pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
-        *self.forwards.received_at.lock() = Some(self.clock.now());
-        // Throttled grants must leave most of each follower's messages to other writes.
-        let handled = &self.counters.forwarded_messages;
-        let may_wait =
-            handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
-        let _handled = Pending::count(handled);
-        let proposals = message.commands.into_iter().map(|command| async move {
-            match self.propose_forwarded(command, may_wait).await {
-                Ok(index) => ProposeResult { index, error: None },
-                Err(error) => ProposeResult { index: 0, error: Some(status(&error)) },
-            }
-        });
-        ProposeResponse { results: futures_util::future::join_all(proposals).await }
+    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
+    /// cannot would never get past its entry.
+    pub(super) async fn check_large_command(&self) -> Result<(), Error> {
+        let ask = |id| {
+            self.peers.call_peer(
+                id,
+                PeerMessage::Members(Members {}),
+                self.config.request_timeout(),
+            )
+        };
+        let answers = join_all(self.peers.others().into_iter().map(ask)).await;
+        if answers
+            .iter()
+            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "etcdserver: a request above {} needs all members, and one of them does not answer or \
+             runs an older release; start or upgrade it",
+            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
+        );
+        Err(Error::Other(Code::FailedPrecondition, text))
     }
 
-    /// Proposes a command that another member forwarded; returns its log index.
-    ///
-    /// A leader accepts no proposals just after its election, and while it changes the voters. The
-    /// command waits here, because a refusal would cost another round trip. `may_wait` says whether
-    /// a grant may also wait for the throttle.
-    async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
-        let Forwarded { change, is_grant } = self.check_on_leader(&command)?;
-        if is_grant {
-            Box::pin(self.admit_grant(may_wait)).await?;
-        }
-        let backlog = self.backlog();
-        check_backlog(backlog, self.config.limits.commit_apply_gap)?;
-        let awaited =
-            if backlog > EARLY_RESPONSE_BACKLOG { Awaited::Commit } else { Awaited::Apply };
-        let begun = self.clock.now();
-        loop {
-            match self.submit(command.clone(), change, awaited).await {
-                // If applying it fails, the member that forwarded it gets the same error from its
-                // own apply.
-                Ok((index, _)) => return Ok(index),
-                Err(ProposeError::Unknown) => return Err(Error::TimeoutDueToLeaderFail),
-                Err(ProposeError::Stopped) => return Err(Error::NotLeader),
-                Err(ProposeError::NotAccepted) => {}
-            }
-            let gives_up = self.clock.since(begun) >= self.config.election_timeout;
-            if gives_up
-                || !self.leadership.role().is_leader
-                || self.pause_for_leader().await.is_err()
-            {
-                // The command is in no log, so it may be forwarded to the next leader.
-                return Err(Error::NotLeader);
-            }
+    /// As [`Proposer::propose_as_leader`], for a command that only carries `mark`.
+    pub(super) async fn propose_mark(&self, term: u64, mark: ComparisonMark) -> Outcome {
+        let command = Command {
+            id: self.shared.command_ids.next(),
+            // Every release applies this without any effect.
+            request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
+            asker: Identity::Internal.to_asker(),
+            comparison_mark: Some(mark),
+            ..Command::default()
+        };
+        self.propose_encoded_as_leader(term, command.encode_to_vec().into(), Awaited::Apply).await
+    }
+
+    /// Proposes `request` for the cluster itself, if there is a leader at this moment.
+    pub(super) async fn propose_if_led(&self, request: CommandRequest) -> Outcome {
+        match self.leader.has_leader() {
+            true => self.propose(&Identity::Internal, request).await,
+            false => Err(Error::NoLeader),
         }
     }
 
-    /// Makes the checks that only the leader can make: that the command can be decoded, and whether
-    /// a learner has caught up enough to be promoted.
-    fn check_on_leader(&self, command: &Bytes) -> Result<Forwarded, Error> {
-        if !self.leadership.role().is_leader {
-            return Err(Error::NotLeader);
-        }
-        let request = apply::decode(command.clone())?.request;
-        if let Some(CommandRequest::MemberPromote(request)) = &request {
-            self.check_learner_ready(request.id)?;
-        }
-        Ok(Forwarded {
-            change: request.as_ref().and_then(MemberChange::of),
-            is_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
-        })
+    /// The proposals that wait for their outcome.
+    pub(super) fn pending(&self) -> u64 {
+        self.pending.load(Ordering::Relaxed)
     }
-}
 
-/// What the leader must know about a forwarded command.
-struct Forwarded {
-    change: Option<MemberChange>,
-    is_grant: bool,
+    /// The proposals that have timed out since the start.
+    pub(super) fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
+    }
 }
 
 /// Counts a proposal or a message as pending until it ends or its caller gives up.
@@ -348,12 +340,13 @@ impl<'a> Pending<'a> {
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        let pending = self.0.fetch_sub(1, Ordering::Relaxed);
+        assert!(pending > 0, "the gauge counts this guard");
     }
 }
 
 /// Rejects writes while too many committed entries wait to be applied. LIM-02.
-fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
+pub(super) fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
     match backlog > limit {
         true => Err(Error::RequestTooManyRequests),
         false => Ok(()),

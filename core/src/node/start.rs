@@ -11,61 +11,62 @@ use std::time::Duration;
 use super::bootstrap::{self, Bootstrap, Directory};
 use super::comparison::{ComparingTransport, Comparison, ComparisonHost, Newness, REPLACE_FILE};
 use super::hand_over::HandOver;
+use super::handles::{Handles, LostCluster};
 use super::healing::{Healing, MemberFile, MissingState, Source};
 use super::leadership::Leadership;
-use super::read_index::ReadIndexQueue;
 use super::response_budget::ResponseBudget;
 use super::space::{Defragmenter, Retention, SpaceKeeper};
-use super::stop::StopSignal;
-use super::{LostCluster, Node, NodeConfig, StartError, StopReason};
+use super::stop::{Spawner, StopSignal};
+use super::{Node, NodeConfig, StartError, StopReason, lease_promise, task};
 use crate::api::etcdserverpb::Member;
 use crate::apply::Applier;
 use crate::backend::{Backend, DefragmentError};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
-use crate::lease::GrantThrottle;
 use crate::limits::CATCHUP_LOG_BYTES;
 use crate::mvcc::{Loaded, Store};
-use crate::platform::{Clock, Platform, Transport};
+use crate::platform::{Clock, Platform, Runtime, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
-    Consensus, ConsensusHost, ConsensusOptions, LogStore, SlowApplies, StateMachine,
-    StateMachineShared, force_single_voter,
+    Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplies, StateMachine,
+    StateMachineShared, force_single_voter, runtime,
 };
 use crate::trace::Event;
 use crate::watch::WatchOptions;
 
 /// A member's files, once they are known to belong together.
-struct Opened<R: AsyncRuntime> {
+struct Opened {
     start: Bootstrap,
     state: Arc<Applier>,
-    log: LogStore<R>,
+    log: LogStore,
     shared: Arc<StateMachineShared>,
     healing: Arc<Healing>,
     stop: Arc<StopSignal>,
     former_promise: Option<Duration>,
+    runtime: Runtime,
 }
 
-impl<R: AsyncRuntime> Node<R> {
-    /// Opens the member's data, or makes it, and starts its Raft group and tasks.
-    pub async fn start(
+impl Node {
+    /// Opens the member's data, or makes it, and starts its Raft group and tasks. `R` is tokio in
+    /// the server, and the step executor in all other hosts.
+    pub async fn start<R: AsyncRuntime>(
         config: NodeConfig,
         platform: Arc<dyn Platform>,
-    ) -> Result<Arc<Node<R>>, StartError> {
+    ) -> Result<Arc<Node>, StartError> {
         let disk = platform.disk();
         let is_empty = disk.list().is_ok_and(|names| names.is_empty());
-        let opened = open(&config, &platform).await;
+        let opened = open::<R>(&config, &platform).await;
         if opened.is_err() && is_empty && !crate::wal::is_on(&*disk)? {
             Backend::remove_first(&*disk)?;
         }
-        let opened: Opened<R> = opened?;
-        let Opened { start, state, log, shared, healing, stop, former_promise } = &opened;
+        let opened: Opened = opened?;
+        let Opened { start, state, log, shared, healing, stop, former_promise, .. } = &opened;
         let members = &state.members;
         let forced =
-            config.force_new_cluster && force_new_cluster(log, start, &state.backend).await?;
+            config.force_new_cluster && force_new_cluster::<R>(log, start, &state.backend).await?;
         let comparison = Arc::new(opened.comparison(&config, &platform, forced));
         let seeds = if forced { seed_alone(&config, start.identity, members) } else { Vec::new() };
         let below = platform.transport();
@@ -89,52 +90,54 @@ impl<R: AsyncRuntime> Node<R> {
         let machine =
             StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
         let options = consensus_options(&config, *former_promise);
-        let consensus = Consensus::start(host, options, log.clone(), machine).await?;
+        let consensus = Consensus::<R>::start(host, options, log.clone(), machine).await?;
         if !start.form.is_empty() {
             consensus.initialize(start.form.clone()).await?;
         }
         shared.command_ids.begin_at(platform.random());
         let former_promise = *former_promise;
-        let lost_cluster = LostCluster { has_members: AtomicBool::new(forced), seeds };
+        let lost_cluster = Arc::new(LostCluster { has_members: AtomicBool::new(forced), seeds });
         let parts = Parts { consensus: Arc::new(consensus), comparison, transport, lost_cluster };
-        let node = Arc::new(opened.into_node(Arc::new(config), platform, parts));
+        let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
         node.begin().await;
-        node.shorten_promise(former_promise);
+        lease_promise::shorten(&node.handles, former_promise);
         Ok(node)
     }
 
     /// Starts the node's own tasks. A single voter elects itself at once.
-    async fn begin(self: &Arc<Self>) {
-        self.trace.emit(|| Event::Started {
-            member: self.identity.member_id,
-            applied: self.shared.applied.get(),
-            revision: self.state.store.current_revision(),
+    async fn begin(&self) {
+        let Handles { identity, state, consensus, shared, trace, .. } = &self.handles;
+        trace.emit(|| Event::Started {
+            member: identity.member_id,
+            applied: shared.applied.get(),
+            revision: state.store.current_revision(),
         });
-        if self.consensus.status().voters.iter().eq([&self.identity.member_id]) {
-            self.consensus.elect().await;
+        if consensus.status().voters.iter().eq([&identity.member_id]) {
+            consensus.elect().await;
         }
-        self.spawn_tasks();
+        task::spawn_all(self);
     }
 }
 
 /// What a start makes after it has opened the files.
-struct Parts<R: AsyncRuntime> {
-    consensus: Arc<Consensus<R>>,
+struct Parts {
+    consensus: Arc<dyn RaftGroup>,
     comparison: Arc<Comparison>,
     transport: Arc<dyn Transport>,
-    lost_cluster: LostCluster,
+    lost_cluster: Arc<LostCluster>,
 }
 
 async fn open<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
-) -> Result<Opened<R>, StartError> {
+) -> Result<Opened, StartError> {
     let disk = platform.disk();
-    let clock = Clock::of(platform);
+    let (clock, runtime) = (Clock::of(platform), runtime::<R>());
     let stop = Arc::new(StopSignal::default());
     let backend = open_backend(config, platform)?;
     let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
-    let start = bootstrap::bootstrap::<R>(config, &**platform, &clock, &backend, &members).await?;
+    let start =
+        bootstrap::bootstrap(runtime, config, &**platform, &clock, &backend, &members).await?;
     let file = || MemberFile::of(start.identity, &backend, &members);
     // A member that still has its log can apply it again.
     if start.directory == Directory::Wiped && !crate::wal::is_on(&*disk)? {
@@ -153,7 +156,7 @@ async fn open<R: AsyncRuntime>(
     }
     let state = Arc::new(open_applier(config, &**platform, &backend, &members)?);
     let shared = Arc::new(shared(config, platform, &healing));
-    let log = open_log(config, platform, &shared, &start, &state).await?;
+    let log = open_log::<R>(config, platform, &shared, &start, &state).await?;
 
     let former_promise = start.store(config, &backend)?;
     if is_to_be_replaced {
@@ -166,10 +169,10 @@ async fn open<R: AsyncRuntime>(
     }
     backend.remove_older()?;
     log.enter_first_term(&backend).await?;
-    Ok(Opened { start, state, log, shared, healing, stop, former_promise })
+    Ok(Opened { start, state, log, shared, healing, stop, former_promise, runtime })
 }
 
-impl<R: AsyncRuntime> Opened<R> {
+impl Opened {
     fn comparison(
         &self,
         config: &NodeConfig,
@@ -181,6 +184,7 @@ impl<R: AsyncRuntime> Opened<R> {
         let lost: BTreeSet<u64> = listed.filter(|id| *id != own.member_id).collect();
         let is_new = self.start.directory == Directory::Empty && self.log.is_new();
         Comparison::new(ComparisonHost {
+            runtime: self.runtime,
             own,
             members: self.state.members.clone(),
             lineage: self.state.lineage.clone(),
@@ -191,16 +195,17 @@ impl<R: AsyncRuntime> Opened<R> {
         })
     }
 
-    fn into_node(
+    fn into_handles(
         self,
         config: Arc<NodeConfig>,
         platform: Arc<dyn Platform>,
-        Parts { consensus, comparison, transport, lost_cluster }: Parts<R>,
-    ) -> Node<R> {
+        Parts { consensus, comparison, transport, lost_cluster }: Parts,
+    ) -> Handles {
         let leadership = Arc::new(Leadership::default());
         let space = self.space_keeper(&config, &platform, &leadership, &transport);
-        let Opened { start, state, log, shared, healing, stop, .. } = self;
+        let Opened { start, state, log, shared, healing, stop, runtime, .. } = self;
         let hand_over = HandOver {
+            runtime,
             own_id: start.identity.member_id,
             consensus: consensus.clone(),
             leadership: leadership.clone(),
@@ -215,23 +220,15 @@ impl<R: AsyncRuntime> Opened<R> {
             chunk_bytes: config.limits.snapshot_chunk_bytes,
             transfers: Arc::default(),
         };
-        Node {
+        Handles {
+            runtime,
             identity: start.identity,
-            started: shared.clock.now(),
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            counters: Default::default(),
-            commit_stall: Default::default(),
             meters: shared.meters.clone(),
             clock: shared.clock.clone(),
-            peer_clocks: Default::default(),
-            contacts: Default::default(),
-            incoming: Default::default(),
             trace: platform.trace(),
-            read_index: ReadIndexQueue::new(),
-            forwards: Default::default(),
-            grant_throttle: GrantThrottle::new(config.limits.revoke_batch),
-            member_changes: Default::default(),
-            leader_link: Default::default(),
+            leader_link: Arc::default(),
+            spawner: Spawner { runtime, stop: stop.clone() },
             hand_over: Arc::new(hand_over),
             state,
             lost_cluster,
@@ -243,8 +240,8 @@ impl<R: AsyncRuntime> Opened<R> {
             log,
             shared,
             healing,
-            source,
-            space,
+            source: Arc::new(source),
+            space: Arc::new(space),
             comparison,
             stop,
         }
@@ -267,6 +264,7 @@ impl<R: AsyncRuntime> Opened<R> {
             state: Default::default(),
         };
         let defragmenter = Defragmenter {
+            runtime: self.runtime,
             retention: Arc::new(retention),
             requests: Arc::default(),
             backend: self.state.backend.clone(),
@@ -278,6 +276,7 @@ impl<R: AsyncRuntime> Opened<R> {
             clock: self.shared.clock.clone(),
         };
         SpaceKeeper {
+            runtime: self.runtime,
             own_id: self.start.identity.member_id,
             defragmenter,
             quota: self.state.quota.clone(),
@@ -366,7 +365,7 @@ async fn open_log<R: AsyncRuntime>(
     shared: &StateMachineShared,
     start: &Bootstrap,
     Applier { backend, members, .. }: &Applier,
-) -> Result<LogStore<R>, StartError> {
+) -> Result<LogStore, StartError> {
     let host = LogHost {
         disk: platform.disk(),
         worker: platform.worker("wal"),
@@ -396,20 +395,20 @@ async fn open_log<R: AsyncRuntime>(
             "older files were copied over the data directory; the member continues with its newest \
              database"
         );
-        force_new_cluster(&log, start, backend).await?;
+        force_new_cluster::<R>(&log, start, backend).await?;
     }
     Ok(log)
 }
 
 /// Makes this member the only voter. Returns false if there is no log and no state to do that with.
 async fn force_new_cluster<R: AsyncRuntime>(
-    log: &LogStore<R>,
+    log: &LogStore,
     start: &Bootstrap,
     backend: &Backend,
 ) -> Result<bool, StartError> {
     let member_id = start.identity.member_id;
     let (applied, _) = load_applied(backend)?;
-    let forced = force_single_voter(&mut log.clone(), member_id, applied)
+    let forced = force_single_voter::<R>(log, member_id, applied)
         .await
         .map_err(|source| Fatal::Io { action: "append to", file: "the log".to_owned(), source })?;
     if forced {

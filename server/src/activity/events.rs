@@ -6,13 +6,12 @@ use std::time::Instant;
 use coracle_api::console::{Occurrence, OccurrenceKind, Sentence};
 use coracle_core::api::etcdserverpb::{AlarmMember, MemberListRequest};
 use coracle_core::auth::Caller;
-use coracle_core::node::NodeInfo;
+use coracle_core::node::{Node, NodeInfo};
 use futures_util::FutureExt;
 
 use super::history::DAY_MS;
 use super::{Recorder, now_ms};
 use crate::platform::reaches;
-use crate::scheduling::Node;
 
 pub(super) struct Events<'a> {
     pub(super) recorder: &'a Recorder,

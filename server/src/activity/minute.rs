@@ -6,10 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use coracle_api::console::{FailedCalls, Minute, Share};
 use coracle_core::error::Code;
 use coracle_core::meters::Histogram;
-use coracle_core::node::NodeInfo;
+use coracle_core::node::{Node, NodeInfo};
 use coracle_gateway::metrics::Rpc;
-
-use crate::scheduling::Node;
 
 /// There is one reading a second.
 const READINGS: usize = 61;

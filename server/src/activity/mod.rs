@@ -29,6 +29,7 @@ use coracle_api::console::{
     Share, Timeline, Who,
 };
 use coracle_core::auth::Caller;
+use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 use coracle_native::syncs::LongSyncs;
 use coracle_net::socket::Remote;
@@ -44,7 +45,6 @@ pub(crate) use self::requests::Ended;
 use self::requests::Requests;
 pub(crate) use self::sampler::Sampling;
 use crate::callers::{Peers, Traffic, short_name};
-use crate::scheduling::Node;
 
 /// How much of a key the console shows for a request, in bytes.
 pub(crate) const SHOWN_KEY_BYTES: usize = 128;
@@ -138,7 +138,7 @@ impl Recorder {
     }
 
     pub(crate) fn who(&self, by: &Caller, remote: &Remote) -> Who {
-        let user = self.member().and_then(|member| member.user_of(by));
+        let user = self.member().and_then(|member| member.authenticator().user_of(by));
         let address = remote.address.map(|it| it.ip().to_canonical().to_string());
         Who {
             user: short_name(&user.unwrap_or_default()),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use coracle_api::console::{Sample, Timing};
-use coracle_core::node::NodeInfo;
+use coracle_core::node::{Node, NodeInfo};
 use coracle_core::sync::Mutex;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -22,7 +22,6 @@ use super::file::HistoryFile;
 use super::minute::Totals;
 use super::{Progress, Question, Recorder, now_ms};
 use crate::config::Config;
-use crate::scheduling::Node;
 use crate::system::descriptors::client_connections;
 use crate::system::process::resident_bytes;
 
@@ -222,7 +221,7 @@ impl Sampler<'_> {
 async fn ask(member: &Node, peer: u64) -> (u64, Option<(Duration, Progress)>) {
     let began = Instant::now();
     let question = serde_json::to_vec(&Question::Progress).unwrap_or_default();
-    let answer = member.ask_host(peer, question.into(), TRIP_LIMIT).await;
+    let answer = member.inspector().ask_host(peer, question.into(), TRIP_LIMIT).await;
     let measured = answer.ok().map(|answer| {
         let progress = answer.and_then(|json| serde_json::from_slice::<Progress>(&json).ok());
         (began.elapsed(), progress.unwrap_or_default())

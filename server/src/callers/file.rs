@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coracle_api::{console, text};
+use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
 use super::rules::{self, Rule};
 use super::unused;
 use crate::config::Config;
-use crate::scheduling::Node;
 
 /// Enough for about 10,000 rules.
 const LARGEST_FILE_BYTES: u64 = 1 << 20;
@@ -69,7 +69,9 @@ impl LimitsFile {
     }
 
     fn rules_without_users(&self, member: &Node) -> Vec<String> {
-        unused::by_users(&self.rules(), member.auth_enabled(), |name| member.has_user(name))
+        unused::by_users(&self.rules(), member.authenticator().auth_enabled(), |name| {
+            member.inspector().has_user(name)
+        })
     }
 
     /// Logs each such rule once.

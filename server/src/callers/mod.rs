@@ -36,6 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
 use self::account::{Account, Names};
@@ -49,7 +50,6 @@ pub(crate) use self::link::{Link, Session};
 pub(crate) use self::pass::{Pass, Watchers};
 use self::rules::Rule;
 pub(crate) use self::upkeep::{Peers, Upkeep};
-use crate::scheduling::Node;
 
 /// How much of a user's or a certificate's name is kept, in bytes.
 const NAME_BYTES: usize = 64;

@@ -6,12 +6,12 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
+use coracle_core::node::Node;
 use tokio::time::Instant;
 
 use super::account::{Account, Effect};
 use super::budget::Limit;
 use super::{Callers, Traffic};
-use crate::scheduling::Node;
 
 const TICK: Duration = Duration::from_millis(500);
 const TICKS_PER_PERIOD: u64 = 60;
@@ -72,7 +72,7 @@ impl Callers {
         }
         let mut has_excess = false;
         for account in self.all_accounts() {
-            account.check_leases(|id| self.member().is_none_or(|it| it.has_lease(id)));
+            account.check_leases(|id| self.member().is_none_or(|it| it.inspector().has_lease(id)));
             has_excess |= account.excess_connections.load(Relaxed) > 0;
             if ends_period {
                 account.rotate();

@@ -10,6 +10,7 @@ use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::key_range::KeyRange;
+use coracle_core::node::Node;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
@@ -18,7 +19,6 @@ use super::site::{Refusal, json};
 use super::{Console, Reporter};
 use crate::activity::{Progress, Question, Recorded, SHOWN_KEY_BYTES};
 use crate::callers::{Link, short_name};
-use crate::scheduling::Node;
 
 /// How long another member may take for its answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -65,7 +65,7 @@ impl Console {
         asked: GetTimeline,
     ) -> Result<Gathered<Timeline>, Refusal> {
         let mut all: Gathered<Timeline> = self.gather(by, &Question::Timeline(asked)).await?;
-        if self.member.rights(by).await?.is_some() {
+        if self.member.inspector().rights(by).await?.is_some() {
             all.is_restricted = true;
             all.members
                 .iter_mut()
@@ -80,8 +80,8 @@ impl Console {
         by: &Caller,
         mut asked: GetClients,
     ) -> Result<Gathered<Clients>, Refusal> {
-        self.member.require_user(by).await?;
-        let Some(rights) = self.member.rights(by).await? else {
+        self.member.authenticator().require_user(by).await?;
+        let Some(rights) = self.member.inspector().rights(by).await? else {
             return self.gather(by, &Question::Clients(asked)).await;
         };
         asked.who.user = own_name(&self.member, by)?;
@@ -129,7 +129,7 @@ impl Reporter {
         let ask = |pb::Member { id, name, .. }| async move {
             let answer = match id == member.member_id() {
                 true => Ok(Some(self.answer_question(member, question, link))),
-                false => member.ask_host(id, question.clone(), ANSWER_LIMIT).await,
+                false => member.inspector().ask_host(id, question.clone(), ANSWER_LIMIT).await,
             };
             let error = answer.as_ref().err().map(ToString::to_string);
             let read = |json: Bytes| serde_json::from_slice::<Recorded<T>>(&json).ok()?.recorded;
@@ -148,7 +148,7 @@ impl Reporter {
 
 /// The name under which the caller's requests are counted. An empty one would match all callers.
 pub(super) fn own_name(member: &Node, by: &Caller) -> Result<String, Error> {
-    let name = member.user_of(by).filter(|name| !name.is_empty());
+    let name = member.authenticator().user_of(by).filter(|name| !name.is_empty());
     Ok(short_name(&name.ok_or(Error::UserEmpty)?))
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coracle_api::console::{Callers, Disconnect, Disconnected, Gathered, GetCallers, Who};
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
+use coracle_core::node::Node;
 use serde::de::DeserializeOwned;
 
 use super::Reporter;
@@ -16,7 +17,6 @@ use crate::activity::Question;
 use crate::callers::Link;
 use crate::front::call::Call;
 use crate::front::credentials;
-use crate::scheduling::Node;
 
 /// The callers that are listed for each figure: in an answer, and in a member's report.
 pub(super) const LISTED: usize = 50;
@@ -29,8 +29,8 @@ impl Reporter {
         by: &Caller,
         mut asked: GetCallers,
     ) -> Result<Gathered<Callers>, Error> {
-        member.require_user_for_status(by).await?;
-        if member.rights(by).await?.is_none() {
+        member.authenticator().require_user_for_status(by).await?;
+        if member.inspector().rights(by).await?.is_none() {
             return self.gather(member, by, &Question::Callers(asked), None).await;
         }
         let user = own_name(member, by)?;
@@ -48,8 +48,8 @@ impl Reporter {
         asked: Disconnect,
         link: Option<&Link>,
     ) -> Result<Gathered<Disconnected>, Error> {
-        member.require_user_for_status(by).await?;
-        if member.rights(by).await?.is_some() {
+        member.authenticator().require_user_for_status(by).await?;
+        if member.inspector().rights(by).await?.is_some() {
             return Err(Error::PermissionDenied);
         }
         if asked.who == Who::default() {

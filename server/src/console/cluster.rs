@@ -13,7 +13,7 @@ use coracle_core::auth::{Caller, Rights};
 use coracle_core::error::Error;
 use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
-use coracle_core::node::Difference;
+use coracle_core::node::{Difference, Node};
 use coracle_core::sync::Mutex;
 use coracle_core::trace::Change;
 use coracle_ctl::findings::warnings::is_nearly_full;
@@ -32,7 +32,6 @@ use crate::front::call::Call;
 use crate::front::credentials;
 use crate::front::slow::SlowLog;
 use crate::platform::reaches;
-use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 
 /// The number of entries at the end of the log in a report.
@@ -107,7 +106,7 @@ impl Reporter {
         };
         let mut unreachable = member.others();
         unreachable.retain(|id| !reaches(member, *id));
-        let standing = member.standing();
+        let standing = member.reporter().standing();
         Report {
             refuses_clients: standing.is_refusing,
             differences: standing.differences.into_iter().map(difference).collect(),
@@ -121,7 +120,7 @@ impl Reporter {
             applied: progress.applied,
             revision: progress.revision,
             compact_revision: info.compact_revision.max(0),
-            tail: member.log_tail(TAIL).into_iter().map(entry).collect(),
+            tail: member.inspector().log_tail(TAIL).into_iter().map(entry).collect(),
             unreachable,
             contacts: contacts(member),
             alarms: info.alarms.iter().map(alarm).collect(),
@@ -142,7 +141,7 @@ impl Reporter {
                 free: info.disk_free_bytes,
                 syncs: info.wal_fsync.count,
                 sync_seconds: info.wal_fsync.sum,
-                stalled_ms: member.log_stalled_for().as_millis() as u64,
+                stalled_ms: member.inspector().log_stalled_for().as_millis() as u64,
             },
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
@@ -169,7 +168,7 @@ impl Reporter {
             listed.members.into_iter().map(|it| self.describe(node, it, asked.is_local));
         let mut members = join_all(described).await;
         members.sort_by(|one, other| order(one).cmp(&order(other)));
-        let rights = node.rights(by).await?;
+        let rights = node.inspector().rights(by).await?;
         let is_full = |report: &Report| is_nearly_full(report) || !report.alarms.is_empty();
         if members.iter().flat_map(|it| &it.report).any(is_full)
             && let Some(own) = members.iter_mut().find(|it| it.id == node.member_id())
@@ -198,7 +197,7 @@ impl Reporter {
         let (report, error) = match member.id {
             own if own == node.member_id() => (Some(self.report(node)), None),
             _ if is_local => (None, None),
-            other => match node.report_of(other, REPORT_LIMIT).await {
+            other => match node.inspector().report_of(other, REPORT_LIMIT).await {
                 Ok(json) => (json.and_then(|json| serde_json::from_slice(&json).ok()), None),
                 Err(error) => (None, Some(error.to_string())),
             },

@@ -1,13 +1,13 @@
 //! The part of a member's report that says which peers it reaches.
 
 use coracle_api::console::Contact;
+use coracle_core::node::Node;
 
 use crate::platform::{Native, reaches};
-use crate::scheduling::Node;
 
 pub(super) fn contacts(member: &Node) -> Vec<Contact> {
     let contact = |peer| {
-        let heard = member.contact(peer)?;
+        let heard = member.reporter().contact(peer)?;
         let is_reached = reaches(member, peer);
         Some(Contact {
             peer,

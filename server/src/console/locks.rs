@@ -15,6 +15,7 @@ use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::auth::{Caller, Rights};
 use coracle_core::error::Error;
 use coracle_core::key_range::KeyRange;
+use coracle_core::node::Node;
 use coracle_core::platform::yield_now;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -29,7 +30,6 @@ use super::site::json;
 use crate::activity::{Question, Recorded};
 use crate::front::call::Call;
 use crate::front::credentials;
-use crate::scheduling::Node;
 
 /// The lengths of the lists.
 const LOCKS: usize = 100;
@@ -56,8 +56,8 @@ impl Reporter {
         by: &Caller,
         asked: ListLocks,
     ) -> Result<Locks, Error> {
-        member.require_user(by).await?;
-        let rights = member.rights(by).await?;
+        member.authenticator().require_user(by).await?;
+        let rights = member.inspector().rights(by).await?;
         let finding = self.finding_locks.lock().await;
         let began = Instant::now();
         let names = names(member, &asked.prefix, rights.as_deref()).await;
@@ -89,7 +89,7 @@ impl Reporter {
         }
         let leases = contenders.iter().filter_map(|it| it.lease.clone()).collect();
         let question = json(&Question::LeaseHolders(leases));
-        let ask = |id| member.ask_host(id, question.clone(), REPORT_LIMIT);
+        let ask = |id| member.inspector().ask_host(id, question.clone(), REPORT_LIMIT);
         let answers = join_all(member.others().into_iter().map(ask)).await;
         let own = self.answer_question(member, &question, None);
         let read =
@@ -185,7 +185,8 @@ async fn read_lock(member: &Node, by: &Caller, name: &[u8]) -> Result<Option<Loc
 }
 
 fn seconds_since(member: &Node, revision: i64) -> Option<u64> {
-    Some(member.cluster_time().saturating_sub(member.time_of(revision).ok()?) / 1_000)
+    let clock = member.cluster_clock();
+    Some(clock.cluster_time().saturating_sub(clock.time_of(revision).ok()?) / 1_000)
 }
 
 /// Finds by bisection when the last of the `older` keys was deleted, which gave the holder the
@@ -200,7 +201,8 @@ async fn first_revision_without(
         RangeRequest { revision: revisions.start, keys_only: true, limit: 1, ..older };
     while !revisions.is_empty() {
         // A revision that was compacted meanwhile counts as too early.
-        match member.look_at_keys(&request).is_ok_and(|(found, _)| found.kvs.is_empty()) {
+        match member.inspector().look_at_keys(&request).is_ok_and(|(found, _)| found.kvs.is_empty())
+        {
             true => revisions.end = request.revision,
             false => revisions.start = request.revision + 1,
         }

@@ -31,6 +31,7 @@ use coracle_api::console::{
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
 use coracle_core::error::{Code, Error};
+use coracle_core::node::Node;
 use coracle_net::socket::Remote;
 use coracle_net::urls::Url;
 use futures_util::TryFutureExt;
@@ -43,7 +44,6 @@ use self::page::Page;
 use self::site::{Call, Refusal, Site};
 use crate::config::Config;
 use crate::front::body::{Answer, RequestBody, whole};
-use crate::scheduling::Node;
 
 /// The routes that need what a learner does not offer through the API (W-07).
 const VOTERS_ONLY: [&str; 5] =
@@ -108,7 +108,9 @@ impl Console {
     async fn route(&self, call: Call) -> Result<Bytes, Refusal> {
         let by = &caller(&call);
         let writes = WRITES.contains(&call.name.as_str());
-        if (writes || VOTERS_ONLY.contains(&call.name.as_str())) && self.member.is_learner() {
+        if (writes || VOTERS_ONLY.contains(&call.name.as_str()))
+            && self.member.reporter().is_learner()
+        {
             return Err(Error::NotSupportedForLearner.into());
         }
         if (writes || call.name == Disconnect::NAME) && !self.settings.can_write {
@@ -159,11 +161,12 @@ impl Console {
     }
 
     async fn session(&self, by: &Caller) -> Result<Session, Refusal> {
-        let user = match self.member.require_user_for_status(by).await {
+        let user = match self.member.authenticator().require_user_for_status(by).await {
             Ok(Identity::User { name, .. }) => Some(name),
             _ => None,
         };
-        let (auth_enabled, can_write) = (self.member.auth_enabled(), self.settings.can_write);
+        let (auth_enabled, can_write) =
+            (self.member.authenticator().auth_enabled(), self.settings.can_write);
         let max_put_bytes = Some(self.settings.max_put_bytes);
         Ok(Session { auth_enabled, user, can_write, is_demo: false, max_put_bytes })
     }

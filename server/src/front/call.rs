@@ -44,7 +44,6 @@ pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
 use crate::callers::{Demand, Link, Pass, Session};
-use crate::scheduling::TurnRuntime;
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
 const LONGEST_RESPONSE: usize = i32::MAX as usize;
@@ -190,7 +189,7 @@ impl Call {
     where
         Q: Message + Default + 'static,
         A: Message + 'static,
-        F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
+        F: Future<Output = Result<Response<A>, Error>>,
     {
         let body = self.first_message().await;
         let size = body.as_ref().map_or(0, Bytes::len);
@@ -253,7 +252,7 @@ impl Call {
     where
         Q: Message + Default + Traced + 'static,
         A: Message + 'static,
-        F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
+        F: Future<Output = Result<Response<A>, Error>>,
     {
         let trace = self.counters.trace.clone();
         self.respond_to(async move |request| {
@@ -280,7 +279,7 @@ impl Call {
     }
 
     /// Sends `answer` as fast as the client reads it.
-    async fn answer_in_pieces(self, mut answer: Box<LongResponse<TurnRuntime>>) {
+    async fn answer_in_pieces(self, mut answer: Box<LongResponse>) {
         let size = answer.encoded_len();
         if size > LONGEST_RESPONSE {
             let text = format!(

@@ -21,7 +21,6 @@ use prost::Message;
 use super::call::Call;
 use super::credentials::{credentials, token};
 use crate::activity::{Ended, Recorder, SHOWN_KEY_BYTES};
-use crate::scheduling::TurnRuntime;
 
 /// The number of slow calls that are kept.
 const KEPT: usize = 10;
@@ -109,11 +108,7 @@ impl Watched {
     }
 
     /// Called when `call` has ended; without `answer` it has failed.
-    pub(super) fn ended<A: Message + 'static>(
-        self,
-        call: &Call,
-        answer: Option<&Response<A, TurnRuntime>>,
-    ) {
+    pub(super) fn ended<A: Message + 'static>(self, call: &Call, answer: Option<&Response<A>>) {
         let spent = self.began.elapsed();
         if spent <= self.log.limit && self.log.recorder.is_none() {
             return;

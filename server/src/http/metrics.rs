@@ -4,6 +4,7 @@
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
+use coracle_core::node::Node;
 use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
@@ -14,7 +15,6 @@ use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
 use crate::platform::Native;
 use crate::rpc::{Router, WatchSends};
-use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 use crate::system::process::Process;
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use coracle_core::node::ETCD_VERSION;
+use coracle_core::node::{ETCD_VERSION, Node};
 use coracle_gateway::health::{self, HealthCounters};
 pub(crate) use coracle_gateway::pages::version_of;
 use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
@@ -37,7 +37,6 @@ use crate::console::{Console, Reporter};
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
 use crate::rpc::Router;
-use crate::scheduling::Node;
 use crate::security::expiry::Expiries;
 
 /// Answers plain HTTP requests.
@@ -152,7 +151,8 @@ impl Pages {
         }
         // The JSON gateway cannot identify a user by certificate, so such a client must not be
         // treated as anonymous.
-        let by_certificate = remote.common_name.is_some() && self.member.auth_enabled();
+        let by_certificate =
+            remote.common_name.is_some() && self.member.authenticator().auth_enabled();
         let is_json = self.gateway.is_some() && request.uri().path().starts_with("/v3/");
         let text = "CommonName of client sending a request against gateway will be ignored and \
                     not used as expected";

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::scheduling::Node;
+use coracle_core::node::Node;
 
 /// The log's cache keeps an applied entry for one to two of these intervals.
 const INTERVAL: Duration = Duration::from_secs(2);

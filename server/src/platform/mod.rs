@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::journal::Journal;
+use coracle_core::node::Node;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
@@ -16,7 +17,6 @@ pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
-use crate::scheduling::Node;
 use crate::secrets::Secrets;
 
 /// What a native node gets from its host.
@@ -76,7 +76,7 @@ impl Native {
 pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
     let traffic = Native::of(member).traffic();
     let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
-    is_connected && !member.contact(peer).is_some_and(|contact| contact.is_silent)
+    is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_silent)
 }
 
 impl Platform for Native {

@@ -7,5 +7,3 @@ pub(crate) mod turns;
 
 pub(crate) use self::control::{Control, caller_id};
 pub(crate) use self::runtime::TurnRuntime;
-
-pub(crate) type Node = coracle_core::node::Node<TurnRuntime>;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::MemberListRequest;
 use coracle_core::auth::Caller;
-use coracle_core::node::DEFAULT_PEER_URL;
+use coracle_core::node::{DEFAULT_PEER_URL, Node};
 use coracle_net::dns::lookup_host;
 use coracle_net::urls::{Address, Url};
 use futures_util::FutureExt;
@@ -17,7 +17,6 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
-use crate::scheduling::Node;
 
 /// How often the member list is read, which `member update` may change at any time.
 const INTERVAL: Duration = Duration::from_secs(3);

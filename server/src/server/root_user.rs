@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::auth::Caller::Internal;
 use coracle_core::error::Error;
+use coracle_core::node::Node;
 
 use super::waiting::Waiting;
-use crate::scheduling::Node;
 
 const ROOT: &str = "root";
 /// How long a follower leaves the work to the leader, which may lack the flag.
@@ -19,7 +19,7 @@ const LEADERS_TURN: Duration = Duration::from_secs(2);
 pub(super) async fn ensure(member: Arc<Node>, password: String) {
     let mut waiting = Waiting::new("waiting to turn authentication on before serving clients");
     let began = Instant::now();
-    while !member.auth_enabled() {
+    while !member.authenticator().auth_enabled() {
         if !member.info().is_leader && began.elapsed() < LEADERS_TURN {
             waiting.pause().await;
         } else if let Err(error) = enable(&member, &password).await {
@@ -40,7 +40,7 @@ async fn enable(member: &Node, password: &str) -> Result<(), Error> {
     let users = member.user_list(&Internal, pb::AuthUserListRequest {}).await?.users;
     if !users.contains(&user.name) {
         member.user_add(&Internal, user).await?;
-    } else if !member.auth_enabled() {
+    } else if !member.authenticator().auth_enabled() {
         let pb::AuthUserAddRequest { name, password, .. } = user;
         let change = pb::AuthUserChangePasswordRequest { name, password, ..<_>::default() };
         member.user_change_password(&Internal, change).await?;

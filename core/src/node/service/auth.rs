@@ -1,10 +1,6 @@
-//! Authentication of callers, and the Auth service.
-//!
-//! The member that receives a request turns the client's token into an [`Identity`]. A write
-//! carries the identity through the log, and its rights are checked when the write is applied.
+//! The Auth service: users, roles and logins.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,146 +9,69 @@ use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{AuthCommand, Authenticate};
 use crate::api::etcdserverpb as pb;
-use crate::apply::{Permit, Reply};
-use crate::auth::{Caller, Credentials, Identity, Lookup, SimpleTokens, password_not_possible};
+use crate::apply::Reply;
+use crate::auth::{AuthStore, Caller, Identity, SimpleTokens, password_not_possible};
 use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
-use crate::node::Node;
-use crate::node::propose::mismatch;
-use crate::platform::Passwords;
-use crate::raft::types::AsyncRuntime;
+use crate::mvcc::Store;
+use crate::node::authenticator::Authenticator;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::node::stop::StopSignal;
+use crate::platform::{Passwords, Platform};
 
-/// How often unused simple tokens are removed.
-const TOKEN_TICK: Duration = Duration::from_secs(1);
+/// Hashes passwords, and proposes changes of the auth store.
+pub(in crate::node) struct AuthService {
+    headers: Arc<Headers>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    auth: Arc<AuthStore>,
+    store: Arc<Store>,
+    platform: Arc<dyn Platform>,
+    stop: Arc<StopSignal>,
+}
 
-impl<R: AsyncRuntime> Node<R> {
-    pub fn auth_enabled(&self) -> bool {
-        self.state.auth.is_enabled()
-    }
-
-    /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
-    /// expired, and for every client while this member may have the wrong data.
-    pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
-        if matches!(by, Caller::Client(_)) {
-            self.comparison.admit::<R>().await?;
-        }
-        self.identify_for_status(by).await
-    }
-
-    /// The same for a request about the member itself, which it also answers with the wrong data.
-    pub(in crate::node) async fn identify_for_status(
-        &self,
-        by: &Caller,
-    ) -> Result<Identity, Error> {
-        let credentials = match by {
-            Caller::Internal => return Ok(Identity::Internal),
-            Caller::Client(_) if !self.state.auth.is_enabled() => return Ok(Identity::Anonymous),
-            Caller::Client(credentials) => credentials,
-        };
-        match self.identify_here(credentials) {
-            Ok(Some(identity)) => Ok(identity),
-            Ok(None) => {
-                // This member may not have applied the entry that issued the token yet.
-                self.linearize().await?;
-                self.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// As [`Node::identify`], without waiting. `None` if the token was issued by an entry that this
-    /// member has not applied yet.
-    pub(in crate::node) fn identify_here(
-        &self,
-        credentials: &Credentials,
-    ) -> Result<Option<Identity>, Error> {
-        // The revision is read before the token, so that a user who is deleted and added again in
-        // between counts as another user.
-        let revision = self.state.auth.revision();
-        let user = |name: String| Ok(Some(Identity::User { name, revision }));
-        match (&credentials.token, &credentials.common_name) {
-            (Some(token), _) => match self.platform.token_signer() {
-                Some(signer) => {
-                    let claims = signer.verify(token).ok_or(Error::InvalidAuthToken)?;
-                    let (name, revision) = (claims.user, claims.revision);
-                    Ok(Some(Identity::User { name, revision }))
-                }
-                None => match self.look_up_token(token) {
-                    Lookup::User(name) => user(name),
-                    Lookup::Unknown => Err(Error::InvalidAuthToken),
-                    Lookup::Ahead => Ok(None),
-                },
-            },
-            (None, Some(name)) if self.config.client_cert_auth && !name.is_empty() => {
-                user(name.clone())
-            }
-            _ => Ok(Some(Identity::Anonymous)),
-        }
-    }
-
-    fn look_up_token(&self, token: &str) -> Lookup {
-        let applied = self.shared.applied.get();
-        let now = self.clock.now();
-        self.state.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
-    }
-
-    /// Removes tokens that were not used for `--auth-token-ttl`.
-    pub(in crate::node) async fn expire_tokens(&self) {
-        loop {
-            R::sleep(TOKEN_TICK).await;
-            self.state.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
-        }
-    }
-
-    /// The rights of `who`.
-    pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Permit<'a> {
-        Permit { auth: &self.state.auth, leases: &*self.state.lessor, who }
-    }
-
-    /// Rejects callers without the role root. AUTH-06.
-    pub(in crate::node) async fn require_admin(&self, by: &Caller) -> Result<Identity, Error> {
-        let who = self.identify(by).await?;
-        self.state.auth.check_admin(&who)?;
-        Ok(who)
-    }
-
-    /// Rejects unauthenticated callers. AUTH-06.
-    pub async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
-        let who = self.identify(by).await?;
-        self.state.auth.check_user(&who)?;
-        Ok(who)
-    }
-
-    /// The same for a request about the member itself; see [`Node::refusal`].
-    pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
-        let who = self.identify_for_status(by).await?;
-        self.state.auth.check_user(&who)?;
-        Ok(who)
+impl AuthService {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(AuthService {
+            headers: path.headers.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            auth: handles.state.auth.clone(),
+            store: handles.state.store.clone(),
+            platform: handles.platform.clone(),
+            stop: handles.stop.clone(),
+        })
     }
 
     /// Proposes a change of the auth store.
     async fn change_auth(&self, by: &Caller, request: AuthRequest) -> Result<(), Error> {
-        let who = self.identify(by).await?;
+        let who = self.authenticator.identify(by).await?;
         self.propose_auth(&who, request).await
     }
 
     async fn propose_auth(&self, who: &Identity, request: AuthRequest) -> Result<(), Error> {
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
-        match self.propose(who, command).await? {
+        match self.proposer.propose(who, command).await? {
             Reply::AuthChanged => Ok(()),
             other => Err(mismatch(other)),
         }
     }
 
     fn auth_header(&self) -> Option<pb::ResponseHeader> {
-        Some(self.header(self.state.store.current_revision()))
+        Some(self.headers.at(self.store.current_revision()))
     }
 
     /// Hashes a password for storage. Hashing is slow on purpose, so the caller's rights are
     /// checked first. AUTH-10.
     async fn hash_password(&self, by: &Caller, password: String) -> Result<String, Error> {
-        self.linearize().await?;
-        self.require_admin(by).await?;
+        self.reader.linearize().await?;
+        self.authenticator.require_admin(by).await?;
         if password.len() > MAX_PASSWORD_BYTES {
             let text = format!("bcrypt: password length exceeds {MAX_PASSWORD_BYTES} bytes");
             return Err(Error::Other(Code::Unknown, text));
@@ -162,13 +81,13 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Decodes a password that the client has already hashed (base64).
     async fn take_hash(&self, by: &Caller, user: &str, hashed: &str) -> Result<String, Error> {
-        self.linearize().await?;
-        self.require_admin(by).await?;
+        self.reader.linearize().await?;
+        self.authenticator.require_admin(by).await?;
         self.passwords()?;
         match STANDARD.decode(hashed).ok().and_then(|hash| String::from_utf8(hash).ok()) {
             Some(hash) => Ok(hash),
             // An unknown user is reported before a malformed hash.
-            None => self.state.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
+            None => self.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
         }
     }
 
@@ -183,9 +102,9 @@ impl<R: AsyncRuntime> Node<R> {
 /// Methods that propose their request unchanged and answer with a header.
 macro_rules! changes {
     ($($(#[$doc:meta])* $method:ident $command:ident $request:ident $response:ident;)*) => {
-        impl<R: AsyncRuntime> Node<R> {$(
+        impl AuthService {$(
             $(#[$doc])*
-            pub async fn $method(
+            pub(in crate::node) async fn $method(
                 &self,
                 by: &Caller,
                 request: pb::$request,
@@ -221,18 +140,18 @@ changes! {
 }
 
 /// Methods that do more than propose their request.
-impl<R: AsyncRuntime> Node<R> {
+impl AuthService {
     /// Auth.AuthStatus; needs no authentication. AUTH-04.
-    pub async fn auth_status(
+    pub(in crate::node) async fn auth_status(
         &self,
         _by: &Caller,
         _request: pb::AuthStatusRequest,
     ) -> Result<pb::AuthStatusResponse, Error> {
-        self.linearize().await?;
+        self.reader.linearize().await?;
         Ok(pb::AuthStatusResponse {
             header: self.auth_header(),
-            enabled: self.state.auth.is_enabled(),
-            auth_revision: self.state.auth.revision(),
+            enabled: self.auth.is_enabled(),
+            auth_revision: self.auth.revision(),
         })
     }
 
@@ -240,7 +159,7 @@ impl<R: AsyncRuntime> Node<R> {
     ///
     /// Comparing the password takes a while. If users or roles change meanwhile, the password may
     /// have changed too, so it is compared again.
-    pub async fn authenticate(
+    pub(in crate::node) async fn authenticate(
         &self,
         _by: &Caller,
         request: pb::AuthenticateRequest,
@@ -259,10 +178,10 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
-        self.linearize().await?;
+        self.reader.linearize().await?;
         let passwords = self.passwords()?;
         loop {
-            let known = self.state.auth.password_hash(&request.name);
+            let known = self.auth.password_hash(&request.name);
             // An unknown name must not be answered faster than a wrong password.
             let hash = match &known {
                 Ok((hash, _)) => Some(hash.clone()),
@@ -279,7 +198,7 @@ impl<R: AsyncRuntime> Node<R> {
                 Some(signer) => signer.sign(&request.name, revision)?,
                 None => self.give_out_token(&request.name).await?,
             };
-            if self.state.auth.revision() == revision {
+            if self.auth.revision() == revision {
                 return Ok(pb::AuthenticateResponse { header: self.auth_header(), token });
             }
         }
@@ -289,14 +208,14 @@ impl<R: AsyncRuntime> Node<R> {
         let letters = SimpleTokens::letters(|| self.platform.random());
         let request = AuthRequest::Authenticate(Authenticate { name: name.to_owned(), letters });
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
-        match self.propose(&Identity::Anonymous, command).await? {
+        match self.proposer.propose(&Identity::Anonymous, command).await? {
             Reply::Token(token) => Ok(token.0),
             other => Err(mismatch(other)),
         }
     }
 
     /// Auth.UserAdd.
-    pub async fn user_add(
+    pub(in crate::node) async fn user_add(
         &self,
         by: &Caller,
         mut request: pb::AuthUserAddRequest,
@@ -311,7 +230,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Auth.UserChangePassword.
-    pub async fn user_change_password(
+    pub(in crate::node) async fn user_change_password(
         &self,
         by: &Caller,
         mut request: pb::AuthUserChangePasswordRequest,
@@ -329,7 +248,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Auth.UserGet: users may read their own record; other records need the role root. AUTH-06.
-    pub async fn user_get(
+    pub(in crate::node) async fn user_get(
         &self,
         by: &Caller,
         request: pb::AuthUserGetRequest,
@@ -337,54 +256,52 @@ impl<R: AsyncRuntime> Node<R> {
         let roles = self.ask_auth(by, |who| {
             let own = matches!(who, Identity::User { name, .. } if *name == request.name);
             if !own {
-                self.state.auth.check_admin(who)?;
+                self.auth.check_admin(who)?;
             }
-            self.state.auth.user_roles(&request.name)
+            self.auth.user_roles(&request.name)
         });
         let roles = roles.await?;
         Ok(pb::AuthUserGetResponse { header: self.auth_header(), roles })
     }
 
     /// Auth.UserList.
-    pub async fn user_list(
+    pub(in crate::node) async fn user_list(
         &self,
         by: &Caller,
         _request: pb::AuthUserListRequest,
     ) -> Result<pb::AuthUserListResponse, Error> {
-        let users = self
-            .ask_auth(by, |who| self.state.auth.check_admin(who).map(|()| self.state.auth.users()));
+        let users = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.users()));
         let users = users.await?;
         Ok(pb::AuthUserListResponse { header: self.auth_header(), users })
     }
 
     /// Auth.RoleGet: users may read the roles that they have; other roles need the role root.
     /// AUTH-06.
-    pub async fn role_get(
+    pub(in crate::node) async fn role_get(
         &self,
         by: &Caller,
         request: pb::AuthRoleGetRequest,
     ) -> Result<pb::AuthRoleGetResponse, Error> {
         let permissions = self.ask_auth(by, |who| {
             let own = matches!(
-                who, Identity::User { name, .. } if self.state.auth.has_role(name, &request.role)
+                who, Identity::User { name, .. } if self.auth.has_role(name, &request.role)
             );
             if !own {
-                self.state.auth.check_admin(who)?;
+                self.auth.check_admin(who)?;
             }
-            self.state.auth.role_permissions(&request.role)
+            self.auth.role_permissions(&request.role)
         });
         let perm = permissions.await?;
         Ok(pb::AuthRoleGetResponse { header: self.auth_header(), perm })
     }
 
     /// Auth.RoleList.
-    pub async fn role_list(
+    pub(in crate::node) async fn role_list(
         &self,
         by: &Caller,
         _request: pb::AuthRoleListRequest,
     ) -> Result<pb::AuthRoleListResponse, Error> {
-        let roles = self
-            .ask_auth(by, |who| self.state.auth.check_admin(who).map(|()| self.state.auth.roles()));
+        let roles = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.roles()));
         let roles = roles.await?;
         Ok(pb::AuthRoleListResponse { header: self.auth_header(), roles })
     }
@@ -396,7 +313,7 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         answer: impl Fn(&Identity) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.linearize().await?;
-        answer(&self.identify(by).await?)
+        self.reader.linearize().await?;
+        answer(&self.authenticator.identify(by).await?)
     }
 }

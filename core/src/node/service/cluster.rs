@@ -2,34 +2,70 @@
 //! (see `member_change`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 
+use crate::api::coraclepb::MemberAdd;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::api::coraclepb::{MemberAdd, MemberPublish, Members};
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
-use crate::cluster::member_id;
+use crate::cluster::{MemberIdentity, Members, member_id};
 use crate::error::Error;
-use crate::node::Node;
-use crate::node::propose::mismatch;
-use crate::platform::parse_peer_url;
-use crate::raft::ask::ask_until_answered;
-use crate::raft::types::AsyncRuntime;
+use crate::meters::Meters;
+use crate::node::NodeConfig;
+use crate::node::authenticator::Authenticator;
+use crate::node::comparison::Comparison;
+use crate::node::handles::Handles;
+use crate::node::header::Headers;
+use crate::node::leadership::Leadership;
+use crate::node::member_change::MemberChanges;
+use crate::node::peer_client::PeerClient;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::read_index::Reader;
+use crate::node::request_path::RequestPath;
+use crate::platform::{Platform, parse_peer_url};
 
-/// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
-const LEARNER_READY_PERCENT: u64 = 90;
-/// How often [`Node::published`] checks the member table.
-const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
+/// Checks changes of members as etcd does, and proposes them.
+pub(in crate::node) struct ClusterService {
+    headers: Arc<Headers>,
+    peers: Arc<PeerClient>,
+    reader: Arc<Reader>,
+    member_changes: Arc<MemberChanges>,
+    proposer: Arc<Proposer>,
+    authenticator: Arc<Authenticator>,
+    members: Arc<Members>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    platform: Arc<dyn Platform>,
+    leadership: Arc<Leadership>,
+    comparison: Arc<Comparison>,
+    meters: Arc<Meters>,
+}
 
-impl<R: AsyncRuntime> Node<R> {
+impl ClusterService {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(ClusterService {
+            headers: path.headers.clone(),
+            peers: path.peers.clone(),
+            reader: path.reader.clone(),
+            member_changes: path.member_changes.clone(),
+            proposer: path.proposer.clone(),
+            authenticator: path.authenticator.clone(),
+            members: handles.state.members.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            platform: handles.platform.clone(),
+            leadership: handles.leadership.clone(),
+            comparison: handles.comparison.clone(),
+            meters: handles.meters.clone(),
+        })
+    }
+
     /// Cluster.MemberAdd. CL-01. It returns at once, before the new member's process runs.
-    pub async fn member_add(
+    pub(in crate::node) async fn member_add(
         &self,
         by: &Caller,
         mut request: pb::MemberAddRequest,
@@ -39,7 +75,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         check_peer_urls(&request.peer_ur_ls)?;
         request.peer_ur_ls.sort_unstable();
-        let who = self.require_admin(by).await?;
+        let who = self.authenticator.require_admin(by).await?;
         self.check_started(&request)?;
         self.check_quorum_with_one_more(request.is_learner).await?;
         let added_at = self.platform.unix_millis() / 1000;
@@ -55,13 +91,17 @@ impl<R: AsyncRuntime> Node<R> {
         let add = MemberAdd { member: Some(member.clone()), max_learners };
         let command = CommandRequest::MemberAdd(add);
         let members = self.propose_member_change(&who, command).await?;
-        Ok(pb::MemberAddResponse { header: Some(self.header(0)), member: Some(member), members })
+        Ok(pb::MemberAddResponse {
+            header: Some(self.headers.at(0)),
+            member: Some(member),
+            members,
+        })
     }
 
     /// Makes etcd's checks of a new member in etcd's order: its identifier is new, its URLs are
     /// free, and there are not too many learners.
     fn check_new(&self, member: &pb::Member) -> Result<(), Error> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         if members.iter().any(|other| other.id == member.id) {
             return Err(Error::MemberExist);
         }
@@ -79,7 +119,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// With `--strict-reconfig-check`, a quorum of the enlarged cluster must have started.
     fn check_started(&self, request: &pb::MemberAddRequest) -> Result<(), Error> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         if !self.config.strict_reconfig_check || request.is_learner {
             return Ok(());
         }
@@ -95,21 +135,21 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Cluster.MemberRemove. CL-03.
-    pub async fn member_remove(
+    pub(in crate::node) async fn member_remove(
         &self,
         by: &Caller,
         request: pb::MemberRemoveRequest,
     ) -> Result<pb::MemberRemoveResponse, Error> {
-        let who = self.require_admin(by).await?;
+        let who = self.authenticator.require_admin(by).await?;
         self.check_remove(request.id)?;
         self.check_quorum_without(request.id).await?;
         let command = CommandRequest::MemberRemove(request);
         let members = self.propose_member_change(&who, command).await?;
-        Ok(pb::MemberRemoveResponse { header: Some(self.header(0)), members })
+        Ok(pb::MemberRemoveResponse { header: Some(self.headers.at(0)), members })
     }
 
     fn check_remove(&self, id: u64) -> Result<(), Error> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         let Some(leaving) = members.iter().find(|member| member.id == id) else {
             return Err(Error::MemberNotFound);
         };
@@ -131,7 +171,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// may always get a second. etcd checks how long its connections have existed; here each voter
     /// is asked.
     async fn check_quorum_with_one_more(&self, is_learner: bool) -> Result<(), Error> {
-        let voters = self.voters();
+        let voters = self.members.voter_ids();
         if !self.config.strict_reconfig_check || voters.len() == 1 {
             return Ok(());
         }
@@ -145,7 +185,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// A voter that answers may be removed only if the others that answer are a quorum of the rest.
     /// A voter that is down may always be removed.
     async fn check_quorum_without(&self, id: u64) -> Result<(), Error> {
-        let voters = self.voters();
+        let voters = self.members.voter_ids();
         if !self.config.strict_reconfig_check || !voters.contains(&id) {
             return Ok(());
         }
@@ -159,15 +199,10 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(())
     }
 
-    fn voters(&self) -> BTreeSet<u64> {
-        let members = self.state.members.list();
-        members.into_iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
-    }
-
     /// The members of `ids` that answer now, and how long each has been up. This member always
     /// counts.
     async fn reachable(&self, ids: &BTreeSet<u64>) -> BTreeMap<u64, Duration> {
-        let asked: Vec<_> = ids.iter().map(|id| self.time_up(*id)).collect();
+        let asked: Vec<_> = ids.iter().map(|id| self.peers.time_up(*id)).collect();
         let answers = join_all(asked).await;
         ids.iter().zip(answers).filter_map(|(id, up)| Some((*id, up?))).collect()
     }
@@ -176,67 +211,45 @@ impl<R: AsyncRuntime> Node<R> {
     /// for the health interval, if this one has been up as long. etcd asks the same of its
     /// connections (`HealthInterval`).
     fn steady(&self, reachable: &BTreeMap<u64, Duration>) -> usize {
-        let is_steady = |up: Duration| up.min(self.time_up_here()) >= self.config.health_interval;
+        let is_steady =
+            |up: Duration| up.min(self.peers.time_up_here()) >= self.config.health_interval;
         reachable
             .iter()
             .filter(|(id, up)| **id == self.identity.member_id || is_steady(**up))
             .count()
     }
 
-    /// How long member `id` has been up; `None` if it does not answer. It has two election
-    /// timeouts: one for the round trip, which may take that long, and one for messages that are
-    /// lost.
-    pub(in crate::node) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
-        let (pause, timeout) = (self.config.heartbeat_interval, self.config.election_timeout * 2);
-        let ask = move || -> BoxFuture<'_, _> {
-            Box::pin(self.call_peer(id, PeerMessage::Members(Members {}), timeout))
-        };
-        Box::pin(async move {
-            if id == self.identity.member_id {
-                return Some(self.time_up_here());
-            }
-            match ask_until_answered::<R, _>(pause, Duration::MAX, ask).await {
-                Ok(PeerAnswer::Members(answer)) => Some(Duration::from_millis(answer.up_millis)),
-                _ => None,
-            }
-        })
-    }
-
-    pub(in crate::node) fn time_up_here(&self) -> Duration {
-        self.clock.since(self.started)
-    }
-
     /// Cluster.MemberUpdate: new peer URLs. CL-03. etcd accepts any text as a URL; here malformed
     /// ones are rejected, because other members could not reach a member with such a URL.
-    pub async fn member_update(
+    pub(in crate::node) async fn member_update(
         &self,
         by: &Caller,
         request: pb::MemberUpdateRequest,
     ) -> Result<pb::MemberUpdateResponse, Error> {
-        let who = self.require_admin(by).await?;
-        if self.state.members.get(request.id).is_none() {
+        let who = self.authenticator.require_admin(by).await?;
+        if self.members.get(request.id).is_none() {
             return Err(Error::MemberNotFound);
         }
         check_peer_urls(&request.peer_ur_ls)?;
         let command = CommandRequest::MemberUpdate(request);
         let members = self.propose_member_change(&who, command).await?;
-        Ok(pb::MemberUpdateResponse { header: Some(self.header(0)), members })
+        Ok(pb::MemberUpdateResponse { header: Some(self.headers.at(0)), members })
     }
 
     /// Cluster.MemberPromote: a learner that caught up becomes a voter. CL-04.
-    pub async fn member_promote(
+    pub(in crate::node) async fn member_promote(
         &self,
         by: &Caller,
         request: pb::MemberPromoteRequest,
     ) -> Result<pb::MemberPromoteResponse, Error> {
-        let who = self.require_admin(by).await?;
-        match self.state.members.get(request.id) {
+        let who = self.authenticator.require_admin(by).await?;
+        match self.members.get(request.id) {
             None => return Err(Error::MemberNotFound),
             Some(member) if !member.is_learner => return Err(Error::MemberNotLearner),
             Some(_) => {}
         }
         if self.leadership.role().is_leader
-            && let Err(error) = self.check_learner_ready(request.id)
+            && let Err(error) = self.member_changes.check_learner_ready(request.id)
         {
             self.meters.learner_promotions_failed.add(1);
             return Err(error);
@@ -246,33 +259,23 @@ impl<R: AsyncRuntime> Node<R> {
         if self.leadership.role().is_leader {
             self.meters.learner_promotions.add(1);
         }
-        Ok(pb::MemberPromoteResponse { header: Some(self.header(0)), members })
-    }
-
-    /// Whether learner `id` has stored enough of this leader's log.
-    pub(in crate::node) fn check_learner_ready(&self, id: u64) -> Result<(), Error> {
-        let status = self.consensus.status();
-        let matched = status.matched.get(&id).copied().unwrap_or(0);
-        if matched * 100 < status.last_log_index * LEARNER_READY_PERCENT {
-            return Err(Error::LearnerNotReady);
-        }
-        Ok(())
+        Ok(pb::MemberPromoteResponse { header: Some(self.headers.at(0)), members })
     }
 
     /// Cluster.MemberList: linearizable unless asked otherwise. CL-05.
-    pub async fn member_list(
+    pub(in crate::node) async fn member_list(
         &self,
         by: &Caller,
         request: pb::MemberListRequest,
     ) -> Result<pb::MemberListResponse, Error> {
         // Clients find the other members through this list, so a member that refuses them has it.
-        if request.linearizable && self.refusal().is_none() {
-            self.linearize().await?;
+        if request.linearizable && self.comparison.refusal().is_none() {
+            self.reader.linearize().await?;
         }
-        self.require_user_for_status(by).await?;
+        self.authenticator.require_user_for_status(by).await?;
         Ok(pb::MemberListResponse {
-            header: Some(self.header(0)),
-            members: self.state.members.list(),
+            header: Some(self.headers.at(0)),
+            members: self.members.list(),
         })
     }
 
@@ -281,56 +284,10 @@ impl<R: AsyncRuntime> Node<R> {
         who: &Identity,
         command: CommandRequest,
     ) -> Result<Vec<pb::Member>, Error> {
-        match self.propose(who, command).await? {
+        match self.proposer.propose(who, command).await? {
             Reply::Members(members) => Ok(members),
             other => Err(mismatch(other)),
         }
-    }
-
-    /// Proposes this member's name and client URLs until the member table has them.
-    pub(in crate::node) async fn publish(&self) {
-        while !self.is_published() {
-            let publish = MemberPublish {
-                id: self.identity.member_id,
-                name: self.config.name.clone(),
-                client_urls: self.config.advertise_client_urls.clone(),
-            };
-            // An error needs no handling: the loop checks the table and tries again.
-            let publish = CommandRequest::MemberPublish(publish);
-            let _ = self.propose(&Identity::Internal, publish).await;
-            if self.pause_for_leader().await.is_err() {
-                return;
-            }
-        }
-        let name = &self.config.name;
-        crate::log!(info, %name, "published local member to cluster through raft");
-    }
-
-    /// Waits until the member table has this member's name and client URLs, so that clients see
-    /// them in member lists. After `--force-new-cluster` it also waits until the lost members are
-    /// removed: a later start without that flag must not bring them back.
-    ///
-    /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
-    /// after a restart could be told that there is no leader, and would end.
-    pub async fn published(&self) {
-        let is_electing =
-            || !self.has_leader() && self.voters().iter().eq([&self.identity.member_id]);
-        let is_waiting = || {
-            !self.is_published()
-                || is_electing()
-                || self.lost_cluster.has_members.load(Ordering::Acquire)
-        };
-        // A member that refuses clients must still tell them why.
-        while is_waiting() && self.refusal().is_none() {
-            R::sleep(PUBLISHED_LOOKS).await;
-        }
-    }
-
-    fn is_published(&self) -> bool {
-        self.state.members.get(self.identity.member_id).is_some_and(|member| {
-            member.name == self.config.name
-                && member.client_ur_ls == self.config.advertise_client_urls
-        })
     }
 }
 

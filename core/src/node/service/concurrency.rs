@@ -17,6 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 
+use super::kv::KvService;
+use super::lease::LeaseService;
+use super::watch::WatchService;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -27,15 +30,17 @@ use crate::api::mvccpb::KeyValue;
 use crate::api::mvccpb::event::EventType;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
-use crate::node::{Node, NodeWatch};
-use crate::raft::types::AsyncRuntime;
+use crate::node::NodeWatch;
+use crate::node::handles::Handles;
+use crate::platform::Runtime;
 
 /// TTL in seconds of the lease for a client that brings none. The server does not renew it. LK-01.
 const SESSION_TTL: i64 = 60;
 
 /// A key in the queue, which is deleted on drop unless [`Place::keep`] was called.
-pub(in crate::node) struct Place<R: AsyncRuntime> {
-    node: Arc<Node<R>>,
+pub(in crate::node) struct Place {
+    kv: Arc<KvService>,
+    runtime: Runtime,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
     pub(in crate::node) revision: i64,
@@ -47,30 +52,52 @@ pub(in crate::node) struct Place<R: AsyncRuntime> {
     kept: bool,
 }
 
-impl<R: AsyncRuntime> Place<R> {
+impl Place {
     /// Lets the key stay in the queue.
     pub(in crate::node) fn keep(mut self) {
         self.kept = true;
     }
 }
 
-impl<R: AsyncRuntime> Drop for Place<R> {
+impl Drop for Place {
     fn drop(&mut self) {
         // A key that existed before belongs to another call of the same session. The cluster itself
         // deletes the key, because the client's token may have expired.
         if self.kept || self.former.is_some() {
             return;
         }
-        let (node, leave) = (self.node.clone(), leave(&self.key, self.revision));
-        drop(R::spawn(async move {
+        let (kv, leave) = (self.kv.clone(), leave(&self.key, self.revision));
+        self.runtime.spawn(async move {
             // If this fails, the key is deleted when its lease ends. It is not tried again: the
             // session may have queued up again meanwhile, and hold the lock with the same key.
-            let _ = node.txn(&Caller::Internal, leave).await;
-        }));
+            let _ = kv.txn(&Caller::Internal, leave).await;
+        });
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+/// Enters queues and waits in them, as a client of the other services would.
+pub(in crate::node) struct WaitQueue {
+    kv: Arc<KvService>,
+    watch: Arc<WatchService>,
+    lease: Arc<LeaseService>,
+    runtime: Runtime,
+}
+
+impl WaitQueue {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        kv: &Arc<KvService>,
+        watch: &Arc<WatchService>,
+        lease: &Arc<LeaseService>,
+    ) -> Arc<Self> {
+        Arc::new(WaitQueue {
+            kv: kv.clone(),
+            watch: watch.clone(),
+            lease: lease.clone(),
+            runtime: handles.runtime,
+        })
+    }
+
     /// The lease of a session: the client's own, or a new one.
     pub(in crate::node) async fn session(&self, by: &Caller, lease: i64) -> Result<i64, Error> {
         if lease != 0 {
@@ -79,10 +106,10 @@ impl<R: AsyncRuntime> Node<R> {
         self.grant_session(by, 0).await
     }
 
-    /// Grants the lease for a lock or an election whose client brings none. A host that counts its
-    /// clients' leases calls this first, with an `id` of its choice.
-    pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
-        let granted = self.lease_grant(by, pb::LeaseGrantRequest { ttl: SESSION_TTL, id }).await;
+    /// With `id` 0, the lease gets a random one.
+    pub(in crate::node) async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
+        let granted =
+            self.lease.lease_grant(by, pb::LeaseGrantRequest { ttl: SESSION_TTL, id }).await;
         granted.map(|granted| granted.id).map_err(as_its_client_says)
     }
 
@@ -96,25 +123,25 @@ impl<R: AsyncRuntime> Node<R> {
         name: &[u8],
         value: Bytes,
         lease: i64,
-    ) -> Result<Place<R>, Error> {
-        let (node, by) = (self.clone(), by.clone());
+    ) -> Result<Place, Error> {
+        let (this, by) = (self.clone(), by.clone());
         let (key, first) = (session_key(name, lease), first_of(name));
         let (sender, receiver) = oneshot::channel();
-        drop(R::spawn(async move {
+        self.runtime.spawn(async move {
             // If the caller is gone, sending fails, and the dropped place deletes its key.
-            let _ = sender.send(node.take_place(&by, key, value, lease, first).await);
-        }));
+            let _ = sender.send(this.take_place(&by, key, value, lease, first).await);
+        });
         receiver.await.unwrap_or(Err(Error::Stopped))
     }
 
     async fn take_place(
-        self: Arc<Self>,
+        &self,
         by: &Caller,
         key: Bytes,
         value: Bytes,
         lease: i64,
         first: pb::RangeRequest,
-    ) -> Result<Place<R>, Error> {
+    ) -> Result<Place, Error> {
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
         let first = op(OpRequest::RequestRange(first));
@@ -123,7 +150,7 @@ impl<R: AsyncRuntime> Node<R> {
             success: vec![op(OpRequest::RequestPut(put)), first.clone()],
             failure: vec![op(OpRequest::RequestRange(get)), first],
         };
-        let response = self.txn(by, request).await?;
+        let response = self.kv.txn(by, request).await?;
         let mut found = response.responses.into_iter().map(only_kv);
         let (own, owner) = (found.next().flatten(), found.next().flatten());
         let revision = match &own {
@@ -131,7 +158,8 @@ impl<R: AsyncRuntime> Node<R> {
             None => response.header.map_or(0, |header| header.revision),
         };
         Ok(Place {
-            node: self,
+            kv: self.kv.clone(),
+            runtime: self.runtime,
             key,
             revision,
             former: own.map(|kv| kv.value),
@@ -144,10 +172,10 @@ impl<R: AsyncRuntime> Node<R> {
     /// Waits until `place` is the first in the queue. Returns the header of a read that found its
     /// key, or `None` if the key is gone.
     pub(in crate::node) async fn wait_turn(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         name: &[u8],
-        place: &Place<R>,
+        place: &Place,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         loop {
             let before = pb::RangeRequest {
@@ -155,7 +183,7 @@ impl<R: AsyncRuntime> Node<R> {
                 max_create_revision: place.revision - 1,
                 ..first_of(name)
             };
-            let response = self.range(by, before).await?;
+            let response = self.kv.range(by, before).await?;
             let Some(predecessor) = response.kvs.into_iter().next() else { break };
             let from = response.header.map_or(0, |header| header.revision) + 1;
             self.wait_deleted(by, [predecessor.key, place.key.clone()], from).await?;
@@ -170,10 +198,10 @@ impl<R: AsyncRuntime> Node<R> {
     async fn key_of(
         &self,
         by: &Caller,
-        place: &Place<R>,
+        place: &Place,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         let get = pb::RangeRequest { key: place.key.clone(), ..Default::default() };
-        let response = self.range(by, get).await?;
+        let response = self.kv.range(by, get).await?;
         let kv = response.kvs.first();
         let is_there = kv.is_some_and(|kv| kv.create_revision == place.revision);
         Ok(response.header.filter(|_| is_there))
@@ -181,12 +209,12 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Returns when one of `keys` was deleted at `revision` or later, or may have been.
     async fn wait_deleted(
-        self: &Arc<Self>,
+        &self,
         by: &Caller,
         keys: [Bytes; 2],
         revision: i64,
     ) -> Result<(), Error> {
-        let mut watch = self.watch(by.clone()).await;
+        let mut watch = self.watch.watch(by.clone()).await;
         for key in keys {
             watch_key(&mut watch, key, Bytes::new(), revision);
         }
@@ -203,8 +231,8 @@ impl<R: AsyncRuntime> Node<R> {
 }
 
 /// Adds a watch of `key`, or of the range up to `range_end`.
-pub(in crate::node) fn watch_key<R: AsyncRuntime>(
-    watch: &mut NodeWatch<R>,
+pub(in crate::node) fn watch_key(
+    watch: &mut NodeWatch,
     key: Bytes,
     range_end: Bytes,
     start_revision: i64,

@@ -17,12 +17,10 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::lease::LeaderBehind;
+use super::lease::{LeaderBehind, LeaseService};
 use crate::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::node::Node;
-use crate::raft::types::AsyncRuntime;
 
 /// For each renewal that a stream may have under way, this many answers may wait behind an earlier
 /// one.
@@ -30,8 +28,8 @@ const ANSWERS_PER_RENEWAL: usize = 16;
 
 type Answer = Result<LeaseKeepAliveResponse, Error>;
 
-pub struct NodeKeepAlive<'a, R: AsyncRuntime> {
-    node: &'a Node<R>,
+pub struct NodeKeepAlive<'a> {
+    service: &'a LeaseService,
     by: &'a Caller,
     running: FuturesUnordered<BoxFuture<'a, Renewed>>,
     /// One for each unanswered request, in their order.
@@ -76,11 +74,11 @@ pub enum KeepAliveStep {
     End,
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl LeaseService {
     /// Opens a stream of renewals.
-    pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a, R> {
+    pub(in crate::node) fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
         NodeKeepAlive {
-            node: self,
+            service: self,
             by,
             running: FuturesUnordered::new(),
             answers: VecDeque::new(),
@@ -93,7 +91,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 }
 
-impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
+impl NodeKeepAlive<'_> {
     /// Waits for the next answer, or for the client's next `request`, which is `None` at the end of
     /// its side. That future may be dropped unfinished. An error comes after all earlier answers,
     /// and ends the stream.
@@ -124,6 +122,7 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
             {
                 self.answers[(number - self.answered) as usize].answer = Some(answer);
             }
+            assert!(self.running.len() <= self.answers.len(), "each renewal has a slot");
             self.count(self.running.len());
             let first = self.answers.pop_front_if(|first| first.answer.is_some());
             let Some(Slot { lease, answer: Some(answer) }) = first else { break };
@@ -147,8 +146,8 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
 
     /// The streams with running renewals share the member's limit equally. Each may have one.
     fn has_room(&self) -> bool {
-        let Renewing { streams, renewals } = &self.node.counters.renewing;
-        let limit = self.node.config.limits.overlapping_renewals;
+        let Renewing { streams, renewals } = &self.service.renewing;
+        let limit = self.service.config.limits.overlapping_renewals;
         let share = (limit / streams.load(Relaxed).max(1)).max(1);
         let may_overlap = self.running.len() < share && renewals.load(Relaxed) < limit;
         !self.has_last_request
@@ -159,7 +158,7 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
     fn take(&mut self, request: Option<Result<LeaseKeepAliveRequest, Error>>) {
         match request {
             Some(Ok(request)) => {
-                let (node, by) = (self.node, self.by);
+                let (service, by) = (self.service, self.by);
                 let number = self.answered + self.answers.len() as u64;
                 self.answers.push_back(Slot { lease: request.id, answer: None });
                 self.has_several_leases |=
@@ -170,7 +169,7 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
                     LeaderBehind::Retry
                 };
                 self.running.push(Box::pin(async move {
-                    Renewed { number, answer: node.renew(by, request, behind).await }
+                    Renewed { number, answer: service.renew(by, request, behind).await }
                 }));
             }
             Some(Err(error)) => {
@@ -182,7 +181,7 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
     }
 
     fn count(&mut self, running: usize) {
-        let Renewing { streams, renewals } = &self.node.counters.renewing;
+        let Renewing { streams, renewals } = &self.service.renewing;
         let former = std::mem::replace(&mut self.counted, running);
         if former != running {
             // Adding a wrapped difference subtracts.
@@ -192,7 +191,7 @@ impl<R: AsyncRuntime> NodeKeepAlive<'_, R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for NodeKeepAlive<'_, R> {
+impl Drop for NodeKeepAlive<'_> {
     fn drop(&mut self) {
         self.count(0);
     }

@@ -10,12 +10,12 @@ use std::time::Duration;
 use super::{Defragmenter, SpaceKeeper};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::CompactionRequest;
+use crate::auth::Identity;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::node::propose::Proposer;
 use crate::platform::on_worker;
-use crate::raft::types::AsyncRuntime;
 
 /// A compaction begins when the data takes this share of the quota, and aims at the second one, in
 /// percent. The rest is for the writes meanwhile.
@@ -52,18 +52,14 @@ fn surplus(revisions: i64, in_use: u64, quota: u64) -> i64 {
 }
 
 impl SpaceKeeper {
-    pub(in crate::node) async fn compact<R: AsyncRuntime>(
-        &self,
-        retention: Duration,
-        proposer: &dyn Proposer,
-    ) {
+    pub(in crate::node) async fn compact(&self, retention: Duration, proposer: &Proposer) {
         let Defragmenter { store, backend, worker, healing, .. } = &self.defragmenter;
         let quota = self.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
         let mut notes = Notes { retention, notes: VecDeque::new() };
         // The compaction whose effect the measured size includes.
         let mut measured = 0;
         loop {
-            R::sleep(self.config.heartbeat_interval).await;
+            self.runtime.sleep(self.config.heartbeat_interval).await;
             let (compacted, current) = (store.compact_revision().max(0), store.current_revision());
             let allowed = notes.advance(self.clock.now(), current);
             if !self.leadership.role().is_leader || allowed <= compacted {
@@ -88,7 +84,8 @@ impl SpaceKeeper {
             let revision = allowed.min(compacted + surplus(current - compacted, in_use, quota));
             let request =
                 CommandRequest::Compaction(CompactionRequest { revision, physical: false });
-            if revision > compacted && proposer.propose_to_leader(request).await.is_ok() {
+            if revision > compacted && proposer.propose(&Identity::Internal, request).await.is_ok()
+            {
                 let [in_use, quota] = [in_use, quota].map(humanize_bytes);
                 let text =
                     format!("compacted to revision {revision}, with {in_use} of {quota} in use");

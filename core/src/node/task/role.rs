@@ -2,27 +2,63 @@
 
 use std::sync::Arc;
 
-use crate::api::coraclepb as pb;
-use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::auth::Identity;
-use crate::error::Error;
-use crate::lease::LeaseView;
-use crate::node::{Node, StopReason};
-use crate::raft::Role;
-use crate::raft::types::AsyncRuntime;
-use crate::trace::{self, Event, Note};
+use super::initial_members::InitialMembers;
+use crate::cluster::MemberIdentity;
+use crate::lease::Lessor;
+use crate::node::StopReason;
+use crate::node::handles::Handles;
+use crate::node::leader::LeaderTracker;
+use crate::node::leadership::Leadership;
+use crate::node::member_change::MemberChanges;
+use crate::node::primary_lessor::PrimaryLessor;
+use crate::node::request_path::RequestPath;
+use crate::node::stop::{Spawner, StopSignal};
+use crate::platform::Clock;
+use crate::raft::{RaftGroup, Role};
+use crate::trace::{self, Event, Trace};
 
-impl<R: AsyncRuntime> Node<R> {
+/// The only writer of the role in `Leadership`.
+pub(in crate::node) struct RoleMonitor {
+    leader: Arc<LeaderTracker>,
+    member_changes: Arc<MemberChanges>,
+    primary: Arc<PrimaryLessor>,
+    initial_members: Arc<InitialMembers>,
+    lessor: Arc<Lessor>,
+    identity: MemberIdentity,
+    spawner: Spawner,
+    clock: Clock,
+    consensus: Arc<dyn RaftGroup>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    trace: Trace,
+}
+
+impl RoleMonitor {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        initial_members: &Arc<InitialMembers>,
+    ) -> Arc<Self> {
+        Arc::new(RoleMonitor {
+            leader: path.leader.clone(),
+            member_changes: path.member_changes.clone(),
+            primary: path.primary.clone(),
+            initial_members: initial_members.clone(),
+            lessor: handles.state.lessor.clone(),
+            identity: handles.identity,
+            spawner: handles.spawner.clone(),
+            clock: handles.clock.clone(),
+            consensus: handles.consensus.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            trace: handles.trace.clone(),
+        })
+    }
+
     /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
-    pub(super) async fn follow_role(self: &Arc<Self>) {
-        let mut watch = self.consensus.watch_role();
-        loop {
-            self.take_role(watch.role());
-            if !watch.changed().await {
-                self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
-                return;
-            }
-        }
+    pub(super) async fn follow_role(self: Arc<Self>) {
+        self.consensus.follow_role(&|role| self.take_role(role)).await;
+        self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
     }
 
     pub(in crate::node) fn take_role(self: &Arc<Self>, role: Role) {
@@ -36,45 +72,24 @@ impl<R: AsyncRuntime> Node<R> {
             // Another member may have led between two terms of this leader.
             (true, true) if former.term == role.term => {}
             (_, true) => {
-                self.state.lessor.note_elected(role.term, self.clock.now());
-                self.member_changes.wake.notify();
-                self.spawn(|node| async move {
-                    node.forget_lost_members().await;
-                    node.propose_first_members().await;
+                self.lessor.note_elected(role.term, self.clock.now());
+                self.member_changes.request_round();
+                self.spawner.spawn_on(self, |this| async move {
+                    this.initial_members.forget_lost_members().await;
+                    this.initial_members.propose_first_members().await;
                 });
-                self.spawn(|node| async move {
-                    let caught_up = node.consensus.wait_applied_after(role.term - 1);
-                    if node.while_leading(role.term, caught_up).await.is_some() {
-                        node.start_lease_clock(role.term);
+                self.spawner.spawn_on(self, |this| async move {
+                    let caught_up = this.consensus.wait_applied_after(role.term - 1);
+                    if this.leader.while_leading(role.term, caught_up).await.is_some() {
+                        this.primary.start_lease_clock(role.term);
                     }
                 });
             }
             (true, false) => {
-                self.refuse_writes();
-                self.state.lessor.demote();
+                self.member_changes.refuse_writes();
+                self.lessor.demote();
             }
             (false, false) => {}
-        }
-    }
-
-    /// Gives every lease its full time again, because the former leader's clock is not known
-    /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
-    pub(in crate::node) fn start_lease_clock(&self, term: u64) {
-        if self.state.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
-            self.trace_leases();
-        }
-    }
-
-    /// Traces how much time each lease has under this new leader.
-    fn trace_leases(&self) {
-        let leases = match self.trace.listens() {
-            true => self.state.lessor.look(self.clock.now()),
-            false => return,
-        };
-        let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
-        if !leases.is_empty() {
-            let leases = leases.into_iter().map(left).collect();
-            self.trace.emit(|| Event::Note(Note::LeasesPassedOn { leases }));
         }
     }
 
@@ -102,27 +117,5 @@ impl<R: AsyncRuntime> Node<R> {
             }
             _ => {}
         }
-    }
-
-    /// The first leader of a new cluster writes the first members into the log, so that every
-    /// member that replays it knows them. Then it records the cluster's version, if all members
-    /// tell theirs at once.
-    async fn propose_first_members(self: &Arc<Self>) {
-        for member in self.state.members.unrecorded_seeds() {
-            let add = pb::MemberAdd { member: Some(member), max_learners: None };
-            let add = CommandRequest::MemberAdd(add);
-            while let Err(error) = self.propose(&Identity::Internal, add.clone()).await {
-                if matches!(error, Error::MemberExist | Error::PeerURLExist) {
-                    break;
-                }
-                // On a slow network a proposal may time out although this member still leads.
-                let is_stopped = self.pause_for_leader().await.is_err();
-                if is_stopped || !self.leadership.role().is_leader {
-                    // The next leader continues.
-                    return;
-                }
-            }
-        }
-        self.find_cluster_version().await;
     }
 }

@@ -1,5 +1,4 @@
-//! The cluster's version, which is that of its oldest member, and Maintenance.Downgrade. CL-07,
-//! MNT-09.
+//! The cluster's version, which is that of its oldest member, and downgrades. CL-07, MNT-09.
 //!
 //! The leader asks the members for their versions and records the cluster's. etcd asks for ever;
 //! here the leader stops asking once the cluster has the leader's own version.
@@ -9,24 +8,27 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::api::coraclepb::ClusterVersionSet;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::api::coraclepb::{ClusterVersionSet, Members};
-use crate::api::etcdserverpb as pb;
-use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
+use crate::api::{coraclepb, etcdserverpb as pb};
 use crate::apply::Reply;
-use crate::auth::{Caller, Identity};
-use crate::cluster::Version;
-use crate::error::{Code, Error};
-use crate::node::Node;
-use crate::node::propose::mismatch;
-use crate::raft::types::AsyncRuntime;
+use crate::auth::Identity;
+use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
+use crate::error::Error;
+use crate::node::NodeConfig;
+use crate::node::handles::Handles;
+use crate::node::leadership::Leadership;
+use crate::node::peer_client::PeerClient;
+use crate::node::propose::{Proposer, mismatch};
+use crate::node::request_path::RequestPath;
+use crate::platform::Runtime;
 
 /// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
 pub(in crate::node) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
 /// The cluster's version while not all members have told theirs (etcd: `MinClusterVersion`).
-const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };
+pub(in crate::node) const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };
 /// How often the leader asks the members for their versions.
 const VERSION_TICK: Duration = Duration::from_secs(1);
 /// The same in a cluster that has no version yet, and how many of these attempts may fail before it
@@ -34,81 +36,40 @@ const VERSION_TICK: Duration = Duration::from_secs(1);
 const UNDECIDED_TICK: Duration = Duration::from_millis(200);
 const UNDECIDED_ATTEMPTS: u32 = 20;
 
-impl<R: AsyncRuntime> Node<R> {
-    /// The version in whose format this member keeps its state: the cluster's, once that is known.
-    pub fn storage_version(&self) -> String {
-        let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
-        known.unwrap_or(OWN_VERSION).full()
-    }
+/// Records the cluster's version and the state of a downgrade.
+pub(in crate::node) struct VersionMonitor {
+    peers: Arc<PeerClient>,
+    proposer: Arc<Proposer>,
+    members: Arc<Members>,
+    version: Arc<ClusterVersion>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    leadership: Arc<Leadership>,
+}
 
-    /// The version that all members can speak; `None` until the first leader has recorded it.
-    pub fn cluster_version(&self) -> Option<Version> {
-        self.state.version.get()
-    }
-
-    /// The current downgrade, if `enabled`.
-    pub fn downgrade_info(&self) -> pb::DowngradeInfo {
-        self.state.version.downgrade()
-    }
-
-    /// Maintenance.Downgrade: one minor version down, or back again. The change is replicated and
-    /// survives restarts; the reply names the cluster's current version.
-    pub async fn downgrade(
-        &self,
-        by: &Caller,
-        request: pb::DowngradeRequest,
-    ) -> Result<pb::DowngradeResponse, Error> {
-        let who = self.require_admin(by).await?;
-        match DowngradeAction::try_from(request.action) {
-            Ok(DowngradeAction::Validate) => {
-                self.check_downgrade(&request.version).await?;
-            }
-            Ok(DowngradeAction::Enable) => {
-                let target = self.check_downgrade(&request.version).await?;
-                self.set_downgrade(&who, true, target.full()).await?;
-            }
-            Ok(DowngradeAction::Cancel) => self.cancel_downgrade(&who).await?,
-            Err(_) => return Err(unknown_method()),
-        }
-        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
-        Ok(pb::DowngradeResponse {
-            header: Some(self.header(self.state.store.current_revision())),
-            version: version.to_string(),
+impl VersionMonitor {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(VersionMonitor {
+            peers: path.peers.clone(),
+            proposer: path.proposer.clone(),
+            members: handles.state.members.clone(),
+            version: handles.state.version.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            leadership: handles.leadership.clone(),
         })
     }
 
-    /// Parses the version to downgrade to. Fails if the cluster cannot go there now.
-    async fn check_downgrade(&self, text: &str) -> Result<Version, Error> {
-        let target: Version = text.parse().map_err(|_| Error::WrongDowngradeVersionFormat)?;
-        self.linearize().await?;
-        let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
-        if version.one_lower() != Some(target) {
-            return Err(Error::InvalidDowngradeTargetVersion);
-        }
-        if self.downgrade_info().enabled {
-            return Err(Error::DowngradeInProcess);
-        }
-        Ok(target)
-    }
-
-    /// As in etcd, cancelling a downgrade that never began succeeds, with a warning in the log.
-    async fn cancel_downgrade(&self, who: &Identity) -> Result<(), Error> {
-        self.linearize().await?;
-        if !self.downgrade_info().enabled {
-            crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
-            return Ok(());
-        }
-        self.set_downgrade(who, false, String::new()).await
-    }
-
-    async fn set_downgrade(
+    pub(in crate::node) async fn set_downgrade(
         &self,
         who: &Identity,
         enabled: bool,
         target_version: String,
     ) -> Result<(), Error> {
         let info = pb::DowngradeInfo { enabled, target_version };
-        match self.propose(who, CommandRequest::DowngradeInfoSet(info)).await? {
+        match self.proposer.propose(who, CommandRequest::DowngradeInfoSet(info)).await? {
             Reply::ClusterVersion => Ok(()),
             other => Err(mismatch(other)),
         }
@@ -118,22 +79,22 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn set_cluster_version(&self, version: Version) -> Result<(), Error> {
         let set = ClusterVersionSet { version: version.full() };
         let set = CommandRequest::ClusterVersionSet(set);
-        match self.propose(&Identity::Internal, set).await? {
+        match self.proposer.propose(&Identity::Internal, set).await? {
             Reply::ClusterVersion => Ok(()),
             other => Err(mismatch(other)),
         }
     }
 
     /// On the leader: brings the cluster's version in line with the members'.
-    pub(in crate::node) async fn follow_versions(self: &Arc<Self>) {
+    pub(in crate::node) async fn follow_versions(self: Arc<Self>) {
         let mut failed_attempts = 0;
         loop {
-            let undecided = self.cluster_version().is_none();
-            R::sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
+            let undecided = self.version.get().is_none();
+            self.runtime.sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
             let is_leader = self.leadership.role().is_leader;
             let decided = is_leader && self.find_cluster_version().await;
             failed_attempts = if decided || !is_leader { 0 } else { failed_attempts + 1 };
-            if failed_attempts >= UNDECIDED_ATTEMPTS && self.cluster_version().is_none() {
+            if failed_attempts >= UNDECIDED_ATTEMPTS && self.version.get().is_none() {
                 self.record_cluster_version(OLDEST_VERSION).await;
             }
         }
@@ -142,7 +103,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Records the version that follows from the members', if it is another one. Returns false if a
     /// member did not tell its version.
     pub(in crate::node) async fn find_cluster_version(&self) -> bool {
-        let (cluster, downgrade) = (self.cluster_version(), self.downgrade_info());
+        let (cluster, downgrade) = (self.version.get(), self.version.downgrade());
         if cluster == Some(OWN_VERSION) && !downgrade.enabled {
             return true;
         }
@@ -154,10 +115,10 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// On the leader: ends a downgrade when every member runs the target version.
-    pub(in crate::node) async fn finish_downgrades(self: &Arc<Self>) {
+    pub(in crate::node) async fn finish_downgrades(self: Arc<Self>) {
         loop {
-            R::sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
-            let downgrade = self.downgrade_info();
+            self.runtime.sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
+            let downgrade = self.version.downgrade();
             if !self.leadership.role().is_leader || !downgrade.enabled {
                 continue;
             }
@@ -178,7 +139,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// The versions of all members; `None` if one of them does not answer.
     async fn member_versions(&self) -> Option<Vec<Version>> {
-        let members = self.state.members.list();
+        let members = self.members.list();
         let asked = members.iter().map(|member| self.version_of(member.id));
         join_all(asked).await.into_iter().collect()
     }
@@ -187,8 +148,8 @@ impl<R: AsyncRuntime> Node<R> {
         if id == self.identity.member_id {
             return Some(OWN_VERSION);
         }
-        let question = PeerMessage::Members(Members {});
-        match self.call_peer(id, question, self.config.election_timeout).await {
+        let question = PeerMessage::Members(coraclepb::Members {});
+        match self.peers.call_peer(id, question, self.config.election_timeout).await {
             Ok(PeerAnswer::Members(answer)) => answer.server_version.parse().ok(),
             _ => None,
         }
@@ -210,11 +171,6 @@ fn decide(
         return steps_down.then_some(target);
     }
     (cluster < lowest).then_some(lowest)
-}
-
-/// etcd's answer to an unknown action.
-fn unknown_method() -> Error {
-    Error::Other(Code::Unknown, "etcdserver: unknown method".to_owned())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::{io, thread};
 use coracle_core::api::etcdserverpb::{MemberListRequest, StatusRequest};
 use coracle_core::auth::Caller;
 use coracle_core::cluster::MemberIdentity;
-use coracle_core::node::REFUSAL;
+use coracle_core::node::{Node, REFUSAL};
 use coracle_ctl::client::{Client, RpcError};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -17,7 +17,6 @@ use tokio::time::sleep;
 use super::cluster_client::{ClusterClient, in_time, is_refusal};
 use crate::config::JoinConfig;
 use crate::console::Reporter;
-use crate::scheduling::Node;
 use crate::trust::{Introduction, Reason, leads_elsewhere};
 
 /// A URL is asked again after a tenth of the time since the start, within these limits.

@@ -8,16 +8,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use openraft::EntryPayload;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::TypeConfigExt;
+use openraft::{EntryPayload, RaftLogReader};
 
 use super::record::{Change, decode_entry};
 use super::*;
 use crate::platform::step::StepRuntime;
 use crate::platform::{Clock, Fault, FaultyDisk};
-use crate::raft::types::{CommittedLeaderId, ProposedCommand};
+use crate::raft::types::{CommittedLeaderId, ProposedCommand, TypeConfig};
 use crate::wal::Kind;
 
-pub(super) type Log = LogStore<StepRuntime>;
+pub(super) type Log = RaftLog<StepRuntime>;
 
 pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId { leader_id: CommittedLeaderId::new(term), index }
@@ -72,7 +74,7 @@ impl Bench {
             on_fatal: Arc::new(move |error| fatal.lock().push(error.to_string())),
             trace: Default::default(),
         };
-        LogStore::open(host, options)
+        LogStore::open(host, options).map(RaftLog::new)
     }
 
     /// Completes a call that waits for the disk. The log must be idle before.
