@@ -21,7 +21,8 @@ pub fn run_with_protocol(disk: &MemoryDisk, protocol: u32) -> Result<()> {
     StepRuntime::new(1).block_on(async {
         let node = coracle_step_node::start(config, Arc::new(Alone(disk.clone()))).await?;
         StepRuntime::sleep(Duration::from_secs(20)).await;
-        ensure!(node.protocol() == protocol, "the member uses protocol {}", node.protocol());
+        let used = node.reporter().protocol();
+        ensure!(used == protocol, "the member uses protocol {used}");
         node.shutdown().await;
         Ok(())
     })
