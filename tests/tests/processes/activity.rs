@@ -193,7 +193,7 @@ async fn the_history_outlasts_a_restart_and_the_command_reports_a_dead_member() 
     assert_eq!(samples.iter().map(|sample| sample.puts.count).sum::<u64>(), 1);
     let count = |kind| events.iter().filter(|event| event.kind.name() == kind).count();
     assert_eq!(["start", "stop", "compaction"].map(count), [2, 1, 1]);
-    assert!(events.iter().all(|event| !event.text.contains("crash")));
+    assert!(events.iter().all(|event| !event.text.to_string().contains("crash")));
 
     cluster.kill(2)?;
     assert!(console.ask(&HOUR).await?.members[2].error.is_some());
