@@ -12,10 +12,13 @@
 //! cluster knows the member. A stop does this in reverse order, but first transfers leadership
 //! while clients are still served.
 
+mod announcements;
 mod check;
 mod former_peers;
 mod join;
+mod own_peer_urls;
 mod peer_ports;
+pub mod refusal;
 mod repair;
 mod root_user;
 mod standby;
@@ -48,9 +51,9 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use self::announcements::Served;
 pub use self::check::check_settings;
 use crate::activity::Sampling;
-use crate::announcements::{self, Served};
 use crate::backup;
 use crate::callers::{Callers, LimitsFile, Upkeep};
 use crate::config::Config;
@@ -59,16 +62,16 @@ pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
 use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{Call, Status};
+use crate::front::traces::Traces;
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
-use crate::platform::TurnRuntime;
 use crate::platform::memory::release_caches;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
-use crate::rpc::{self, Member, Outlook, Router};
+use crate::rpc::{self, Outlook, Router};
+use crate::scheduling::TurnRuntime;
+use crate::scheduling::turns;
 use crate::secrets::Secrets;
 use crate::security::Security;
-use crate::traces::Traces;
-use crate::turns;
 
 /// Time limit for transferring leadership and for the last flush.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
@@ -155,7 +158,7 @@ struct Restart {
 
 /// A member that serves its clients and peers.
 pub struct Server {
-    member: Arc<Member>,
+    member: Arc<Node>,
     /// The first serves metrics and the console, the second clients.
     fronts: [Front; 2],
     short_calls: TaskTracker,
@@ -249,15 +252,15 @@ impl Server {
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
         let served = Served::of(&config);
-        let (http, gates) = (config.http.clone(), config.gates.clone());
         let traces = config.tracing.as_ref().map(Traces::start).transpose();
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
-        let sampling = Sampling::start(&reporter, &member, &config, &node.handle).await?;
-        let _upkeep =
-            Upkeep::start(reporter.callers.clone(), &member, reporter.slow.recorder.clone())?;
+        let recorder = reporter.slow.recorder.clone();
+        let sampling = Sampling::start(recorder.clone(), &member, &config, &node.handle).await?;
+        let peers = move || recorder.as_ref().map(|it| it.peers()).unwrap_or_default();
+        let _upkeep = Upkeep::start(reporter.callers.clone(), &member, peers)?;
         served.announce_peers();
-        let backup = backup::start(&config, destination, &member, &node.handle);
+        let backup = backup::start(&config, destination, &member, &node.handle, &reporter.backup);
         let backup = backup.map_err(ServeError::Backup)?;
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(
@@ -273,8 +276,8 @@ impl Server {
             member.clone(),
             router.clone(),
             &reporter,
-            &http,
-            gates,
+            &config.http,
+            config.gates.clone(),
             max_message_bytes,
             max_concurrent_streams,
         );
@@ -283,7 +286,7 @@ impl Server {
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         wait_until_ready(&config, &member, &node.handle).await?;
-        node.handle.spawn(crate::own_peer_urls::keep_checking(&config, member.clone()));
+        node.handle.spawn(own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, config.front_threads, &services)?;
@@ -361,7 +364,7 @@ async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
 }
 
 /// Returns when the member may serve clients, or has stopped.
-async fn wait_until_ready(config: &Config, member: &Arc<Member>, node: &Handle) -> io::Result<()> {
+async fn wait_until_ready(config: &Config, member: &Arc<Node>, node: &Handle) -> io::Result<()> {
     let ready = async {
         if timeout(config.wait_cluster_ready, member.published()).await.is_err() {
             // etcd's text, which process supervisors wait for.
@@ -542,14 +545,14 @@ struct NodeThread {
     thread: JoinHandle<()>,
 }
 
-type Started = (Arc<Member>, watch::Receiver<Outlook>);
+type Started = (Arc<Node>, watch::Receiver<Outlook>);
 
 impl NodeThread {
     async fn start(
         restart: Restart,
         secrets: Secrets,
         peers: Peers,
-    ) -> Result<(NodeThread, Arc<Member>, watch::Receiver<Outlook>), ServeError> {
+    ) -> Result<(NodeThread, Arc<Node>, watch::Receiver<Outlook>), ServeError> {
         let runtime = turns::runtime()?;
         let handle = runtime.handle().clone();
         let stopping = CancellationToken::new();
@@ -655,7 +658,7 @@ async fn turn_away(listeners: &PeerListeners) -> Infallible {
 
 /// Serves peers, and dials them with this member's identity from now on.
 fn serve_peers(
-    member: &Arc<Member>,
+    member: &Arc<Node>,
     reporter: &Arc<Reporter>,
     listeners: PeerListeners,
     handshakes: &Handshakes,
@@ -725,7 +728,7 @@ fn serve_peers(
 struct Services {
     router: Arc<Router>,
     pages: Pages,
-    member: Arc<Member>,
+    member: Arc<Node>,
     reporter: Arc<Reporter>,
 }
 

@@ -6,11 +6,11 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
+use coracle_core::node::Node;
 use coracle_ctl::findings::STARVED_PERCENT;
 
 use super::operations::{self, Kind};
 use super::{Ended, Recorder};
-use crate::rpc::Member;
 
 impl Recorder {
     pub(crate) fn phases(
@@ -73,7 +73,7 @@ impl Recorder {
     }
 
     /// How long after `since` the leader was elected, and the round trip to it or to its majority.
-    fn way_to_leader(&self, member: &Member, since: Instant) -> (Duration, Duration) {
+    fn way_to_leader(&self, member: &Node, since: Instant) -> (Duration, Duration) {
         let (progress, has_leader, voters) =
             (member.progress(), member.has_leader(), member.reporter().raft_voters());
         let latest = self.latest.lock();

@@ -36,6 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
 use self::account::{Account, Names};
@@ -48,12 +49,14 @@ use self::lane::Lane;
 pub(crate) use self::link::{Link, Session};
 pub(crate) use self::pass::{Pass, Watchers};
 use self::rules::Rule;
-pub(crate) use self::upkeep::Upkeep;
-use crate::rpc::Member;
+pub(crate) use self::upkeep::{Peers, Upkeep};
+
+/// How much of a user's or a certificate's name is kept, in bytes.
+const NAME_BYTES: usize = 64;
 
 /// The locks are taken in this order: a link's, `accounts`, an account's.
 pub(crate) struct Callers {
-    member: OnceLock<Weak<Member>>,
+    member: OnceLock<Weak<Node>>,
     file: Option<Arc<LimitsFile>>,
     links: Mutex<BTreeMap<u64, Weak<Link>>>,
     accounts: Mutex<Accounts>,
@@ -88,7 +91,7 @@ impl Callers {
         callers
     }
 
-    fn member(&self) -> Option<Arc<Member>> {
+    fn member(&self) -> Option<Arc<Node>> {
         self.member.get()?.upgrade()
     }
 
@@ -121,4 +124,14 @@ impl Callers {
     fn all_links(&self) -> Vec<Arc<Link>> {
         self.links.lock().values().filter_map(Weak::upgrade).collect()
     }
+}
+
+/// A long name ends with its hash, so that a user cannot see the counts of one with a similar name.
+pub(crate) fn short_name(name: &str) -> String {
+    if name.len() <= NAME_BYTES {
+        return name.to_owned();
+    }
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
+    let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{}…{hash}", &name[..name.floor_char_boundary(NAME_BYTES)])
 }

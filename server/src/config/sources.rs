@@ -10,9 +10,9 @@ use coracle_api::go;
 use super::flags;
 use super::gates::{self, FeatureGates};
 use super::row::{Effect, Flag, Kind};
+use super::spelling;
 use super::table::FLAGS;
 use super::{ConfigError, Parsed, Warning, backup, file, own};
-use crate::spelling;
 
 /// The values by flag name, and the warnings to log later.
 #[derive(Debug, Default)]
@@ -37,11 +37,13 @@ struct Given {
 impl Values {
     /// The value of the flag `name`, which must be in the table.
     pub(super) fn get(&self, name: &str) -> &str {
+        debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
         let default = flags::find(name).map_or("", |flag| flag.default);
         self.given.get(name).map_or(default, |given| given.value.as_str())
     }
 
     pub(super) fn is_given(&self, name: &str) -> bool {
+        debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
         self.given.contains_key(name)
     }
 
@@ -182,7 +184,7 @@ fn read_flags(arguments: &[String]) -> Result<Result<Flags, Parsed>, ConfigError
         }
         let is_bool = name == "version" || flag.is_some_and(Flag::is_bool);
         let next = arguments.peek().filter(|_| inline.is_none());
-        if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_own()), next) {
+        if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_own), next) {
             if !is_bool {
                 read.warnings.extend(own::swallowed(flag, next));
             } else if spelling::switch(next).is_some() {

@@ -10,16 +10,15 @@ use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::key_range::KeyRange;
+use coracle_core::node::Node;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
 use super::callers::LISTED;
 use super::site::{Refusal, json};
 use super::{Console, Reporter};
-use crate::activity::{Progress, Question, Recorded, short_name};
-use crate::callers::Link;
-use crate::front::slow::SHOWN_KEY_BYTES;
-use crate::rpc::Member;
+use crate::activity::{Progress, Question, Recorded, SHOWN_KEY_BYTES};
+use crate::callers::{Link, short_name};
 
 /// How long another member may take for its answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -30,7 +29,7 @@ impl Reporter {
     /// The answer for an administrator, who has asked through `link` if that is given.
     pub(super) fn answer_question(
         &self,
-        member: &Member,
+        member: &Node,
         question: &[u8],
         link: Option<&Link>,
     ) -> Bytes {
@@ -117,7 +116,7 @@ impl Reporter {
     /// Asks all members.
     pub(super) async fn gather<T: DeserializeOwned>(
         &self,
-        member: &Member,
+        member: &Node,
         by: &Caller,
         question: &Question,
         link: Option<&Link>,
@@ -148,7 +147,7 @@ impl Reporter {
 }
 
 /// The name under which the caller's requests are counted. An empty one would match all callers.
-pub(super) fn own_name(member: &Member, by: &Caller) -> Result<String, Error> {
+pub(super) fn own_name(member: &Node, by: &Caller) -> Result<String, Error> {
     let name = member.authenticator().user_of(by).filter(|name| !name.is_empty());
     Ok(short_name(&name.ok_or(Error::UserEmpty)?))
 }
@@ -163,8 +162,30 @@ pub(super) fn redact_recent(recent: &mut Recent, user: &str) {
 
 fn redact_events(events: &mut Vec<Occurrence>) {
     events.retain(|event| event.deletion.is_none());
-    // The causes of repairs name the server's files.
-    for Occurrence { text, .. } in events {
-        text.truncate(text.find(" because ").unwrap_or(usize::MAX));
+    events.iter_mut().for_each(|event| event.text.redact());
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::{SelfHealing, Sentence};
+
+    use super::*;
+
+    /// Older members send this form, and cut what they receive at the first " because ".
+    #[test]
+    fn a_cause_travels_as_older_members_expect() {
+        let sent = r#"{"at_ms":1,"follows_damage":true,"text":"restarts because db-1 is bad"}"#;
+        let text = Sentence { action: "restarts".into(), cause: Some("db-1 is bad".into()) };
+        let repair = SelfHealing { at_ms: 1, follows_damage: true, text };
+        assert_eq!(serde_json::to_string(&repair).unwrap(), sent);
+        assert_eq!(serde_json::from_str::<SelfHealing>(sent).unwrap(), repair);
+    }
+
+    #[test]
+    fn the_whole_cause_of_a_received_event_is_redacted() {
+        let sent = r#"[{"kind":"restart","text":"m1 restarts because db-1 is bad because of x"}]"#;
+        let mut events = serde_json::from_str(sent).unwrap();
+        redact_events(&mut events);
+        assert_eq!(serde_json::to_value(&events[0]).unwrap()["text"], "m1 restarts");
     }
 }

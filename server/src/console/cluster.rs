@@ -13,7 +13,7 @@ use coracle_core::auth::{Caller, Rights};
 use coracle_core::error::Error;
 use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
-use coracle_core::node::Difference;
+use coracle_core::node::{Difference, Node};
 use coracle_core::sync::Mutex;
 use coracle_core::trace::Change;
 use coracle_ctl::findings::warnings::is_nearly_full;
@@ -21,16 +21,18 @@ use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
 
 use super::activity::{own_name, redact_recent};
-use super::contacts::{contacts, reaches};
-use super::expiry::Expiries;
+use super::contacts::contacts;
 use super::history_share::HistoryShare;
 use super::site::json;
-use crate::activity::Recorder;
+use crate::activity::{Recorder, SHOWN_KEY_BYTES};
+use crate::backup::BackupStatus;
 use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
-use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
-use crate::rpc::{Member, credentials};
+use crate::front::credentials;
+use crate::front::slow::SlowLog;
+use crate::platform::reaches;
+use crate::security::expiry::Expiries;
 
 /// The number of entries at the end of the log in a report.
 const TAIL: u64 = 5;
@@ -42,6 +44,7 @@ pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
     pub(crate) expiries: Expiries,
+    pub(crate) backup: BackupStatus,
     /// The URLs of `--join` that lead to another cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
     history_share: HistoryShare,
@@ -65,9 +68,10 @@ impl Reporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             expiries,
+            backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
             history_share: HistoryShare::default(),
-            private_folders: crate::private_folders::find(config),
+            private_folders: crate::config::private_folders::find(config),
             finding_locks: Default::default(),
             auto_compaction: config.node.auto_compaction.is_some(),
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
@@ -78,7 +82,7 @@ impl Reporter {
     /// Answers the peer `from` if it asks for a report. The node answers all other requests.
     pub(crate) fn answer(
         &self,
-        member: &Member,
+        member: &Node,
         from: u64,
         request: &PeerRequest,
     ) -> Option<PeerResponse> {
@@ -91,7 +95,7 @@ impl Reporter {
     }
 
     /// The report for an administrator.
-    fn report(&self, member: &Member) -> Report {
+    fn report(&self, member: &Node) -> Report {
         let (info, progress) = (member.info(), member.progress());
         let alarm = |it: &pb::AlarmMember| (it.member_id, it.alarm().as_str_name().to_owned());
         let entry = |(index, term, change, write): (_, _, _, Option<Change>)| Entry {
@@ -142,12 +146,12 @@ impl Reporter {
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
             self_healing: self_healing(member),
-            backup: crate::backup::status(member).map(|(backup, _)| backup),
+            backup: self.backup.get().map(|(backup, _)| backup),
         }
     }
 
     /// Answers [`console::CLUSTER_RPC`].
-    pub(crate) async fn answer_call(self: Arc<Self>, node: Arc<Member>, call: Call) {
+    pub(crate) async fn answer_call(self: Arc<Self>, node: Arc<Node>, call: Call) {
         let by = credentials(&call);
         let cluster = self.cluster(&node, &by, GetCluster::default());
         call.unary(|(): ()| async { Ok(json(&cluster.await?)) }).await;
@@ -155,7 +159,7 @@ impl Reporter {
 
     pub(super) async fn cluster(
         &self,
-        node: &Member,
+        node: &Node,
         by: &Caller,
         asked: GetCluster,
     ) -> Result<Cluster, Error> {
@@ -189,7 +193,7 @@ impl Reporter {
         })
     }
 
-    async fn describe(&self, node: &Member, member: pb::Member, is_local: bool) -> console::Member {
+    async fn describe(&self, node: &Node, member: pb::Member, is_local: bool) -> console::Member {
         let (report, error) = match member.id {
             own if own == node.member_id() => (Some(self.report(node)), None),
             _ if is_local => (None, None),
@@ -210,7 +214,7 @@ fn order(member: &console::Member) -> (bool, &str, u64) {
 }
 
 /// The journal also has the backup's snapshots, which the charts show.
-fn self_healing(member: &Member) -> Vec<console::SelfHealing> {
+fn self_healing(member: &Node) -> Vec<console::SelfHealing> {
     let entries = member.platform().journal().latest().into_iter();
     entries.filter(|entry| entry.action != journal::Action::Backup).map(healed).collect()
 }
@@ -219,7 +223,7 @@ fn healed(entry: journal::Entry) -> console::SelfHealing {
     console::SelfHealing {
         at_ms: entry.unix_millis,
         follows_damage: entry.action.follows_damage(),
-        text: entry.text,
+        text: console::Sentence { action: entry.text, cause: entry.cause },
     }
 }
 
@@ -250,10 +254,7 @@ fn shortened(mut change: Change) -> Change {
 fn redact(report: &mut Report, rights: &Rights, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
     report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
-    // The causes name the server's files.
-    for entry in &mut report.self_healing {
-        entry.text.truncate(entry.text.find(" because ").unwrap_or(usize::MAX));
-    }
+    report.self_healing.iter_mut().for_each(|entry| entry.text.redact());
     if let Some(error) = report.backup.as_mut().and_then(|backup| backup.error.as_mut()) {
         *error = "its log has the cause".to_owned();
     }

@@ -1,19 +1,11 @@
 //! The part of a member's report that says which peers it reaches.
 
 use coracle_api::console::Contact;
+use coracle_core::node::Node;
 
-use crate::platform::Native;
-use crate::rpc::Member;
+use crate::platform::{Native, reaches};
 
-/// A relay, or the system of a paused peer, keeps a connection open that carries no answers. So
-/// the probes count too.
-pub(crate) fn reaches(member: &Member, peer: u64) -> bool {
-    let traffic = Native::of(member).traffic();
-    let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
-    is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_silent)
-}
-
-pub(super) fn contacts(member: &Member) -> Vec<Contact> {
+pub(super) fn contacts(member: &Node) -> Vec<Contact> {
     let contact = |peer| {
         let heard = member.reporter().contact(peer)?;
         let is_reached = reaches(member, peer);

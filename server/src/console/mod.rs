@@ -9,8 +9,7 @@ mod activity;
 mod bulk;
 mod callers;
 mod cluster;
-pub(crate) mod contacts;
-pub(crate) mod expiry;
+mod contacts;
 mod history_share;
 mod keys;
 mod locks;
@@ -32,6 +31,7 @@ use coracle_api::console::{
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
 use coracle_core::error::{Code, Error};
+use coracle_core::node::Node;
 use coracle_net::socket::Remote;
 use coracle_net::urls::Url;
 use futures_util::TryFutureExt;
@@ -44,7 +44,6 @@ use self::page::Page;
 use self::site::{Call, Refusal, Site};
 use crate::config::Config;
 use crate::front::body::{Answer, RequestBody, whole};
-use crate::rpc::Member;
 
 /// The routes that need what a learner does not offer through the API (W-07).
 const VOTERS_ONLY: [&str; 5] =
@@ -85,14 +84,14 @@ impl Settings {
 
 pub(crate) struct Console {
     settings: Settings,
-    member: Arc<Member>,
+    member: Arc<Node>,
     reporter: Arc<Reporter>,
     /// Held during a scan for [`GetUsage`], so that scans take at most one core.
     scanning: Mutex<()>,
 }
 
 impl Console {
-    pub(crate) fn new(settings: Settings, member: Arc<Member>, reporter: Arc<Reporter>) -> Console {
+    pub(crate) fn new(settings: Settings, member: Arc<Node>, reporter: Arc<Reporter>) -> Console {
         Console { settings, member, reporter, scanning: Mutex::default() }
     }
 

@@ -33,17 +33,17 @@ use http::HeaderMap;
 use prost::Message;
 
 use super::counters::{CancelOnDrop, Started};
+use super::credentials::{credentials, token};
 use super::local::{LocalRequests, Mailbox};
 use super::messages::Messages;
 use super::metadata::Metadata;
 use super::slow::{SlowLog, Watched};
 use super::stream::ResponseStream;
+use super::traces::{CallTrace, Traced};
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
 use crate::callers::{Demand, Link, Pass, Session};
-use crate::rpc::{credentials, token};
-use crate::traces::{CallTrace, Traced};
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
 const LONGEST_RESPONSE: usize = i32::MAX as usize;

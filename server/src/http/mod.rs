@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use coracle_core::node::ETCD_VERSION;
+use coracle_core::node::{ETCD_VERSION, Node};
 use coracle_gateway::health::{self, HealthCounters};
 pub(crate) use coracle_gateway::pages::version_of;
 use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
@@ -29,18 +29,19 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
 use self::access::Access;
 use self::gateway::Gateway;
+use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
-use crate::console::expiry::Expiries;
 use crate::console::{Console, Reporter};
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
-use crate::rpc::{Member, Router};
+use crate::rpc::Router;
+use crate::security::expiry::Expiries;
 
 /// Answers plain HTTP requests.
 pub(crate) struct Pages {
-    member: Arc<Member>,
+    member: Arc<Node>,
     router: Arc<Router>,
     callers: Arc<Callers>,
     access: Access,
@@ -50,6 +51,7 @@ pub(crate) struct Pages {
     pub(crate) console: Option<Console>,
     health: HealthCounters,
     expiries: Expiries,
+    backup: BackupStatus,
     gates: FeatureGates,
     extensive_metrics: bool,
     pprof: bool,
@@ -58,7 +60,7 @@ pub(crate) struct Pages {
 
 impl Pages {
     pub(crate) fn new(
-        member: Arc<Member>,
+        member: Arc<Node>,
         router: Arc<Router>,
         reporter: &Reporter,
         config: &HttpConfig,
@@ -76,6 +78,7 @@ impl Pages {
             health: HealthCounters::default(),
             gates,
             expiries: reporter.expiries.clone(),
+            backup: reporter.backup.clone(),
             extensive_metrics: config.extensive_metrics,
             pprof: config.pprof,
             scrapes: AtomicU64::new(0),
@@ -134,6 +137,7 @@ impl Pages {
             health: &self.health,
             gates: &self.gates,
             expiries: &self.expiries,
+            backup: &self.backup,
             extensive: self.extensive_metrics,
             scrapes: &self.scrapes,
         }

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::rpc::Member;
+use coracle_core::node::Node;
 
 /// The log's cache keeps an applied entry for one to two of these intervals.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -11,7 +11,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const READ_INTERVALS: usize = 15;
 
 /// Shrinks the caches of `member` regularly, until it is dropped.
-pub(crate) async fn release_caches(member: Weak<Member>) {
+pub(crate) async fn release_caches(member: Weak<Node>) {
     let mut applied = 0;
     for count in (1..=READ_INTERVALS).cycle() {
         tokio::time::sleep(INTERVAL).await;
@@ -22,11 +22,4 @@ pub(crate) async fn release_caches(member: Weak<Member>) {
             member.release_unread().await;
         }
     }
-}
-
-/// Returns the pages that have been free for a second. The allocator otherwise does that only
-/// during further allocations. Each thread must call this, because each has pages of its own.
-pub(crate) fn return_free_pages() {
-    // SAFETY: the call has no preconditions, and touches no memory that is in use.
-    unsafe { libmimalloc_sys::mi_collect(false) };
 }

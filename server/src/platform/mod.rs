@@ -1,25 +1,22 @@
 //! The native platform: files, threads, TCP between members, tokio, the system's clocks.
 
 pub(crate) mod memory;
-mod runtime;
 mod transport;
 mod worker;
 
 use std::any::Any;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::journal::Journal;
+use coracle_core::node::Node;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
-pub(crate) use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
-use crate::backup::Observer;
-use crate::rpc::Member;
 use crate::secrets::Secrets;
 
 /// What a native node gets from its host.
@@ -29,7 +26,6 @@ pub(crate) struct Native {
     secrets: Secrets,
     journal: Arc<Journal>,
     started: Instant,
-    backup: OnceLock<Observer>,
 }
 
 impl Native {
@@ -39,24 +35,13 @@ impl Native {
         secrets: Secrets,
         journal: Arc<Journal>,
     ) -> Native {
-        Native {
-            disk,
-            transport,
-            secrets,
-            journal,
-            started: Instant::now(),
-            backup: OnceLock::new(),
-        }
+        Native { disk, transport, secrets, journal, started: Instant::now() }
     }
 
     /// The platform that `member` was started with.
-    pub(crate) fn of(member: &Member) -> &Native {
+    pub(crate) fn of(member: &Node) -> &Native {
         let platform: &dyn Any = member.platform();
         platform.downcast_ref().expect("the server starts its node with `Native`")
-    }
-
-    pub(crate) fn backup(&self) -> &OnceLock<Observer> {
-        &self.backup
     }
 
     /// The traffic with other members.
@@ -70,7 +55,7 @@ impl Native {
     }
 
     /// Tells `member` when the process of a peer has ended.
-    pub(crate) fn report_ended_peers(member: &Arc<Member>) {
+    pub(crate) fn report_ended_peers(member: &Arc<Node>) {
         // The member owns the transport, so the transport must not own the member.
         let weak = Arc::downgrade(member);
         Native::of(member).transport.on_ended(move |peer| {
@@ -84,6 +69,14 @@ impl Native {
     pub(crate) fn set_identity(&self, identity: Identity) {
         self.transport.set_identity(identity);
     }
+}
+
+/// Whether `member` reaches `peer`. A relay, or the system of a paused peer, keeps a connection
+/// open that carries no answers. So the probes count too.
+pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
+    let traffic = Native::of(member).traffic();
+    let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
+    is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_silent)
 }
 
 impl Platform for Native {

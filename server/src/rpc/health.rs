@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 
-use super::messages::health::health_check_response::ServingStatus;
-use super::messages::health::{
-    HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
-};
 use super::{Context, Method, method};
 use crate::front::call::{Abort, Call, Responses};
+use crate::proto::health::health_check_response::ServingStatus;
+use crate::proto::health::{
+    HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
+};
 
 pub(super) const METHODS: [Method; 3] = [
     method!("grpc.health.v1.Health" "Check" by_host check),
@@ -61,8 +61,4 @@ async fn watch(
         responses.send_when_ready(&current).await?;
         responses.unless_gone(serving.changed()).await?.map_err(|_| Error::Stopped)?;
     }
-}
-
-pub(crate) fn is_health_check(request: &dyn std::any::Any) -> bool {
-    request.is::<HealthCheckRequest>() || request.is::<HealthListRequest>()
 }

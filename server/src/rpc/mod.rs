@@ -7,7 +7,6 @@
 
 mod health;
 mod kv;
-mod messages;
 mod reflection;
 mod sessions;
 mod streams;
@@ -17,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_core::auth::{Caller, Credentials};
+use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::node::{LeaderLoss, Node};
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
@@ -27,20 +26,17 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-pub(crate) use self::health::is_health_check;
 use self::kv::{delete_range, put, range, txn};
 use self::sessions::{campaign_in, lock, proclaim};
 use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
+use crate::activity::CallCounters;
 use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
-use crate::front::unknown_method;
-use crate::traces::Traces;
+use crate::front::traces::Traces;
+use crate::front::{credentials, unknown_method};
 pub(crate) use watch::WatchSends;
-
-/// The node type of this server.
-pub(crate) type Member = Node;
 
 /// One RPC.
 pub(crate) struct Method {
@@ -56,7 +52,7 @@ pub(crate) struct Method {
 
 /// What a method needs to answer a call.
 pub(crate) struct Context {
-    member: Arc<Member>,
+    member: Arc<Node>,
     outlook: watch_channel::Receiver<Outlook>,
     /// Becomes false when the server is about to stop.
     serving: watch_channel::Receiver<bool>,
@@ -105,7 +101,7 @@ macro_rules! method {
         $crate::rpc::method!(@ $service $name "bidi_stream", |mut context, call| {
             Box::pin(async move {
                 // Authentication may be enabled while the stream is open.
-                let by = $crate::rpc::credentials(&call);
+                let by = $crate::front::credentials(&call);
                 let session = call.session();
                 let (requests, mut responses) = call.stream();
                 context.session = session.await;
@@ -148,7 +144,7 @@ const LEARNERS_SERVE: [&str; 5] = [
 
 /// All methods by path, with their counters.
 pub(crate) struct Router {
-    member: Arc<Member>,
+    member: Arc<Node>,
     by_path: HashMap<&'static str, (&'static Method, Arc<Counters>)>,
     outlook: watch_channel::Receiver<Outlook>,
     serving: watch_channel::Receiver<bool>,
@@ -165,7 +161,7 @@ impl Router {
     /// `outlook` is updated by [`keep_looking`]; `serving` becomes false when the server stops.
     /// `reflection` adds the reflection service.
     pub(crate) fn new(
-        member: Arc<Member>,
+        member: Arc<Node>,
         outlook: watch_channel::Receiver<Outlook>,
         serving: watch_channel::Receiver<bool>,
         slow: Arc<SlowLog>,
@@ -244,29 +240,18 @@ impl Router {
     pub(crate) fn client_versions(&self) -> &ClientVersions {
         &self.client_versions
     }
+}
 
-    /// Every method with its counters, in the order of the tables.
-    pub(crate) fn rpcs(&self) -> impl Iterator<Item = Rpc<'_>> {
+impl CallCounters for Router {
+    fn rpcs(&self) -> Vec<Rpc<'_>> {
         let methods = SERVICES.into_iter().flatten();
-        methods.filter_map(|method| {
+        let rpcs = methods.filter_map(|method| {
             let (_, counters) = self.by_path.get(method.path)?;
             let Method { service, name, kind, .. } = *method;
             Some(Rpc { service, name, kind, counters })
-        })
+        });
+        rpcs.collect()
     }
-}
-
-/// The client's credentials. A gateway's connection does not identify the client behind it.
-pub(crate) fn credentials(call: &Call) -> Caller {
-    let gateway = call.metadata("grpcgateway-accept").is_some();
-    let common_name = call.client_common_name().filter(|_| !gateway).map(str::to_owned);
-    Caller::Client(Credentials { token: token(call).map(str::to_owned), common_name })
-}
-
-/// The token of a call: `token`, or `authorization` with or without `Bearer` (W-06).
-pub(crate) fn token(call: &Call) -> Option<&str> {
-    let given = call.metadata("token").or_else(|| call.metadata("authorization"))?;
-    Some(given.strip_prefix("Bearer ").unwrap_or(given))
 }
 
 impl Context {
@@ -336,7 +321,7 @@ pub(crate) struct Outlook {
 /// Checks the node for ever, ten times per election timeout: a member that has just found its
 /// leader must not reject its first clients.
 pub(crate) async fn keep_looking(
-    member: Arc<Member>,
+    member: Arc<Node>,
     election_timeout: Duration,
     outlook: watch_channel::Sender<Outlook>,
 ) {

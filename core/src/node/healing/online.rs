@@ -90,8 +90,8 @@ impl Healer {
             }
             _ => return Err(fatal),
         };
-        let text = format!("{what} because {}", fatal.without_advice());
-        journal::record(&*self.healing.platform, action, text);
+        let cause = fatal.without_advice();
+        journal::record_repair(&*self.healing.platform, action, what.to_owned(), cause);
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::MemberListRequest;
 use coracle_core::auth::Caller;
-use coracle_core::node::DEFAULT_PEER_URL;
+use coracle_core::node::{DEFAULT_PEER_URL, Node};
 use coracle_net::dns::lookup_host;
 use coracle_net::urls::{Address, Url};
 use futures_util::FutureExt;
@@ -17,7 +17,6 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
-use crate::rpc::Member;
 
 /// How often the member list is read, which `member update` may change at any time.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -44,7 +43,7 @@ enum Mismatch {
 }
 
 /// Logs each mismatch once, and its end. Runs until the member stops.
-pub(crate) fn keep_checking(config: &Config, member: Arc<Member>) -> BoxFuture<'static, ()> {
+pub(crate) fn keep_checking(config: &Config, member: Arc<Node>) -> BoxFuture<'static, ()> {
     let flags = Flags {
         advertised: parsed(&config.node.advertise_peer_urls),
         listened: config.listen_peer_urls.clone(),
@@ -59,7 +58,7 @@ pub(crate) fn keep_checking(config: &Config, member: Arc<Member>) -> BoxFuture<'
 }
 
 impl Record {
-    async fn of(member: &Member) -> Option<Record> {
+    async fn of(member: &Node) -> Option<Record> {
         let list =
             member.member_list(&Caller::Internal, MemberListRequest::default()).await.ok()?;
         let own = list.members.iter().find(|it| it.id == member.member_id())?;
@@ -68,7 +67,7 @@ impl Record {
 }
 
 impl Flags {
-    async fn follow(&self, member: &Member) {
+    async fn follow(&self, member: &Node) {
         let mut checked = None;
         let mut reported = None;
         loop {

@@ -1,31 +1,32 @@
 //! `/metrics`: the metrics of all hosts ([`coracle_gateway::metrics`]), and those that only the
 //! native server has: its process, its feature gates, the durations of sending on watch streams.
 
-mod process;
-
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
+use coracle_core::node::Node;
 use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
-pub(crate) use self::process::resident_bytes;
-pub(super) use self::process::{NANOS_PER_TICK, Process};
+use crate::activity::CallCounters;
+use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
-use crate::console::expiry::Expiries;
 use crate::platform::Native;
-use crate::rpc::{Member, Router, WatchSends};
+use crate::rpc::{Router, WatchSends};
+use crate::security::expiry::Expiries;
+use crate::system::process::Process;
 
 /// The data for the page besides the node itself.
 pub(super) struct Sources<'a> {
-    pub(super) member: &'a Member,
+    pub(super) member: &'a Node,
     pub(super) router: &'a Router,
     pub(super) callers: &'a Callers,
     pub(super) health: &'a HealthCounters,
     pub(super) gates: &'a FeatureGates,
     pub(super) expiries: &'a Expiries,
+    pub(super) backup: &'a BackupStatus,
     /// `--metrics=extensive`
     pub(super) extensive: bool,
     /// How many times this page was requested.
@@ -33,13 +34,14 @@ pub(super) struct Sources<'a> {
 }
 
 pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
-    let Sources { member, router, callers, health, gates, expiries, extensive, scrapes } = *sources;
+    let Sources { member, router, callers, health, gates, expiries, backup, extensive, scrapes } =
+        *sources;
     let mut page = Page::new(Time::Runs);
     let traffic = Native::of(member).traffic();
     let shared = metrics::Sources {
         node: member,
         health,
-        rpcs: router.rpcs().collect(),
+        rpcs: router.rpcs(),
         client_versions: router.client_versions(),
         peer_counts: &|id| traffic.counts(id),
         extensive,
@@ -48,7 +50,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     metrics::write(&mut page, &shared);
     features(&mut page, gates);
     expiries.metrics(&mut page);
-    crate::backup::metrics(&mut page, member);
+    backup.metrics(&mut page);
     callers.metrics(&mut page);
     watch_sends(&mut page, router.watch_sends());
     process(&mut page, &Process::read());
