@@ -46,7 +46,7 @@ test("the vote always splits without randomness, and seldom with much of it", LO
   // Results for positions that the slider has left must not count for this one.
   for (const spread of ["135", "5", "60", "0"]) await id(page, "spread").fill(spread);
   await page.locator("[data-testid=goal].is-reached").waitFor();
-  assert.doesNotMatch(await id(page, "elections").innerText(), /won in one round/);
+  assert.doesNotMatch(await id(page, "elections").innerText(), /with no split vote/);
   await shows(page, "predicted", "The lowest-numbered node wins.");
   assert.equal(await id(page, "choice").count(), 0, "the prediction can change after the result");
   await shows(page, "election", /split votes, no leader after/);

@@ -69,7 +69,7 @@ pub(crate) mod timeouts {
     }
 
     pub(crate) fn clean(count: usize) -> String {
-        format!("{count} won in one round")
+        format!("{count} with no split vote")
     }
 
     pub(crate) fn split(count: usize) -> String {
@@ -145,6 +145,9 @@ pub(crate) mod timeouts {
                 let apart = (times[times.len() - 1] - times[0]).ceil().max(1.0);
                 let none = if candidates.len() == 2 { "Neither" } else { "None" };
                 format!("{who} time out within {apart} ms. {none} gets {MAJORITY} votes.")
+            }
+            RoundResult::Undecided if election.rounds.last() != Some(round) => {
+                format!("{who} campaigns, but a higher term interrupts the vote.")
             }
             RoundResult::Undecided => "The vote is still undecided.".to_owned(),
         }

@@ -52,10 +52,10 @@ mod long {
     fn split_votes_become_rare_as_the_spread_grows() {
         let with_split_votes = |spread_ms| {
             let all: Vec<_> = (1..=TRIALS as u64).map(|seed| elect(spread_ms, seed)).collect();
-            // The plot has only these two colours.
             for it in &all {
-                let is_clean = it.winner.is_some() && it.rounds.len() == 1;
-                assert_eq!(is_clean, it.split_votes() == 0, "{spread_ms} ms: {it:?}");
+                // The plot has no colour for another kind of failure. A win can take two rounds
+                // even so, if a node's timeout expires just as it grants its vote.
+                assert!(it.winner.is_some() || it.split_votes() > 0, "{spread_ms} ms: {it:?}");
                 assert!(spread_ms > 0 || it.winner.is_none(), "{it:?}");
             }
             all.iter().filter(|it| it.split_votes() > 0).count()
