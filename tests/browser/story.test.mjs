@@ -77,7 +77,7 @@ test("stops and moments need no nodes, and a crash waits until they have caught 
     assert.equal(await page.locator(".node-crown").count(), 2);
     await id(page, "stops").selectOption({ index: 3 });
     await page.locator(css.MESSAGE_LABEL).getByText("vote for me?").first().waitFor();
-    assert.doesNotMatch(await drawn(page), /term|t\d|you/);
+    assert.doesNotMatch(await drawn(page), /term|t\d|you|stepped down/);
     assert.equal(await id(page, "picture-logs").count(), 0);
     await id(page, "scrubber").fill("20");
     await node(page, 1).and(page.locator(css.role("follower"))).waitFor();

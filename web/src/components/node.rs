@@ -61,6 +61,8 @@ struct Face {
     is_inviting: bool,
     symbols: Vec<Symbol>,
     is_about_timer: bool,
+    /// A story has not introduced the reasons why a timer stalls.
+    has_stalls: bool,
     pending: Option<Pending>,
     geometry: Rc<Geometry>,
     /// Only for a real member.
@@ -136,7 +138,7 @@ impl Face {
             }
             () if !troubles.is_empty() => note(NoteKind::Trouble, troubles),
             () if let Some(text) = self.rest_of_tally() => note(NoteKind::Progress, text),
-            () if let Some(stall) = view.stall.filter(|_| self.shows(Symbol::Timers)) => {
+            () if let Some(stall) = view.stall.filter(|_| self.has_stalls) => {
                 note(NoteKind::Fact, raft::stall(stall).to_owned())
             }
             () if self.shows(Symbol::Revisions) => note(NoteKind::Fact, panels::revision(view)),
@@ -157,6 +159,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_about_timer: state.focus().part == Some(Part::Timers)
             && view.election.is_some()
             && view.condition == Condition::Up,
+        has_stalls: state.shows(Symbol::Timers) && !state.classroom.is_story(),
         pending: state.pending().into_iter().find(|entry| entry.leader == *node),
         geometry: state.geometry.clone(),
         live: state.label(*node).cloned(),
