@@ -73,7 +73,7 @@ impl Authenticator {
         }
     }
 
-    /// As [`Authenticator::identify`], without waiting. `None` if the token was issued by an entry that this
+    /// As [`Self::identify`], without waiting. `None` if the token was issued by an entry that this
     /// member has not applied yet.
     pub(super) fn identify_here(
         &self,

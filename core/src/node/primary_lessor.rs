@@ -1,5 +1,5 @@
-//! What the leader's lessor, the primary in etcd's terms, does besides renewals: it starts the lease
-//! clock, and throttles grants while expiry is late.
+//! What the leader's lessor, the primary in etcd's terms, does besides renewals: it starts the
+//! lease clock, and throttles grants while expiry is late.
 
 use std::sync::Arc;
 
