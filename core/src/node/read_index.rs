@@ -219,7 +219,7 @@ impl Reader {
                     crate::log!(
                         warn,
                         timeout,
-                        "timed out waiting for read index response (local this might have slow \
+                        "timed out waiting for read index response (local node might have slow \
                          network)"
                     );
                 }
