@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 
 use super::handles::Handles;
 use super::healing::Healing;
+use super::leader_link::LeaderLink;
 use super::leadership::Leadership;
 use super::task::commit_stall::CommitMonitor;
-use super::task::leader_link::LeaderLink;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::platform::Clock;

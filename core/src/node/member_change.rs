@@ -31,7 +31,7 @@ use super::hand_over::HandOver;
 use super::handles::{Handles, LostCluster};
 use super::leader::LeaderTracker;
 use super::leadership::Leadership;
-use super::task::probe::Prober;
+use super::probe::Prober;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
 use crate::cluster::{MemberIdentity, Members};

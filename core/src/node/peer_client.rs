@@ -7,9 +7,9 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, Either, select};
 
 use super::handles::Handles;
+use super::leader_link::LeaderLink;
 use super::leadership::Leadership;
 use super::stop::StopSignal;
-use super::task::leader_link::LeaderLink;
 use super::{NodeConfig, StopReason};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::{Request, Request as PeerMessage};

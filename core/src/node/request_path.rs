@@ -12,9 +12,9 @@ use super::leader::LeaderTracker;
 use super::member_change::MemberChanges;
 use super::peer_client::PeerClient;
 use super::primary_lessor::PrimaryLessor;
+use super::probe::Prober;
 use super::propose::Proposer;
 use super::read_index::Reader;
-use super::task::probe::Prober;
 
 /// Each part holds only parts that are created before it, so there is no reference cycle, which
 /// would keep the data directory locked after a shutdown.

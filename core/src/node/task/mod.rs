@@ -6,10 +6,8 @@ pub(super) mod compaction;
 pub(super) mod corruption;
 mod flush;
 pub(super) mod initial_members;
-pub(super) mod leader_link;
 pub(super) mod leases;
 mod membership;
-pub(super) mod probe;
 mod protocol;
 pub(super) mod publish;
 pub(super) mod role;
@@ -20,7 +18,6 @@ use std::sync::Arc;
 
 use self::auto_compaction::AutoCompactor;
 use self::flush::BackendFlusher;
-use self::leader_link::LeaderLinkChecker;
 use self::membership::MembershipReconciler;
 use self::protocol::ProtocolUpgrader;
 use self::tokens::TokenExpirer;
@@ -28,6 +25,7 @@ use super::Node;
 use super::comparison::{Marks, Survey};
 use super::handles::Handles;
 use super::healing::{Healer, MemberFileKeeper, Scrubber};
+use super::leader_link::LeaderLinkChecker;
 use super::propose::Proposer;
 
 /// Starts all tasks on the calling runtime. Their order is part of the behaviour: on the step

@@ -9,22 +9,22 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select_ok};
 
+use super::NodeConfig;
+use super::clock::ClusterClock;
+use super::contacts::Contacts;
+use super::handles::Handles;
+use super::peer_client::PeerClient;
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::meters::Meters;
-use crate::node::NodeConfig;
-use crate::node::clock::ClusterClock;
-use crate::node::contacts::Contacts;
-use crate::node::handles::Handles;
-use crate::node::peer_client::PeerClient;
 use crate::platform::{Clock, Runtime, TransportError};
 
 /// While a member does not answer, all are asked this many times as often.
 const SOONER: u32 = 4;
 
 /// Probes the peers, and records their round trips and clocks.
-pub(in crate::node) struct Prober {
+pub(super) struct Prober {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
     contacts: Arc<Contacts>,
@@ -35,7 +35,7 @@ pub(in crate::node) struct Prober {
 }
 
 impl Prober {
-    pub(in crate::node) fn new(
+    pub(super) fn new(
         handles: &Handles,
         peers: &Arc<PeerClient>,
         cluster_clock: &Arc<ClusterClock>,
@@ -80,7 +80,7 @@ impl Prober {
         }
     }
 
-    pub(in crate::node) async fn probe(&self, id: u64) -> Result<(), TransportError> {
+    pub(super) async fn probe(&self, id: u64) -> Result<(), TransportError> {
         let (start, peer) = (self.clock.now(), self.meters.peer(id));
         let question = PeerMessage::Members(Members {});
         let answer = self.peers.call_peer(id, question, self.config.election_timeout).await;
@@ -111,7 +111,7 @@ impl Prober {
     }
 
     /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
-    pub(in crate::node) async fn compare_clocks(&self) {
+    pub(super) async fn compare_clocks(&self) {
         let others = self.peers.others();
         if self.config.revision_times
             && !others.is_empty()

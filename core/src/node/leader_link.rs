@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::FutureExt;
 
-use crate::node::NodeConfig;
-use crate::node::handles::Handles;
-use crate::node::leader::LeaderTracker;
-use crate::node::peer_client::PeerClient;
-use crate::node::request_path::RequestPath;
+use super::NodeConfig;
+use super::handles::Handles;
+use super::leader::LeaderTracker;
+use super::peer_client::PeerClient;
+use super::request_path::RequestPath;
 use crate::notify::Notify;
 use crate::platform::Runtime;
 
 /// The state of this member's requests to the leader.
 #[derive(Default)]
-pub(in crate::node) struct LeaderLink {
+pub(super) struct LeaderLink {
     expected: Notify,
     /// Whether the leader has answered a request since the last check.
     answered: AtomicBool,
@@ -28,21 +28,21 @@ pub(in crate::node) struct LeaderLink {
 
 impl LeaderLink {
     /// Has the link checked, unless the leader answers a request soon.
-    pub(in crate::node) fn expect_answer(&self) {
+    pub(super) fn expect_answer(&self) {
         self.expected.notify();
     }
 
-    pub(in crate::node) fn note_answer(&self) {
+    pub(super) fn note_answer(&self) {
         self.answered.store(true, Ordering::Relaxed);
     }
 
-    pub(in crate::node) fn cannot_call(&self, leader: u64) -> bool {
+    pub(super) fn cannot_call(&self, leader: u64) -> bool {
         leader != 0 && self.unreachable.load(Ordering::Relaxed) == leader
     }
 }
 
 /// Updates the [`LeaderLink`].
-pub(in crate::node) struct LeaderLinkChecker {
+pub(super) struct LeaderLinkChecker {
     leader: Arc<LeaderTracker>,
     peers: Arc<PeerClient>,
     config: Arc<NodeConfig>,
@@ -51,7 +51,7 @@ pub(in crate::node) struct LeaderLinkChecker {
 }
 
 impl LeaderLinkChecker {
-    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
         Arc::new(LeaderLinkChecker {
             leader: path.leader.clone(),
             peers: path.peers.clone(),
