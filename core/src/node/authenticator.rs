@@ -16,7 +16,7 @@ use crate::lease::Lessor;
 use crate::platform::{Clock, Platform};
 use crate::raft::StateMachineShared;
 
-/// Identifies callers, and checks the permissions that need no key.
+/// Identifies callers, and checks their permissions.
 pub struct Authenticator {
     reader: Arc<Reader>,
     auth: Arc<AuthStore>,
@@ -128,7 +128,7 @@ impl Authenticator {
         Ok(who)
     }
 
-    /// The same for a request about the member itself; see [`Node::refusal`].
+    /// The same for a request about the member itself; see [`Node::refusal`](super::Node::refusal).
     pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify_for_status(by).await?;
         self.auth.check_user(&who)?;

@@ -252,7 +252,6 @@ impl Transfer {
         operations: u64,
         now: Duration,
     ) -> Result<pb::Vote, PeerError> {
-        assert!(self.restorer.is_none() || self.installed.is_none(), "installing consumes it");
         if self.restorer.is_some() || self.installed.is_some() {
             return Ok(self.installed.or(chunk.vote).unwrap_or_default());
         }

@@ -27,7 +27,7 @@ use crate::platform::{Clock, Platform, TransportError, yield_now};
 use crate::raft::LogStore;
 use crate::trace::Change;
 
-/// Answers the questions of consoles and the laboratory. `look.rs` has those without a caller.
+/// Reads a member's keys, history and log for its host. `look.rs` has further methods.
 pub struct Inspector {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,

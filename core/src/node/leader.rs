@@ -54,7 +54,6 @@ impl LeaderTracker {
         role.leader.filter(|_| silence < self.config.election_timeout * 2)
     }
 
-    /// Whether [`NodeInfo::leader`] would name a leader; cheaper than `Reporter::info`.
     pub(super) fn has_leader(&self) -> bool {
         self.live_leader().is_some()
     }

@@ -155,7 +155,6 @@ impl MemberChanges {
 
     /// One round of the leader of `term`: derives Raft's membership, and makes one waiting change.
     pub(super) async fn lead_membership(&self, term: u64) {
-        assert!(term > 0, "term 0 has no leader, and stands for refused writes");
         if !self.is_writable() {
             self.prober.compare_clocks().await;
         }

@@ -1,5 +1,4 @@
-//! For a host that ends a member between two requests, and has little memory: what it stores to
-//! continue later, and what it measures before it admits a request.
+//! For a host that unloads a member between two requests: what it stores to continue later.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,7 +24,8 @@ impl Runtime {
         (self.sleep)(duration)
     }
 
-    /// Runs `future` for at most `limit`. If both are ready, the future wins.
+    /// Runs `future` for at most `limit`. If both are ready, the future wins. Under tokio, a poll
+    /// in which `future` exhausts the task's cooperative budget does not check the timer.
     pub fn timeout<F: Future>(self, limit: Duration, future: F) -> Timeout<F> {
         Timeout { future, timer: self.sleep(limit) }
     }

@@ -21,7 +21,7 @@ use crate::node::NodeWatch;
 
 const NOT_LEADER: &str = "election: not leader";
 
-/// Serves `v3electionpb.Election`.
+/// Has no state of its own: an election consists of keys.
 pub(in crate::node) struct ElectionService {
     kv: Arc<KvService>,
     watch: Arc<WatchService>,

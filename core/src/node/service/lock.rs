@@ -11,7 +11,7 @@ use crate::api::v3lockpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
 
-/// Serves `v3lockpb.Lock`.
+/// Has no state of its own: a lock consists of keys.
 pub(in crate::node) struct LockService {
     kv: Arc<KvService>,
     queue: Arc<WaitQueue>,

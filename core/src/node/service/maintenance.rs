@@ -44,7 +44,7 @@ pub const ETCD_VERSION: &str = "3.7.1";
 /// The storage version reported beside it, which has no patch number of its own.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-/// Serves `etcdserverpb.Maintenance`.
+/// Most of its requests concern only this member, and do not go through the log.
 pub(in crate::node) struct MaintenanceService {
     headers: Arc<Headers>,
     leader: Arc<LeaderTracker>,

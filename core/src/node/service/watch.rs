@@ -197,7 +197,8 @@ impl NodeWatch {
         self.service.comparison.refusal().unwrap_or(Error::Stopped)
     }
 
-    /// The next response; `None` when the node stops, or [refuses](Node::refusal) its clients.
+    /// The next response; `None` when the node stops, or [refuses](crate::node::Node::refusal)
+    /// its clients.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
         if self.service.comparison.has_stopped_serving() {
             return Poll::Ready(None);

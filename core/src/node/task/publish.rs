@@ -19,7 +19,7 @@ use crate::platform::Runtime;
 /// How often [`Publisher::published`] checks the member table.
 const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
 
-/// Tells the host when the member may serve clients.
+/// Retries until the member is published, and lets the host wait for that.
 pub(in crate::node) struct Publisher {
     leader: Arc<LeaderTracker>,
     proposer: Arc<Proposer>,

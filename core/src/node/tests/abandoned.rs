@@ -79,8 +79,8 @@ fn reads_leave_no_tasks_on_a_member_that_applies_nothing() {
             && matches!(sent.request, Request::AppendEntries(append) if !append.entries.is_empty())
     });
     cluster.put(leader, "key", "value");
-    // Each task holds the node.
-    let holders = || Arc::strong_count(&cluster.nodes[&behind]);
+    // Each task holds the reader.
+    let holders = || Arc::strong_count(&cluster.nodes[&behind].path.reader);
     let before = holders();
     for _ in 0..20 {
         let node = cluster.nodes[&behind].clone();
