@@ -1,10 +1,17 @@
 # Sets what the manual's example leaves out, so that the API server sees every line of the templates.
+# Released charts read this file too; newer values are in test_changes.py.
 replicas: 5
 image: { tag: "1", pullSecrets: [registry] }
 storage: { size: 20Gi, className: fast }
 tls: { secret: tls, clientCertAuth: false }
 rootPassword: { secret: root, key: other }
-backup: { retention: 0, compress: true, encryptTo: [age1a, age1b], identitySecret: age }
+backup:
+  retention: 0
+  compress: true
+  encryptTo:
+    - age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87
+    - age17p3h2r34dp3nrjse2q9j2qwjmmjyut83uuv275da2ke2wffpwgqsr64u8h
+  identitySecret: age
 console: { write: true }
 prometheus: { labels: { release: monitoring } }
 admissionPolicy: true

@@ -14,6 +14,21 @@ from support import CHART, VERSION, Failed, blocks, eventually, new_folder, shel
 STATEFUL_SET = "/apis/apps/v1/namespaces/default/statefulsets/coracle"
 SECURE = "--set tls.secret=coracle-tls,rootPassword.secret=coracle-root"
 SHOWN_LOG_LINES = 15
+# Declares a kind of another project, without its schema.
+DEFINITION = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: { name: %(plural)s.%(group)s }
+spec:
+  group: %(group)s
+  names: { kind: %(kind)s, plural: %(plural)s }
+  scope: %(scope)s
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
+"""
 BACKUP_CLAIM = """
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -35,6 +50,17 @@ class ApiTest(unittest.TestCase):
 
     def helm(self, flags: str = "") -> str:
         return self.shell(f"helm upgrade --install coracle {CHART.name} --reuse-values {flags}")
+
+    def define(self, group: str, *kinds: str):
+        for kind in kinds:
+            scope = "Cluster" if kind.startswith("Cluster") else "Namespaced"
+            names = {"group": group, "kind": kind, "plural": f"{kind.lower()}s", "scope": scope}
+            self.shell("kubectl create -f -", input=DEFINITION % names)
+        self.shell("kubectl wait crd --all --for=condition=Established")
+
+    def create_issuer(self, kind: str, name: str, spec: dict):
+        issuer = {"apiVersion": "cert-manager.io/v1", "kind": kind, "metadata": {"name": name}}
+        self.shell("kubectl create -f -", input=json.dumps({**issuer, "spec": spec}))
 
     def refusal(self, flags: str, reason: str) -> list[str]:
         """Expects the chart to refuse; returns the commands among its steps."""

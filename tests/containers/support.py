@@ -13,6 +13,8 @@ PACKAGES = Path(os.environ["CORACLE_PACKAGES"])
 (ARCHIVE,) = PACKAGES.glob("*.oci.tar")
 (CHART,) = PACKAGES.glob("coracle-chart-*.tgz")
 VERSION = CHART.stem.removeprefix("coracle-chart-")
+RELEASES = {"0.4.0": "57013dc0", "0.5.0": "eca9a973"}
+AGE_KEY = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87"
 # It only ends a test that hangs.
 DEADLINE_SECONDS = 240
 
@@ -58,10 +60,10 @@ def new_folder() -> Path:
 
 
 @functools.cache
-def released_chart() -> Path:
-    """The folder with the chart of 0.4.0."""
+def released_chart(version: str = "0.4.0") -> Path:
+    """The folder with the chart of this release."""
     folder = new_folder()
-    archive = f"git --git-dir='{REPOSITORY}/.git' archive 57013dc0 xtask/packaging"
+    archive = f"git --git-dir='{REPOSITORY}/.git' archive {RELEASES[version]} xtask/packaging"
     shell(f"{archive} | tar -x", cwd=folder)
     return folder / "xtask/packaging/chart"
 

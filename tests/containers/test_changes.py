@@ -3,22 +3,12 @@
 import json
 
 from release import SECURE, STATEFUL_SET, ApiTest
-from support import CHART, REPOSITORY, Failed, blocks, eventually
+from support import AGE_KEY, CHART, REPOSITORY, VERSION, Failed, blocks, eventually, released_chart
 
-# Declares a kind of the Prometheus Operator, without its schema.
-DEFINITION = """
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: { name: PLURAL.monitoring.coreos.com }
-spec:
-  group: monitoring.coreos.com
-  names: { kind: KIND, plural: PLURAL }
-  scope: Namespaced
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
+NEWER_VALUES = """
+tls: { issuer: { name: ca }, dnsNames: [etcd.example], ipAddresses: [192.0.2.1] }
+service: { type: LoadBalancer, annotations: { example.com/internal: true } }
+serviceAccount: { create: true, annotations: { example.com/role: 1 } }
 """
 WRONG_VALUES = {
     "replicas=2": "replicas",
@@ -30,7 +20,7 @@ WRONG_VALUES = {
     "backup.s3=/folder": "s3",
     "backup.s3=s3://bucket,backup.claim=claim": "only one",
     "backup.credentialsSecret=keys": "no destination",
-    "backup.s3=s3://bucket,backup.encryptTo={age1a}": "private key",
+    f"backup.s3=s3://bucket,backup.encryptTo={AGE_KEY}": "private key",
     f"fullnameOverride={'a' * 53}": "at most 52",
 }
 
@@ -42,13 +32,13 @@ class ChangesTest(ApiTest):
     def test_right_values_are_accepted_and_wrong_ones_named(self):
         for values, reason in WRONG_VALUES.items():
             self.refusal(f"--set '{values}'", reason)
-        for kind in ["PodMonitor", "PrometheusRule"]:
-            definition = DEFINITION.replace("KIND", kind).replace("PLURAL", f"{kind.lower()}s")
-            self.shell("kubectl create -f -", input=definition)
-        self.shell("kubectl wait crd --all --for=condition=Established")
+        self.define("monitoring.coreos.com", "PodMonitor", "PrometheusRule")
+        self.define("cert-manager.io", "Certificate", "Issuer")
         (example,) = blocks("chart.md", "Backups, limits, the console and alerts", "yaml")
         (self.folder / "example.yaml").write_text(example)
         everything = f"-f example.yaml -f '{REPOSITORY}/tests/containers/every-value.yaml'"
+        (self.folder / "newer.yaml").write_text(NEWER_VALUES)
+        everything += " -f newer.yaml"
         for flags in ["", "--set replicas=1", SECURE, everything]:
             self.shell(f"""helm lint --strict {CHART.name} {flags}
                 helm template store {CHART.name} {flags} |
@@ -80,6 +70,31 @@ class ChangesTest(ApiTest):
         self.refusal("", "make-mirror")
         self.helm(SECURE)
 
+    def test_an_upgrade_from_the_last_release_keeps_the_pod_template(self):
+        def template() -> dict:
+            return self.api.call("GET", STATEFUL_SET)["spec"]["template"]
+
+        values = f"{SECURE} --set backup.claim=backups,serviceAccountName=own,image.tag={VERSION}"
+        self.shell(f"helm install coracle {released_chart('0.5.0')} {values}")
+        released = template()
+        self.helm()
+        self.assertEqual(template(), released)
+        self.define("cert-manager.io", "Certificate", "Issuer")
+        self.helm("--set tls.issuer.name=ca,service.type=NodePort,serviceAccount.create=true")
+        self.assertEqual(template(), released)
+        self.shell(f"helm upgrade coracle {CHART.name} --reset-values {values}")
+        self.assertEqual(template(), released)
+
+    def test_an_issuer_without_a_stable_ca_is_refused(self):
+        self.define("cert-manager.io", "Certificate", "Issuer", "ClusterIssuer")
+        self.create_issuer("ClusterIssuer", "self", {"selfSigned": {}})
+        self.create_issuer("Issuer", "public", {"acme": {}})
+        self_signed = "--set tls.issuer.name=self,tls.issuer.kind=ClusterIssuer"
+        self.refusal(self_signed, "is SelfSigned")
+        self.refusal("--set tls.issuer.name=public", "uses ACME")
+        self.helm(f"{self_signed},tls.issuer.skipCheck=true")
+        self.refusal("--set tls.issuer.name=,tls.issuer.kind=Issuer", "make-mirror")
+
     def test_a_release_upgrades_with_values_that_the_api_server_rewrites(self):
         self.helm("--set storage.size=1.1Gi,storage.className=-")
         self.helm("--set replicas=5")
@@ -94,9 +109,7 @@ class ChangesTest(ApiTest):
 
         self.helm()
         self.wait_for_pods(3)
-        definition = DEFINITION.replace("monitoring.coreos.com", "security.openshift.io")
-        definition = definition.replace("KIND", "Constraint").replace("PLURAL", "constraints")
-        self.shell("kubectl create -f -", input=definition)
+        self.define("security.openshift.io", "Constraint")
         eventually("the API", lambda: "openshift" in self.shell("kubectl api-versions"))
         self.helm()
         self.assertEqual(user(), 65532)

@@ -43,6 +43,44 @@ class KubernetesTest(MembersTest):
         with self.assertRaises(Failed):
             version("app", 2380)
 
+    def issue_certificate(self) -> str:
+        """Does what cert-manager's CA issuer would do for the Certificate; returns the new one."""
+        spec = json.loads(self.shell("kubectl get certificate coracle -o json"))["spec"]
+        names = ",".join(f"DNS:{name}" for name in spec["dnsNames"])
+        usages = [it.replace(" auth", "Auth") for it in spec["usages"] if it.endswith(" auth")]
+        return self.shell(f"""openssl ecparam -genkey -noout -name prime256v1 -out tls.key
+            openssl req -new -key tls.key -subj /CN={spec["commonName"]} |
+                openssl x509 -req -out tls.crt -CA ca.crt -CAkey ca.key -extfile <(printf '%s\\n' \
+                    'subjectAltName={names}' extendedKeyUsage={",".join(usages)} \
+                    keyUsage=critical,digitalSignature)
+            kubectl create secret generic {spec["secretName"]} --dry-run=client -o yaml \
+                --from-file=tls.crt,tls.key,ca.crt | kubectl apply -f - >&2
+            cat tls.crt""")
+
+    def test_the_installation_with_cert_manager_and_a_renewal(self):
+        self.define("cert-manager.io", "Certificate", "Issuer")
+        self.create_issuer("Issuer", "ca", {"ca": {"secretName": "ca"}})
+        self.shell("""openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt \
+            -subj /CN=ca""")
+        (recipe,) = blocks("chart.md", "Install with cert-manager")
+        # The pods cannot become ready before this test has issued the certificate.
+        self.shell(recipe.replace("--wait", ""))
+        self.issue_certificate()
+        members = self.settled(3)
+        self.put("issued")
+
+        renewed = self.issue_certificate()
+
+        def serves_renewed(number: int) -> bool:
+            return renewed in self.shell(f"""openssl s_client -cert tls.crt -key tls.key \
+                -connect {self.pod(number).container.address}:2379""")
+
+        for number in range(3):
+            eventually("the renewed certificate", functools.partial(serves_renewed, number))
+        with self.writer("https"):
+            self.lose_volumes(2)
+            self.assertEqual(self.settled(3), members)
+
 
 class ComposeTest(unittest.TestCase):
     def up(self, services: dict):

@@ -1,10 +1,22 @@
 """Ordinary spellings of a value give the right objects, alone and under a parent chart."""
 
 import json
+import re
 import shutil
 import unittest
 
-from support import CHART, REPOSITORY, VERSION, Failed, new_folder, released_chart, run
+from support import (
+    AGE_KEY,
+    CHART,
+    RELEASES,
+    REPOSITORY,
+    VERSION,
+    Failed,
+    blocks,
+    new_folder,
+    released_chart,
+    run,
+)
 
 DIGEST = "sha256:" + "a" * 64
 OPENSHIFT = "--api-versions=security.openshift.io/v1"
@@ -12,6 +24,12 @@ IDS = {"runAsUser", "runAsGroup", "fsGroup"}
 MIRROR = "global: {imageRegistry: mirror.example/all/}\n"
 BACKUP = "backup:\n  claim: backups\n  "
 RULE = "limits:\n  rules:\n  - user: batch\n    "
+NODE_POOL = """affinity:
+  nodeAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [infra]}]}]
+"""
+EXTRA_VOLUME = "extraVolumes: [{name: a, emptyDir: {}}]\nextraVolumeMounts:\n- name: a\n  "
 # Values, and a line or a part of one that they must give.
 SPELLINGS = {
     "quotaBytes: 8Gi": "--quota-backend-bytes=8589934592\n",
@@ -30,12 +48,36 @@ SPELLINGS = {
     "compaction: {mode: revision, retention: 1000000}": "--auto-compaction-retention=1000000\n",
     f"{BACKUP}retention: 2w": "--backup-retention=2w\n",
     f"{BACKUP}retention: 30 days": "--backup-retention=30 days\n",
-    f"{BACKUP}encryptTo: age1a\n  identitySecret: age": "--backup-encrypt-to=age1a\n",
+    f"{BACKUP}encryptTo: {AGE_KEY}\n  identitySecret: age": f"--backup-encrypt-to={AGE_KEY}\n",
+    f"{BACKUP}s3:": "--backup-to=/var/backups/coracle",
+    "backup: {s3: 's3://$(BUCKET)/a b'}": "--backup-to=s3://$(BUCKET)/a b",
     f"{RULE}bytes-per-second: 1.5Mi": "bytes-per-second: 1.5MiB\n",
     f"{RULE}requests-per-second: 0.5": "requests-per-second: 0.5\n",
     f"{RULE}watchers: 0": "watchers: 0\n",
     "startFromSnapshot: true": "--start-from-snapshot\n",
     "extraArgs: [--snapshot-count, 1000000]": '- "1000000"\n',
+    "extraArgs: [-enable-pprof, --log-level, WARN, --scrub-interval=7d]": "--scrub-interval=7d",
+    "extraArgs: [--quota-backend-bytes=-1, '--max-txn-ops=$(OPS)']": "--quota-backend-bytes=-1",
+    "extraArgs: [--heartbeat-interval=500, --election-timeout=2500]": "--election-timeout=2500",
+    "extraArgs: [--future, a, --other]\nimage: {tag: 99.0.0}": '"--future"',
+    f"{EXTRA_VOLUME}mountPath: /wal/\nextraArgs: [--wal-dir=/wal/a]": "--wal-dir=/wal/a",
+    "extraEnv: [{name: ETCD_SNAPSHOT_COUNT, value: 5000}]": "ETCD_SNAPSHOT_COUNT",
+    "extraEnv: [{name: ETCD_BACKUP_TO, valueFrom: {secretKeyRef: {name: a, key: b}}}]": "key: b",
+    "extraEnv: [{name: ETCD_UNKNOWN, value: a}, {name: ETCD_MAX_TXN_OPS}]": "ETCD_UNKNOWN",
+    "resources: {limits: {cpu: 0.1, memory: 0.25Gi}}": "memory: 0.25Gi",
+    "limits: {rules: [{address: 10.0.0.0/8}, {address: 'fd00::/8'}, {address: '*'}]}": "fd00::/8",
+    "tls: {issuer: {name: ca, kind: ClusterIssuer}}": "kind: ClusterIssuer\n    name: ca\n",
+    "tls: {issuer: {name: ca, kind: Own, group: own.example}}": "group: own.example\n",
+    "tls: {issuer: {name: ca}, secret: own}": 'spec:\n  secretName: "own"',
+    "tls: {issuer: {name: ca}, dnsNames: [etcd, localhost]}": "- localhost\n    - etcd\n  #",
+    "tls: {issuer: {name: ca}, ipAddresses: [192.0.2.1]}": "ipAddresses:\n    - 192.0.2.1\n",
+    "service: {type: LoadBalancer, annotations: {internal: true}}": (
+        'annotations:\n    internal: "true"\nspec:\n  type: LoadBalancer\n'
+    ),
+    "serviceAccount: {create: true}": "serviceAccountName: shop-coracle\n",
+    "serviceAccount: {create: true, annotations: {id: 123456789012}}": 'id: "123456789012"\n',
+    "serviceAccount: {create: true}\nserviceAccountName: own": 'Account\nmetadata:\n  name: "own"',
+    "serviceAccount: {name: own}": "serviceAccountName: own\n",
     "extraEnv: [{name: A, value: 1000000}]": 'value: "1000000"\n',
     "podAnnotations: {port: 2381, scrape: true}": 'port: "2381"\n        scrape: "true"\n',
     "nodeSelector: {ssd: true}": 'ssd: "true"\n',
@@ -60,6 +102,9 @@ SPELLINGS = {
 # Values that mean the same as none.
 DEFAULTS = [
     "tls:\nrootPassword:\nbackup:\nlimits:\nconsole:\nprometheus:",
+    "service:\nserviceAccount:\naffinity: {podAntiAffinity: null}",
+    "tls: {clientCertAuth: null}\nbackup: {startFromBackup: null, encryptTo: null}",
+    "service: {type: null}\nserviceAccount: {create: 'false'}",
     "extraArgs:\nextraEnv:\npodLabels:\ntolerations:\naffinity:\nfullnameOverride:",
     "image: {tag: null, pullSecrets: null}\nstorage: {className: null}\nlimits: {rules: null}",
     "startFromSnapshot: 'false'\nadmissionPolicy: 'false'\nconsole: {enabled: 'false'}",
@@ -82,7 +127,79 @@ REFUSED = {
     "image: {pullSecrets: [{secret: a}]}": "pullSecrets",
     "extraArgs: [log-level=debug]": "neither a flag",
     "startFromSnapshot: 'no'": "startFromSnapshot",
+    "affinity: {podAntiaffinity: {}}": "podAntiaffinity",
+    "tls: {issuer: {kind: ClusterIssuer}}": "a kind but no name",
+    "tls: {dnsNames: [etcd]}": "set tls.issuer.name",
+    "tls: {issuer: {name: ca, kind: clusterissuer}}": "Issuer or ClusterIssuer",
+    "tls: {issuer: {name: ca}, ipAddresses: [etcd]}": "not an IP address",
+    "service: {type: Loadbalancer}": "type",
+    "serviceAccount: {annotations: {a: b}}": "serviceAccount.create=true",
+    "serviceAccount: {name: a}\nserviceAccountName: b": "only one",
 }
+# Values with which the pods would not be created, exit, or never become ready.
+FATAL = {
+    "extraEnv: [{name: ETCD_QUOTA_BACKEND_BYTES, value: 1}]": "set quotaBytes instead",
+    "extraEnv: [{name: ETCD_NAME, value: ''}]": "the chart sets that flag",
+    f"{BACKUP}retention: 1d\nextraEnv: [{{name: ETCD_BACKUP_TO}}]": "set backup.s3",
+    "extraEnv: [{name: ETCD_METRICS, value: basic}]\nextraArgs: [-metrics, basic]": "only one",
+    "extraEnv: [{name: ETCD_CONFIG_FILE, value: /a}]": "replace all",
+    "extraEnv: [{name: ETCD_ENABLE_PPROF, value: 'yes'}]": "true or false",
+    "extraEnv: [{name: ETCD_AUTH_TOKEN, value: jwt}]": "sign-method",
+    "extraEnv: [{name: POD, value: a}]": "member's name",
+    "extraEnv: [{TZ: UTC}]": "name",
+    "extraArgs: [--config-file=/a]": "replace all",
+    "extraArgs: [--loglevel=debug]": "unknown flag --loglevel",
+    "extraArgs: [--log-level debug]": "space after --log-level",
+    "extraArgs: [--log-level]": "has no value",
+    "extraArgs: [--log-level=warning]": "debug, info, warn",
+    "extraArgs: [--enable-pprof, 'true']": "neither a flag",
+    "extraArgs: [--max-request-bytes=10Mi]": "whole number",
+    "extraArgs: [--experimental-warning-apply-duration=100]": "a duration",
+    "extraArgs: [--initial-cluster-state=old]": "new or existing",
+    "extraArgs: [--heartbeat-interval=500]": "five heartbeats",
+    "extraArgs: [--backup-encrypt-to=]": "a public key",
+    "extraArgs: [--data-dir=/bitnami/etcd]": "in a volume",
+    "extraArgs: ['--listen-metrics-urls=http://0.0.0.0:9090']": "the probes",
+    "extraArgs: ['--listen-client-urls=http://127.0.0.1:2379']": "the Services",
+    "extraArgs: [--name=etcd]": "same for all members",
+    "extraArgs: [--discovery-srv=example]": "list of members",
+    "extraArgs: [--force-new-cluster]": "separate cluster",
+    "tls: {secret: a}\nextraArgs: [--experimental-peer-skip-client-san-verification]": "old name",
+    "extraVolumes: [{name: data, emptyDir: {}}]": "volume called data",
+    "extraVolumeMounts: [{name: a, mountPath: /a}]": "unknown volume a",
+    f"{EXTRA_VOLUME}mountPath: /tmp/": "volume at /tmp/",
+    "resources: {limits: {memory: 128Mi}}": "below the request of 256Mi",
+    "resources: {limits: {cpu: 0.05}}": "below the request of 100m",
+    "resources: {requests: {memory: 512m}, limits: {memory: 512m}}": "less than a megabyte",
+    "resources: {requests: {memory: 4GB}}": "cannot read",
+    "podSecurityContext: {runAsUser: 0}": "runAsNonRoot",
+    "image: {repository: /coracle}": "not an image reference",
+    "image: {repository: own.example/Team/coracle}": "not an image reference",
+    "image: {repository: 'https://own.example/coracle'}": "not an image reference",
+    "image: {tag: 1.0.0+build}": "not an image reference",
+    "backup: {s3: 's3://key:secret@bucket'}": "BUCKET/PREFIX",
+    "backup: {s3: 's3://bucket/a?region=b'}": "BUCKET/PREFIX",
+    f"{BACKUP}retention: 500ms": "at least 1s",
+    f"{BACKUP}encryptTo: [{AGE_KEY[:-1]}]\n  identitySecret: age": "incomplete",
+    "limits: {rules: [{address: '1:2:3'}]}": "not an address",
+    "limits: {rules: [{address: '::ffff:192.0.2.1'}]}": "without ::ffff:",
+    "limits: {rules: [{address: 10.0.0/8}]}": "not an address",
+    "limits: {rules: [{address: 10.0.0.0/33}]}": "not an address",
+}
+# Keys that must not be empty, each with values under which it matters.
+DECISIVE = [
+    ("tls.clientCertAuth", "tls: {secret: a}"),
+    ("tls.clientCertAuth", "tls: {issuer: {name: ca}}"),
+    ("tls.secret", ""),
+    ("tls.issuer", ""),
+    ("tls.issuer.name", ""),
+    ("rootPassword.secret", ""),
+    ("backup.s3", ""),
+    ("backup.claim", ""),
+    ("backup.startFromBackup", "backup: {s3: 's3://bucket'}"),
+    ("backup.encryptTo", "backup: {claim: backups}"),
+    ("service.annotations.internal", "service: {type: LoadBalancer}"),
+]
 
 
 class AloneTest(unittest.TestCase):
@@ -106,6 +223,36 @@ class AloneTest(unittest.TestCase):
         for values, reason in REFUSED.items():
             with self.subTest(values), self.assertRaisesRegex(Failed, reason):
                 self.render(values)
+
+    def test_values_that_would_stop_the_pods_are_refused(self):
+        for values, reason in FATAL.items():
+            with self.subTest(values), self.assertRaisesRegex(Failed, reason):
+                self.render(values)
+
+    def test_an_empty_value_does_not_decide_security_or_recovery(self):
+        for key, values in DECISIVE:
+            with self.subTest(key), self.assertRaisesRegex(Failed, f"{key}\\S* is empty"):
+                self.render(values, f"--set={self.prefix}{key}=null")
+
+    def test_only_an_own_anti_affinity_replaces_the_rule_that_spreads_members(self):
+        spreading = "topologyKey: kubernetes.io/hostname"
+        text = self.render(NODE_POOL)
+        self.assertIn("key: pool", text)
+        self.assertIn(spreading, text)
+        zones = "{requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone}]}"
+        for own in ["{}", zones]:
+            text = self.render(f"{NODE_POOL}  podAntiAffinity: {own}")
+            self.assertEqual(text.count("podAntiAffinity:"), 1)
+            self.assertNotIn(spreading, text)
+
+    def test_an_issuer_only_adds_a_certificate_with_the_manuals_names(self):
+        text = self.render("fullnameOverride: coracle\ntls: {issuer: {name: ca}}")
+        others, certificate = re.split(r"---\n# Source: \S+/certificate.yaml", text)
+        own = self.render("fullnameOverride: coracle\ntls: {secret: coracle-tls}")
+        self.assertEqual(others.strip(), own)
+        recipe = blocks("chart.md", "Install with TLS and a password")[0]
+        names = re.findall(r"(?m)^    - '?([^'\n]+)", certificate)
+        self.assertEqual(names, re.findall(r"DNS:([^,']+)", recipe))
 
     def test_the_ids_are_left_to_openshift(self):
         def ids(*arguments: str) -> set[str]:
@@ -144,6 +291,16 @@ class DependencyTest(AloneTest):
         return run("helm", "template", "shop", self.parent, *flags)
 
 
+class FlagsTest(unittest.TestCase):
+    def test_the_chart_knows_the_flags_of_the_server(self):
+        packed = run("tar", "-xOf", CHART, "coracle/flags.yaml")
+        generator = REPOSITORY / "xtask/generate/chart_flags.py"
+        self.assertEqual(packed, run("python3", generator, "--print"), f"run {generator}")
+        page = (REPOSITORY / "docs/flags.md").read_text()
+        documented = set(re.findall(r"(?m)^\| `([a-z][-\w]*)`", page))
+        self.assertEqual(documented - set(re.findall(r"(?m)^([-\w]+):", packed)), set())
+
+
 class ReleasedTest(unittest.TestCase):
     def test_the_values_of_the_released_chart_give_the_same_stateful_set(self):
         def lines(chart, flags: list[str]) -> list[str]:
@@ -160,5 +317,6 @@ class ReleasedTest(unittest.TestCase):
             ["--set=image.repository=own.example/coracle@sha256,podSecurityContext.runAsUser=1001"],
             ["--set=backup.claim=backups,backup.retention=1d12h,compaction.retention=8"],
         ]:
-            with self.subTest(flags):
-                self.assertEqual(lines(CHART, flags), lines(released_chart(), flags))
+            for version in RELEASES:
+                with self.subTest(flags, version=version):
+                    self.assertEqual(lines(CHART, flags), lines(released_chart(version), flags))

@@ -1,4 +1,5 @@
 # The chart's settings. docs/chart.md in Coracle's manual has examples, and says which can change.
+# The chart rejects a key without a value if it decides TLS, the password or the backup.
 
 # The number of members: 1, 3 or 5. You can raise it later.
 replicas: 3
@@ -44,8 +45,26 @@ tls:
   # be valid for servers and clients, and for *.NAME-peers, *.NAME-peers.NAMESPACE.svc and the names
   # that clients use. TLS cannot be turned on or off later.
   secret: ""
+  # With a name here, cert-manager issues and renews the certificate, and stores it in `secret`, by
+  # default NAME-tls. The issuer needs a stable CA, so SelfSigned and ACME issuers do not work.
+  issuer:
+    name: ""
+    # Issuer or ClusterIssuer; or the kind and the group of an external issuer.
+    kind: Issuer
+    group: cert-manager.io
+    # The chart reads the issuer to check its type. Skip that if you lack the permission.
+    skipCheck: false
+  # More names and addresses for cert-manager's certificate, such as those of a load balancer.
+  dnsNames: []
+  ipAddresses: []
   # Whether clients need a certificate from the authority in ca.crt.
   clientCertAuth: true
+
+# The clients' Service.
+service:
+  # ClusterIP, NodePort or LoadBalancer.
+  type: ClusterIP
+  annotations: {}
 
 rootPassword:
   # A Secret with the password. The members create the user root, and turn authentication on.
@@ -95,7 +114,8 @@ prometheus:
 # It needs Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy.
 admissionPolicy: false
 
-# Further flags, such as --log-level=debug, and further entries for the pod.
+# Further flags, such as --log-level=debug, and further entries for the pod. An ETCD_… variable
+# must not repeat a flag: for example, set quotaBytes instead of ETCD_QUOTA_BACKEND_BYTES.
 extraArgs: []
 extraEnv: []
 extraVolumes: []
@@ -113,11 +133,17 @@ podSecurityContext:
   # Otherwise each start of a pod visits every file of a backup's claim.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
-# An existing account, for example one with a role for S3.
+# The pods' account, for example one with a role for S3.
+serviceAccount:
+  create: false
+  # An existing account, or the name of the created one, which defaults to that of the StatefulSet.
+  name: ""
+  annotations: {}
+# The same as serviceAccount.name.
 serviceAccountName: ""
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
-# By default, members run on different nodes if possible.
+# Members run on different nodes if possible, unless you set podAntiAffinity; {} there disables that.
 affinity: {}

@@ -30,6 +30,10 @@
 {{- if regexMatch "@.*@" $name -}}
   {{- fail (printf "The image %s has two digests. Keep only image.digest." $name) -}}
 {{- end -}}
+{{- /* The API server accepts any string here, and only the kubelet rejects it. */ -}}
+{{- if not (regexMatch `^([-.\w]+(:[0-9]+)?/|\[[0-9a-fA-F:]+\](:[0-9]+)?/)?([a-z0-9][-._a-z0-9]*/)*[a-z0-9][-._a-z0-9]*(:\w[-.\w]{0,127})?(@\S+)?$` $name) -}}
+  {{- fail (printf "%q is not an image reference: set image.repository to a lowercase REGISTRY/NAME without a scheme, and image.tag to letters, digits, dots and hyphens." $name) -}}
+{{- end -}}
 {{- $name -}}
 {{- end -}}
 

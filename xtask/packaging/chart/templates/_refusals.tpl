@@ -8,23 +8,76 @@ release has left. `lookup` finds nothing under `helm template`.
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$" (include "coracle.name" .)) -}}
   {{- fail "Set fullnameOverride to at most 52 letters, digits and hyphens that begin with a letter." -}}
 {{- end -}}
-{{- $previous := "" -}}
-{{- range .Values.extraArgs -}}
-  {{- $word := include "coracle.text" . -}}
-  {{- if not (or (hasPrefix "-" $word) (regexMatch "^-[^=]+$" $previous)) -}}
-    {{- fail (printf "%q in extraArgs is neither a flag nor the value of one. Write --NAME=VALUE." $word) -}}
+{{- with .Values.tls -}}
+  {{- if and (or .dnsNames .ipAddresses) (not .issuer.name) -}}
+    {{- fail "tls.dnsNames and tls.ipAddresses apply only to a certificate from cert-manager: set tls.issuer.name, or remove them." -}}
   {{- end -}}
-  {{- $previous = $word -}}
+  {{- if and (eq .issuer.group "cert-manager.io") (not (has .issuer.kind (list "Issuer" "ClusterIssuer"))) -}}
+    {{- fail (printf "cert-manager has no kind %s: set tls.issuer.kind to Issuer or ClusterIssuer, or name an external issuer's group in tls.issuer.group." .issuer.kind) -}}
+  {{- end -}}
+  {{- if and (ne .issuer.kind "Issuer") (not .secret) -}}
+    {{- fail "tls.issuer has a kind but no name, so TLS would be disabled: set tls.issuer.name, or remove tls.issuer.kind." -}}
+  {{- end -}}
+  {{- range .ipAddresses -}}
+    {{- if not (regexMatch (include "coracle.addressPattern" "") .) -}}
+      {{- fail (printf "%q in tls.ipAddresses is not an IP address: write one such as 192.0.2.1, or move a name to tls.dnsNames." .) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- range .Values.limits.rules -}}
+  {{- if not (regexMatch (print `^\*$|` (include "coracle.addressPattern" "range")) (.address | default "*")) -}}
+    {{- fail (printf "%q in limits.rules is not an address: write an IP address, a range such as 192.0.2.0/24, or \"*\"." .address) -}}
+  {{- else if regexMatch `(?i)^::ffff:[0-9]+\.` (.address | default "") -}}
+    {{- fail (printf "The members reject %s in limits.rules: write the IPv4 address without ::ffff:." .address) -}}
+  {{- end -}}
 {{- end -}}
 {{- with .Values.backup -}}
   {{- if and .s3 .claim -}}
     {{- fail "Set only one of backup.s3 and backup.claim." -}}
+  {{- end -}}
+  {{- /* Kubernetes expands $(NAME) in the command. */ -}}
+  {{- if and .s3 (not (regexMatch `^s3://([-.\w]|\$\(\w+\))+(/[^@?]*)?$` (trim .s3))) -}}
+    {{- fail "backup.s3 is not of the form s3://BUCKET/PREFIX: put credentials and AWS_ENDPOINT_URL into backup.credentialsSecret." -}}
+  {{- end -}}
+  {{- range join "," .encryptTo | splitList "," | compact -}}
+    {{- if not (regexMatch "^age1([02-9ac-hj-np-z]{58}|pq1[02-9ac-hj-np-z]{1000,})$" .) -}}
+      {{- fail "A key in backup.encryptTo is incomplete or mistyped: copy the whole public key that age-keygen prints." -}}
+    {{- end -}}
   {{- end -}}
   {{- if and (or .encryptTo .credentialsSecret .identitySecret) (not (or .s3 .claim)) -}}
     {{- fail "The backup has no destination. Set backup.s3 or backup.claim." -}}
   {{- end -}}
   {{- if and .encryptTo .startFromBackup (not .identitySecret) -}}
     {{- fail "Starting from an encrypted backup needs the private key. Set backup.identitySecret, or backup.startFromBackup=false." -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Matches an IP address, and with "range" also a CIDR range. It checks IPv6 only roughly. */}}
+{{- define "coracle.addressPattern" -}}
+{{- $byte := "(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])" -}}
+{{- $v4 := printf `%s(\.%s){3}` $byte $byte -}}
+{{- $v6 := "(([0-9a-fA-F]{1,4}:){6}|[0-9a-fA-F:]*::)[0-9a-fA-F:.]*" -}}
+{{- if . -}}
+  ^({{ $v4 }}(/([0-2]?[0-9]|3[0-2]))?|{{ $v6 }}(/([0-9]?[0-9]|1[01][0-9]|12[0-8]))?)$
+{{- else -}}
+  ^({{ $v4 }}|{{ $v6 }})$
+{{- end -}}
+{{- end -}}
+
+{{/*
+A SelfSigned issuer makes each renewed certificate its own ca.crt, so members would reject each other
+until all have it. An issuer that is not found may be created later, as by a parent chart.
+*/}}
+{{- define "coracle.checkIssuer" -}}
+{{- $issuer := .Values.tls.issuer -}}
+{{- if and (eq $issuer.group "cert-manager.io") (not $issuer.skipCheck) (.Capabilities.APIVersions.Has "cert-manager.io/v1") -}}
+  {{- $namespace := eq $issuer.kind "Issuer" | ternary .Release.Namespace "" -}}
+  {{- $spec := (lookup "cert-manager.io/v1" $issuer.kind $namespace $issuer.name).spec | default dict -}}
+  {{- if hasKey $spec "selfSigned" -}}
+    {{- fail (printf "The issuer %s is SelfSigned, so each renewal would change the CA and partition the members: name a CA issuer in tls.issuer.name." $issuer.name) -}}
+  {{- else if hasKey $spec "acme" -}}
+    {{- fail (printf "The issuer %s uses ACME, which cannot certify names inside a cluster: name a CA issuer in tls.issuer.name." $issuer.name) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -151,7 +204,7 @@ Keep the value, or turn authentication off:
 
 {{- define "coracle.stepsToChangeTls" -}}
 TLS cannot be turned on or off, because the volumes of {{ include "coracle.name" . }} store the members' URLs.
-Keep the former tls.secret, or move to a new cluster:
+Keep the former tls.secret and tls.issuer, or move to a new cluster:
 1. Install a release with another name and the new setting.
 2. Copy the keys with `etcdctl make-mirror`, and create the users and roles again. Leases are not copied.
 3. Point the clients at the new release. Then uninstall this one, and delete its volumes.

@@ -11,22 +11,82 @@ Any value that the schema does not require can be missing: Helm deletes one that
   {{- $values := deepCopy .Values -}}
   {{- $_ := set . "Values" $values -}}
   {{- $_ = set . "HasReadValues" true -}}
-  {{- range list "global" "tls" "rootPassword" "backup" "limits" "console" "prometheus" -}}
+  {{- range list "global" "tls" "rootPassword" "backup" "limits" "console" "prometheus" "service" "serviceAccount" -}}
     {{- $_ = set $values . (get $values . | default dict) -}}
   {{- end -}}
+  {{- include "coracle.checkEmptyValues" $values -}}
   {{- $_ = set $values "replicas" (int $values.replicas) -}}
   {{- include "coracle.readSwitches" $values -}}
   {{- include "coracle.readTexts" $values -}}
   {{- include "coracle.readSizes" $values -}}
   {{- include "coracle.readRetentions" $values -}}
   {{- include "coracle.readLimits" $values.limits -}}
+  {{- include "coracle.readIssuer" . -}}
+  {{- include "coracle.readServiceAccount" . -}}
 {{- end -}}
+{{- end -}}
+
+{{/*
+A key without a value usually comes from an unset variable. Where it decides security or recovery,
+neither reading is safe: "off" drops a protection, and "on" would lock out the clients of a release
+that has run without it. A whole section that is null still means "none".
+*/}}
+{{- define "coracle.checkEmptyValues" -}}
+{{- $hasIssuer := (.tls.issuer | default dict).name -}}
+{{- $hasTls := or .tls.secret $hasIssuer -}}
+{{- $hasBackup := or .backup.s3 .backup.claim -}}
+{{- /* The values of earlier charts lack tls.issuer, but then they also lack tls.dnsNames. */ -}}
+{{- $knowsIssuer := or (hasKey .tls "issuer") (hasKey .tls "dnsNames") -}}
+{{- $rules := list
+  (list $hasTls "tls.clientCertAuth" .tls.clientCertAuth "true to require client certificates, or to false")
+  (list (and .tls (not $hasTls)) "tls.secret" .tls.secret `a Secret's name, or to "" for no TLS`)
+  (list (and $knowsIssuer (not $hasTls)) "tls.issuer.name" (.tls.issuer | default dict).name `an issuer's name, or to "" for no TLS`)
+  (list .rootPassword "rootPassword.secret" .rootPassword.secret `a Secret's name, or to "" for no authentication`)
+  (list (and .backup (not $hasBackup)) "backup.s3" .backup.s3 `s3://BUCKET/PREFIX, or to "" for no backup`)
+  (list (and .backup (not $hasBackup)) "backup.claim" .backup.claim `a claim's name, or to "" for no backup`)
+  (list $hasBackup "backup.startFromBackup" .backup.startFromBackup "true to restore the backup when all volumes are lost, or to false")
+  (list $hasBackup "backup.encryptTo" .backup.encryptTo "a list of public keys, or to [] for no encryption")
+-}}
+{{- /* An annotation decides whether a load balancer is internal or public. */ -}}
+{{- range $key, $value := .service.annotations -}}
+  {{- $rules = append $rules (list (eq (toString $.service.type) "LoadBalancer") (print "service.annotations." $key) $value "a string, or remove the key") -}}
+{{- end -}}
+{{- range $rules -}}
+  {{- if and (index . 0) (kindIs "invalid" (index . 2)) -}}
+    {{- fail (printf "%s is empty: set it to %s." (index . 1) (index . 3)) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The other templates ask only tls.secret whether TLS is enabled. */}}
+{{- define "coracle.readIssuer" -}}
+{{- $tls := .Values.tls -}}
+{{- $issuer := $tls.issuer | default dict -}}
+{{- $_ := set $issuer "kind" ($issuer.kind | default "Issuer") -}}
+{{- $_ = set $issuer "group" ($issuer.group | default "cert-manager.io") -}}
+{{- $_ = set $tls "issuer" $issuer -}}
+{{- if and $issuer.name (not $tls.secret) -}}
+  {{- $_ = set $tls "secret" (print (include "coracle.name" .) "-tls") -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Most charts have serviceAccount.name; this one began with serviceAccountName. */}}
+{{- define "coracle.readServiceAccount" -}}
+{{- $account := .Values.serviceAccount -}}
+{{- $names := list $account.name .Values.serviceAccountName | compact | uniq -}}
+{{- if gt (len $names) 1 -}}
+  {{- fail "serviceAccount.name and serviceAccountName differ: set only one of them." -}}
+{{- else if and $account.annotations (not $account.create) -}}
+  {{- fail "serviceAccount.annotations apply only to an account that the chart creates: set serviceAccount.create=true." -}}
+{{- end -}}
+{{- $default := empty $account.create | ternary "" (include "coracle.name" .) -}}
+{{- $_ := set .Values "serviceAccountName" (first $names | default $default) -}}
 {{- end -}}
 
 {{/* In a condition, the text "false" would count as true. */}}
 {{- define "coracle.readSwitches" -}}
-{{- range $section := list . .tls .backup .console .prometheus -}}
-  {{- range list "startFromSnapshot" "admissionPolicy" "clientCertAuth" "compress" "startFromBackup" "enabled" "write" "podMonitor" "rules" -}}
+{{- range $section := list . .tls (.tls.issuer | default dict) .backup .console .prometheus .serviceAccount -}}
+  {{- range list "startFromSnapshot" "admissionPolicy" "clientCertAuth" "compress" "startFromBackup" "enabled" "write" "podMonitor" "rules" "create" "skipCheck" -}}
     {{- if eq (get $section . | toString) "false" -}}
       {{- $_ := set $section . false -}}
     {{- end -}}
@@ -36,7 +96,7 @@ Any value that the schema does not require can be missing: Helm deletes one that
 
 {{/* Kubernetes wants texts in these places, also for 2381 and true. */}}
 {{- define "coracle.readTexts" -}}
-{{- range $labels := list .podAnnotations .podLabels .nodeSelector .prometheus.labels -}}
+{{- range $labels := list .podAnnotations .podLabels .nodeSelector .prometheus.labels .service.annotations .serviceAccount.annotations -}}
   {{- range $key, $value := $labels -}}
     {{- if kindIs "invalid" $value -}}
       {{- $_ := unset $labels $key -}}
@@ -80,10 +140,15 @@ The bytes of a quantity, or 0 if there are too many for an int64. The API server
 1.1Gi as 1181116006400m.
 */}}
 {{- define "coracle.bytes" -}}
-{{- $units := dict "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 -}}
-{{- $unit := regexFind "[A-Za-z]+$" . -}}
-{{- $bytes := mulf (trimSuffix $unit .) (get $units $unit | default 1) -}}
+{{- $bytes := include "coracle.number" . | float64 -}}
 {{- if lt $bytes 0x1p63 }}{{ floor $bytes | int64 }}{{ else }}0{{ end -}}
+{{- end -}}
+
+{{/* A quantity without its suffix: 0.5 for 500m. */}}
+{{- define "coracle.number" -}}
+{{- $units := dict "n" 1e-9 "u" 1e-6 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 -}}
+{{- $unit := regexFind "[A-Za-z]+$" . -}}
+{{- mulf (trimSuffix $unit .) (get $units $unit | default 1) -}}
 {{- end -}}
 
 {{- define "coracle.readRetentions" -}}
@@ -113,6 +178,8 @@ The bytes of a quantity, or 0 if there are too many for an int64. The API server
   {{- $retention = include "coracle.text" .backup.retention -}}
   {{- if not (regexMatch $time $retention) -}}
     {{- fail (printf "backup.retention is %q. Write a time such as 168h or 30d, or 0 to keep everything." $retention) -}}
+  {{- else if regexMatch `^(0*[1-9][0-9]{0,2} ?ms|0*\.[0-9]*[1-9][0-9]* ?s) ?$` $retention -}}
+    {{- fail (printf "backup.retention is %s, and the members need at least 1s: write a time such as 168h or 30d." $retention) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}

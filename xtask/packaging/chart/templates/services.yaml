@@ -19,7 +19,12 @@ kind: Service
 metadata:
   name: {{ include "coracle.name" . | quote }}
   {{- include "coracle.metadata" . | nindent 2 }}
+  {{- with .Values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  type: {{ .Values.service.type | default "ClusterIP" }}
   selector: { {{ include "coracle.selector" . }} }
   ports:
     - { name: client, port: 2379, appProtocol: tcp }

@@ -1,5 +1,7 @@
 {{- include "coracle.readValues" . -}}
 {{- include "coracle.checkValues" . -}}
+{{- include "coracle.checkPod" . -}}
+{{- include "coracle.checkFlags" . -}}
 {{- include "coracle.checkEtcd" . -}}
 {{- include "coracle.checkInstalled" . -}}
 {{- $name := include "coracle.name" . -}}
@@ -33,13 +35,18 @@ spec:
       enableServiceLinks: false
       securityContext:
         {{- include "coracle.podSecurityContext" . | nindent 8 }}
-      {{- range $field := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "topologySpreadConstraints" "affinity" }}
+      {{- range $field := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "topologySpreadConstraints" }}
       {{- with get $.Values $field }}
       {{- dict $field . | toYaml | nindent 6 }}
       {{- end }}
       {{- end }}
-      {{- if not .Values.affinity }}
+      {{- $affinity := .Values.affinity | default dict }}
+      {{- $spreads := kindIs "invalid" $affinity.podAntiAffinity }}
       affinity:
+        {{- with $spreads | ternary (omit $affinity "podAntiAffinity") $affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if $spreads }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
@@ -47,7 +54,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: { {{ include "coracle.selector" . }} }
-      {{- end }}
+        {{- end }}
       {{- with include "coracle.pullSecrets" . }}
       imagePullSecrets:
         {{- nindent 8 . }}
