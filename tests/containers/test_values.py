@@ -19,6 +19,8 @@ from support import (
 )
 
 DIGEST = "sha256:" + "a" * 64
+GENERATOR = "xtask/generate/chart_flags.py"
+FLAG_LIST = "xtask/packaging/chart/flags.yaml"
 OPENSHIFT = "--api-versions=security.openshift.io/v1"
 IDS = {"runAsUser", "runAsGroup", "fsGroup"}
 MIRROR = "global: {imageRegistry: mirror.example/all/}\n"
@@ -65,6 +67,7 @@ SPELLINGS = {
     "extraEnv: [{name: ETCD_BACKUP_TO, valueFrom: {secretKeyRef: {name: a, key: b}}}]": "key: b",
     "extraEnv: [{name: ETCD_UNKNOWN, value: a}, {name: ETCD_MAX_TXN_OPS}]": "ETCD_UNKNOWN",
     "resources: {limits: {cpu: 0.1, memory: 0.25Gi}}": "memory: 0.25Gi",
+    "resources: {limits: {cpu: 1, memory: null}}": "limits:\n              cpu: 1\n            req",
     "limits: {rules: [{address: 10.0.0.0/8}, {address: 'fd00::/8'}, {address: '*'}]}": "fd00::/8",
     "tls: {issuer: {name: ca, kind: ClusterIssuer}}": "kind: ClusterIssuer\n    name: ca\n",
     "tls: {issuer: {name: ca, kind: Own, group: own.example}}": "group: own.example\n",
@@ -127,11 +130,11 @@ REFUSED = {
     "image: {pullSecrets: [{secret: a}]}": "pullSecrets",
     "extraArgs: [log-level=debug]": "neither a flag",
     "startFromSnapshot: 'no'": "startFromSnapshot",
-    "affinity: {podAntiaffinity: {}}": "podAntiaffinity",
     "tls: {issuer: {kind: ClusterIssuer}}": "a kind but no name",
     "tls: {dnsNames: [etcd]}": "set tls.issuer.name",
     "tls: {issuer: {name: ca, kind: clusterissuer}}": "Issuer or ClusterIssuer",
     "tls: {issuer: {name: ca}, ipAddresses: [etcd]}": "not an IP address",
+    "tls: {issuer: {name: ca}, dnsNames: [192.0.2.1]}": "to tls.ipAddresses",
     "service: {type: Loadbalancer}": "type",
     "serviceAccount: {annotations: {a: b}}": "serviceAccount.create=true",
     "serviceAccount: {name: a}\nserviceAccountName: b": "only one",
@@ -142,12 +145,20 @@ FATAL = {
     "extraEnv: [{name: ETCD_NAME, value: ''}]": "the chart sets that flag",
     f"{BACKUP}retention: 1d\nextraEnv: [{{name: ETCD_BACKUP_TO}}]": "set backup.s3",
     "extraEnv: [{name: ETCD_METRICS, value: basic}]\nextraArgs: [-metrics, basic]": "only one",
-    "extraEnv: [{name: ETCD_CONFIG_FILE, value: /a}]": "replace all",
     "extraEnv: [{name: ETCD_ENABLE_PPROF, value: 'yes'}]": "true or false",
     "extraEnv: [{name: ETCD_AUTH_TOKEN, value: jwt}]": "sign-method",
     "extraEnv: [{name: POD, value: a}]": "member's name",
     "extraEnv: [{TZ: UTC}]": "name",
-    "extraArgs: [--config-file=/a]": "replace all",
+    "extraArgs: [--config-file=/a, --max-txn-ops=a]": "whole number",
+    "extraArgs: [-config-file=, -logger=a]\nextraEnv: [{name: ETCD_CONFIG_FILE, value: a}]": "zap",
+    "extraArgs: [--max-txn-ops=a, --max-txn-ops=1]": "whole number",
+    "extraArgs: [--auth-token=]": "sign-method",
+    "extraArgs: [--version]": "would stop",
+    "extraArgs: [--, --enable-pprof]": "unknown flag",
+    f"extraArgs: [--future]\nimage: {{tag: 'v0.4.0@{DIGEST}'}}": "unknown flag",
+    "extraArgs: [--log-level=warning]\nimage: {tag: latest}": "debug, info, warn",
+    "extraArgs: [--data-dir=]": "in a volume",
+    "extraArgs: [--wal-dir=/var/lib/coracle/../wal]": "in a volume",
     "extraArgs: [--loglevel=debug]": "unknown flag --loglevel",
     "extraArgs: [--log-level debug]": "space after --log-level",
     "extraArgs: [--log-level]": "has no value",
@@ -160,14 +171,13 @@ FATAL = {
     "extraArgs: [--backup-encrypt-to=]": "a public key",
     "extraArgs: [--data-dir=/bitnami/etcd]": "in a volume",
     "extraArgs: ['--listen-metrics-urls=http://0.0.0.0:9090']": "the probes",
-    "extraArgs: ['--listen-client-urls=http://127.0.0.1:2379']": "the Services",
+    "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']": "the other members",
     "extraArgs: [--name=etcd]": "same for all members",
     "extraArgs: [--discovery-srv=example]": "list of members",
-    "extraArgs: [--force-new-cluster]": "separate cluster",
     "tls: {secret: a}\nextraArgs: [--experimental-peer-skip-client-san-verification]": "old name",
-    "extraVolumes: [{name: data, emptyDir: {}}]": "volume called data",
+    "extraVolumes: [{name: limits, emptyDir: {}}]": "volume called limits",
     "extraVolumeMounts: [{name: a, mountPath: /a}]": "unknown volume a",
-    f"{EXTRA_VOLUME}mountPath: /tmp/": "volume at /tmp/",
+    f"{EXTRA_VOLUME}mountPath: /tmp": "volume at /tmp",
     "resources: {limits: {memory: 128Mi}}": "below the request of 256Mi",
     "resources: {limits: {cpu: 0.05}}": "below the request of 100m",
     "resources: {requests: {memory: 512m}, limits: {memory: 512m}}": "less than a megabyte",
@@ -186,6 +196,36 @@ FATAL = {
     "limits: {rules: [{address: 10.0.0/8}]}": "not an address",
     "limits: {rules: [{address: 10.0.0.0/33}]}": "not an address",
 }
+# Values with which the pods of 0.5.0 can run, although they resemble those above.
+UNUSUAL = [
+    "extraArgs: [--config-file, '/a/$(POD).yaml', --log-level=warning]",
+    "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]",
+    "extraArgs: [--force-new-cluster]",
+    "extraArgs: [--log-level=warning, --log-level=warn, --version=false, --]",
+    "extraArgs: [--heartbeat-interval=500, --enable-pprof, '$(TIMEOUT)']",
+    "extraArgs: ['--discovery-srv=$(EMPTY)', '--feature-gates=,']",
+    "extraArgs: [--future]\nimage: {tag: latest}",
+    "extraArgs: [--future]\nimage: {tag: 2027.01.03}",
+    f"extraArgs: [--future]\nimage: {{tag: {VERSION}-7-gabc}}",
+    f"extraArgs: [--future]\nimage: {{digest: '{DIGEST}'}}",
+    "extraArgs: [--log-format=future, --max-request-bytes=10Mi]\nimage: {tag: 99.0.0}",
+    "extraArgs: ['--listen-client-urls=https://0.0.0.0:2379', --cert-file=/a, --key-file=/b]",
+    'extraArgs: ["--listen-metrics-urls=http://[::1]:9090\\nHTTP://[::0]:2381"]',
+    "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']\nreplicas: 1",
+    "extraArgs: ['--listen-peer-urls=http://0.0.0.0:1', '--initial-advertise-peer-urls=$(URL)']",
+    "extraArgs: [--data-dir=/tmp/data, --wal-dir=/var/lib//coracle/wal]",
+    "extraEnv: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]",
+    "extraEnv: [{name: ETCD_NAME, valueFrom: {secretKeyRef: {name: a, key: b, optional: true}}}]",
+    "extraEnv: [{name: ETCD_MAX_TXN_OPS, value: ' '}, {name: ETCD_VERSION, value: v3.5.1}]",
+    "extraEnv: [{name: ETCD_LOG_LEVEL, value: warning}, {name: ETCD_LOG_LEVEL, value: warn}]",
+    "extraVolumes: [{name: data, emptyDir: {}}]",
+    f"{EXTRA_VOLUME}mountPath: /tmp/",
+    "resources: {requests: {cpu: '+.5', memory: ' 1Gi'}, limits: {cpu: 5e-1, memory: '2E9 '}}",
+    "resources: {requests: {cpu: 100000u, memory: 1e9}, limits: {cpu: '1.', memory: 1G}}",
+    "backup: {s3: 's3://$(backup.bucket-name)/a'}",
+    "backup: {retention: 500ms}",
+    "affinity: {podAntiAffinity: {}, comment: a}",
+]
 # Keys that must not be empty, each with values under which it matters.
 DECISIVE = [
     ("tls.clientCertAuth", "tls: {secret: a}"),
@@ -294,14 +334,66 @@ class DependencyTest(AloneTest):
 class FlagsTest(unittest.TestCase):
     def test_the_chart_knows_the_flags_of_the_server(self):
         packed = run("tar", "-xOf", CHART, "coracle/flags.yaml")
-        generator = REPOSITORY / "xtask/generate/chart_flags.py"
-        self.assertEqual(packed, run("python3", generator, "--print"), f"run {generator}")
+        run("python3", REPOSITORY / GENERATOR, "--check")
         page = (REPOSITORY / "docs/flags.md").read_text()
         documented = set(re.findall(r"(?m)^\| `([a-z][-\w]*)`", page))
         self.assertEqual(documented - set(re.findall(r"(?m)^([-\w]+):", packed)), set())
 
+    def test_a_new_flag_of_the_server_is_noticed(self):
+        folder = new_folder()
+        table = "server/src/config/table.rs"
+        run("cp", "--parents", GENERATOR, table, FLAG_LIST, folder, cwd=REPOSITORY)
+        source = (folder / table).read_text()
+        for row, reason in {
+            'own(Member, "new", Bool, "", ""),': "out of date",
+            'own(\n        Member, "new", Bool, "", ""),': "unknown form",
+        }.items():
+            (folder / table).write_text(source.replace("\n];", f"\n    {row}\n];"))
+            with self.subTest(row), self.assertRaisesRegex(Failed, reason):
+                run("python3", folder / GENERATOR, "--check")
+
+
+class NotesTest(unittest.TestCase):
+    def test_risky_flags_get_a_warning(self):
+        for values, expected in {
+            "": [],
+            "extraArgs: [--config-file=/a]": ["--config-file"],
+            "extraEnv: [{name: ETCD_CONFIG_FILE, value: /a}]": ["--config-file"],
+            "extraArgs: [--force-new-cluster]": ["--force-new-cluster"],
+            "extraArgs: [--force-new-cluster]\nreplicas: 1": [],
+        }.items():
+            with self.subTest(values):
+                text = run("helm", "install", "a", CHART, "--dry-run=client", "-f-", input=values)
+                self.assertEqual(re.findall(r"Warning: .*?(--[-\w]+)", text), expected)
+
 
 class ReleasedTest(unittest.TestCase):
+    def stateful_set(self, chart, values: str) -> str:
+        only = "--show-only=templates/stateful-set.yaml"
+        text = run("helm", "template", "shop", chart, only, "--values=-", input=values)
+        return re.sub(r'(image: "coracle):[.0-9]+"', r"\1", text)
+
+    def test_unusual_values_give_the_same_stateful_set(self):
+        for values in UNUSUAL:
+            with self.subTest(values):
+                former = self.stateful_set(released_chart("0.5.0"), values)
+                self.assertEqual(self.stateful_set(CHART, values), former)
+
+    def test_the_defaults_of_a_released_chart_suffice(self):
+        """`helm upgrade --reuse-values` renders the new templates with them."""
+        folder = new_folder()
+        run("tar", "-xf", CHART, "-C", folder)
+        for version in RELEASES:
+            shutil.copy(released_chart(version) / "values.yaml", folder / "coracle")
+            for flags in [
+                [],
+                ["--set=tls.secret=a,rootPassword.secret=b,backup.claim=c"],
+                ["--set=tls.issuer.name=ca,service.type=NodePort,serviceAccount.create=true"],
+            ]:
+                with self.subTest(flags, version=version):
+                    reused = run("helm", "template", "shop", folder / "coracle", *flags)
+                    self.assertEqual(reused, run("helm", "template", "shop", CHART, *flags))
+
     def test_the_values_of_the_released_chart_give_the_same_stateful_set(self):
         def lines(chart, flags: list[str]) -> list[str]:
             only = "--show-only=templates/stateful-set.yaml"

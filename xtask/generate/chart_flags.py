@@ -1,7 +1,7 @@
 """Writes the chart's flags.yaml, against which it checks extraArgs and extraEnv.
 
-Run it after a change of server/src/config/table.rs (CONTRIBUTING.md). With --print, it only prints
-the file, which tests/containers/test_values.py compares.
+Run it after a change of server/src/config/table.rs (CONTRIBUTING.md). With --check, it only fails
+if the file is out of date; .ci/run does that.
 """
 
 import re
@@ -43,13 +43,17 @@ def entry(constructor: str, argument: str) -> str:
 
 
 def main() -> None:
-    rows = ROW.findall((ROOT / "server/src/config/table.rs").read_text())
+    source = (ROOT / "server/src/config/table.rs").read_text()
+    table = source.partition(" FLAGS:")[2].partition("\n];")[0]
+    rows = ROW.findall(table)
+    if not rows or len(rows) != len(re.findall(r"(?m)^    \w", table)):
+        sys.exit("table.rs has a row of an unknown form: adapt ROW in chart_flags.py")
     lines = [f"{name}: {entry(constructor, argument)}\n" for constructor, name, argument in rows]
     text = HEADER + "".join(sorted(lines))
-    if sys.argv[1:] == ["--print"]:
-        sys.stdout.write(text)
-    else:
+    if sys.argv[1:] != ["--check"]:
         OUTPUT.write_text(text)
+    elif OUTPUT.read_text() != text:
+        sys.exit(f"{OUTPUT} is out of date: run python3 xtask/generate/chart_flags.py")
 
 
 if __name__ == "__main__":

@@ -17,19 +17,21 @@
 {{- if .backup.identitySecret }}{{ $_ := set $paths "identity" "/etc/coracle/backup" }}{{ end -}}
 {{- $names := keys $paths -}}
 {{- range .extraVolumes -}}
-  {{- if has .name $names -}}
+  {{- /* The StatefulSet's claim replaces a volume called data. */ -}}
+  {{- if and (has .name $names) (ne .name "data") -}}
     {{- fail (printf "The pod already has a volume called %s: rename the one in extraVolumes." .name) -}}
   {{- end -}}
   {{- $names = append $names .name -}}
 {{- end -}}
+{{- /* Kubernetes compares paths as strings, so it accepts /tmp/ beside /tmp. */ -}}
 {{- $mounted := values $paths -}}
 {{- range .extraVolumeMounts -}}
   {{- if not (has .name $names) -}}
     {{- fail (printf "extraVolumeMounts names the unknown volume %s: add it to extraVolumes." .name) -}}
-  {{- else if has (clean .mountPath) $mounted -}}
+  {{- else if has .mountPath $mounted -}}
     {{- fail (printf "The pod already has a volume at %s: choose another mountPath in extraVolumeMounts." .mountPath) -}}
   {{- end -}}
-  {{- $mounted = append $mounted (clean .mountPath) -}}
+  {{- $mounted = append $mounted .mountPath -}}
 {{- end -}}
 {{- end -}}
 
@@ -38,18 +40,17 @@
 {{- $limits := .limits | default dict -}}
 {{- range $kind, $amounts := dict "requests" $requests "limits" $limits -}}
   {{- range $resource, $amount := $amounts -}}
-    {{- $text := include "coracle.text" $amount -}}
-    {{- if not (regexMatch `^(null|\+?([0-9]+\.?[0-9]*|\.[0-9]+)([numkMGTPE]|[KMGTPE]i|[eE][-+]?[0-9]+)?)$` $text) -}}
+    {{- $text := include "coracle.text" $amount | trim -}}
+    {{- if not (regexMatch `^\+?([0-9]+\.?[0-9]*|\.[0-9]+)([numkMGTPE]|[KMGTPE]i|[eE][-+]?[0-9]+)?$` $text) -}}
       {{- fail (printf "resources.%s.%s is %q, which Kubernetes cannot read: write a quantity such as 500m for CPU, or 4Gi for memory." $kind $resource $text) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- range $resource, $amount := $limits -}}
-  {{- $text := include "coracle.text" $amount -}}
+  {{- $text := include "coracle.text" $amount | trim -}}
   {{- $limit := include "coracle.number" $text | float64 -}}
-  {{- $request := include "coracle.text" (get $requests $resource | default 0) -}}
-  {{- if eq $text "null" -}}
-  {{- else if and (eq $resource "memory") (gt $limit 0.0) (lt $limit 1e6) -}}
+  {{- $request := include "coracle.text" (get $requests $resource | default 0) | trim -}}
+  {{- if and (eq $resource "memory") (gt $limit 0.0) (lt $limit 1e6) -}}
     {{- fail (printf "resources.limits.memory is %s, which is less than a megabyte: write a size such as 512Mi or 4Gi." $text) -}}
   {{- else if gt (include "coracle.number" $request | float64) $limit -}}
     {{- fail (printf "resources.limits.%s is %s, below the request of %s: raise it, or lower resources.requests.%s." $resource $text $request $resource) -}}

@@ -18,6 +18,11 @@ release has left. `lookup` finds nothing under `helm template`.
   {{- if and (ne .issuer.kind "Issuer") (not .secret) -}}
     {{- fail "tls.issuer has a kind but no name, so TLS would be disabled: set tls.issuer.name, or remove tls.issuer.kind." -}}
   {{- end -}}
+  {{- range .dnsNames -}}
+    {{- if regexMatch (include "coracle.addressPattern" "") . -}}
+      {{- fail (printf "Clients would not accept %s as a name in the certificate: move it from tls.dnsNames to tls.ipAddresses." .) -}}
+    {{- end -}}
+  {{- end -}}
   {{- range .ipAddresses -}}
     {{- if not (regexMatch (include "coracle.addressPattern" "") .) -}}
       {{- fail (printf "%q in tls.ipAddresses is not an IP address: write one such as 192.0.2.1, or move a name to tls.dnsNames." .) -}}
@@ -36,7 +41,7 @@ release has left. `lookup` finds nothing under `helm template`.
     {{- fail "Set only one of backup.s3 and backup.claim." -}}
   {{- end -}}
   {{- /* Kubernetes expands $(NAME) in the command. */ -}}
-  {{- if and .s3 (not (regexMatch `^s3://([-.\w]|\$\(\w+\))+(/[^@?]*)?$` (trim .s3))) -}}
+  {{- if and .s3 (not (regexMatch `^s3://([-.\w]|\$\([^)]+\))+(/[^@?]*)?$` (trim .s3))) -}}
     {{- fail "backup.s3 is not of the form s3://BUCKET/PREFIX: put credentials and AWS_ENDPOINT_URL into backup.credentialsSecret." -}}
   {{- end -}}
   {{- range join "," .encryptTo | splitList "," | compact -}}

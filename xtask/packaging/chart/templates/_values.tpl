@@ -19,6 +19,7 @@ Any value that the schema does not require can be missing: Helm deletes one that
   {{- include "coracle.readSwitches" $values -}}
   {{- include "coracle.readTexts" $values -}}
   {{- include "coracle.readSizes" $values -}}
+  {{- include "coracle.readResources" ($values.resources | default dict) -}}
   {{- include "coracle.readRetentions" $values -}}
   {{- include "coracle.readLimits" $values.limits -}}
   {{- include "coracle.readIssuer" . -}}
@@ -124,6 +125,15 @@ that has run without it. A whole section that is null still means "none".
 {{- $_ = set .storage "size" $size -}}
 {{- end -}}
 
+{{/* Helm keeps a null that has no default, and Kubernetes would read it as 0, below the request. */}}
+{{- define "coracle.readResources" -}}
+{{- range $amounts := list .requests .limits -}}
+  {{- range $resource, $amount := $amounts -}}
+    {{- if kindIs "invalid" $amount }}{{ $_ := unset $amounts $resource }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Writes the size .value as Kubernetes does: 8Gi for "8 GiB". */}}
 {{- define "coracle.quantity" -}}
 {{- $text := include "coracle.text" .value -}}
@@ -178,7 +188,7 @@ The bytes of a quantity, or 0 if there are too many for an int64. The API server
   {{- $retention = include "coracle.text" .backup.retention -}}
   {{- if not (regexMatch $time $retention) -}}
     {{- fail (printf "backup.retention is %q. Write a time such as 168h or 30d, or 0 to keep everything." $retention) -}}
-  {{- else if regexMatch `^(0*[1-9][0-9]{0,2} ?ms|0*\.[0-9]*[1-9][0-9]* ?s) ?$` $retention -}}
+  {{- else if and (or .backup.s3 .backup.claim) (regexMatch `^(0*[1-9][0-9]{0,2} ?ms|0*\.[0-9]*[1-9][0-9]* ?s) ?$` $retention) -}}
     {{- fail (printf "backup.retention is %s, and the members need at least 1s: write a time such as 168h or 30d." $retention) -}}
   {{- end -}}
 {{- end -}}
