@@ -118,7 +118,7 @@ impl Node {
         self.election.observe(by, request)
     }
 
-    /// Carries out the unary RPC `name`, such as `Put`; returns its whole response. Names are
+    /// Executes the unary RPC `name`, such as `Put`; returns its whole response. Names are
     /// unique across services, and their case does not matter.
     pub async fn call(&self, by: &Caller, name: &str, request: Bytes) -> Result<Vec<u8>, Error> {
         macro_rules! call {

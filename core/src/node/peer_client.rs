@@ -101,7 +101,7 @@ impl PeerClient {
             Some(Response::Error(status))
                 if PeerError::from_wire(&status) == PeerError::Removed =>
             {
-                // A member that knows of its removal stops by itself.
+                // A member that knows of its removal stops automatically.
                 if !self.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }

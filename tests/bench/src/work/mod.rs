@@ -28,7 +28,7 @@ const PUTS_PER_TXN: u64 = 125;
 const LONG_TTL: i64 = 3_600;
 /// The members flush a deletion, and a new leader visits its leases, after they have answered.
 const AFTERMATH: Duration = Duration::from_secs(8);
-const HEAD: &str = "| work | system | time | processor time | peak memory | longest get | put | \
+const HEAD: &str = "| work | system | time | CPU time | peak memory | longest get | put | \
                     renewal | failed puts | unplanned elections | lost leases |\n\
                     |---|---|---|---|---|---|---|---|---|---|---|\n";
 
