@@ -181,6 +181,17 @@ mod tests {
         assert_eq!(one.versions.len(), 2);
     }
 
+    /// The client's first group decides, and only a feature of rustls puts the hybrid one there.
+    #[test]
+    fn tls_02_the_post_quantum_key_exchange_is_preferred() {
+        use rustls::NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1};
+        let restricted = policy(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"], "", "").unwrap();
+        for policy in [Policy::default(), restricted] {
+            let groups = Vec::from_iter(policy.provider.kx_groups.iter().map(|it| it.name()));
+            assert_eq!(groups, [X25519MLKEM768, X25519, secp256r1, secp384r1]);
+        }
+    }
+
     #[test]
     fn tls_02_impossible_combinations_are_reported() {
         let suite = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
