@@ -216,6 +216,7 @@ fn a_key_that_is_deleted_again_is_named_and_the_plan_stays() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let (report, has_succeeded) = undo_beside(&cluster, || Ok(ctl(&cluster, "del a")? == "1\n"))?;
     assert!(report.contains("gone   \"a\": it was deleted again") && !has_succeeded);
+    assert!(report.contains("back: 0, already back: 0, skipped: 1, changed again: 1."), "{report}");
     refused(ctl(&cluster, "undo --apply"), "keys with newer writes: 1")?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
     Ok(())

@@ -1,5 +1,6 @@
 //! Applies a saved plan, with several keys in each transaction, and then looks at the keys again.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,6 +28,7 @@ const KUBERNETES_REACTION: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 struct Tally {
+    /// Keys that this run has written, and that were still back at the second look.
     done: u64,
     already: u64,
     /// Keys that were written or deleted after the preview.
@@ -38,11 +40,24 @@ struct Tally {
     reverted: u64,
     /// Keys that had another value at the second look.
     written_again: u64,
+    /// Keys that were gone at the second look, perhaps with their leases.
+    expired: u64,
     /// The offsets of the steps whose keys are not back at the end.
     left: Vec<u64>,
 }
 
 impl Tally {
+    /// Counts each key of the plan once.
+    fn summary(&self) -> String {
+        let Tally { done, already, .. } = self;
+        let skipped = self.newer + self.lease_ended + self.denied + self.too_large;
+        let again = match self.reverted + self.written_again + self.expired {
+            0 => String::new(),
+            count => format!(", changed again: {count}"),
+        };
+        format!("Keys brought back: {done}, already back: {already}, skipped: {skipped}{again}.")
+    }
+
     /// Fails if the plan must stay for another attempt.
     fn check_finished(&self, may_skip_newer: bool) -> Result<()> {
         let Tally { newer, denied, too_large, reverted, .. } = *self;
@@ -68,6 +83,13 @@ impl Tally {
         );
         Ok(())
     }
+}
+
+/// What a step's transaction has done.
+enum Applied {
+    Written,
+    AlreadyBack,
+    Skipped,
 }
 
 /// What a second look at a key shows.
@@ -126,12 +148,7 @@ impl Session<'_> {
         fs::write(begun(self.plan), "").context("cannot write beside the plan")?;
         let applied = self.apply_all(&mut plan, &entries).await;
         let mut tally = applied.context("the undo is unfinished; repeat this command")?;
-        self.print(&format!(
-            "Keys brought back: {}, already back: {}, skipped: {}.",
-            tally.done,
-            tally.already,
-            tally.newer + tally.lease_ended
-        ));
+        self.print(&tally.summary());
         tally.check_finished(!is_repetition && !self.overwrites())?;
         tally.left.sort_unstable();
         let kept = self.finish(&mut plan, &tally.left);
@@ -182,17 +199,27 @@ impl Session<'_> {
         let mut progress = Progress::new();
         let mut batches = batches(entries);
         let mut count = 0;
+        let mut written = BTreeSet::new();
         for batch in &mut batches {
             count += batch.len();
             let mut steps = read(plan, batch)?;
             if self.overwrites() {
                 self.accept_newer_writes(&mut steps).await?;
             }
-            let mut are_back = self.apply_batch(&steps, &mut tally).await?.into_iter();
-            tally.left.extend(batch.extract_if(.., |_| are_back.next() != Some(true)));
+            let applied = self.apply_batch(&steps, &mut tally).await?;
+            for (offset, applied) in std::mem::take(batch).into_iter().zip(applied) {
+                match applied {
+                    Applied::Written => {
+                        written.insert(offset);
+                        batch.push(offset);
+                    }
+                    Applied::AlreadyBack => batch.push(offset),
+                    Applied::Skipped => tally.left.push(offset),
+                }
+            }
             progress.report(|| format!("{count} of {} keys", entries.len()))?;
         }
-        if tally.done > 0 {
+        if !written.is_empty() {
             let has_objects = entries.iter().any(Entry::is_object);
             tokio::time::sleep(if has_objects { KUBERNETES_REACTION } else { REACTION }).await;
         }
@@ -202,8 +229,12 @@ impl Session<'_> {
             let found = self.read_keys(&steps).await?;
             for ((step, now), offset) in steps.iter().zip(found).zip(batch) {
                 match self.look_again(step, now) {
-                    Afterwards::Back => {}
-                    Afterwards::Expired => tally.left.push(*offset),
+                    Afterwards::Back if written.contains(offset) => tally.done += 1,
+                    Afterwards::Back => tally.already += 1,
+                    Afterwards::Expired => {
+                        tally.left.push(*offset);
+                        tally.expired += 1;
+                    }
                     Afterwards::Written => {
                         tally.left.push(*offset);
                         tally.written_again += 1;
@@ -243,39 +274,39 @@ impl Session<'_> {
         inner.collect()
     }
 
-    /// Returns for each step whether its key now has the earlier state.
-    async fn apply_batch(&self, steps: &[Step], tally: &mut Tally) -> Result<Vec<bool>> {
+    /// Counts and names the keys that it skips. The others are counted at the second look.
+    async fn apply_batch(&self, steps: &[Step], tally: &mut Tally) -> Result<Vec<Applied>> {
         let mut responses = self.together(steps.iter().map(Step::txn)).await.into_iter();
-        let mut are_back = Vec::new();
+        let mut applied = Vec::new();
         for step in steps {
             let response = match responses.next() {
                 Some(response) => Ok(response),
                 None => self.ask(self.undo.client.txn(step.txn())).await,
             };
-            let (count, reason) = match response.map(|response| step.outcome(&response)) {
-                Ok(Outcome::Done) => (&mut tally.done, None),
-                Ok(Outcome::AlreadyDone) => (&mut tally.already, None),
+            let skip = |count: &mut u64, reason: &str| {
+                *count += 1;
+                self.print(&format!("skip   {}: {reason}", quote(&step.key)));
+                Applied::Skipped
+            };
+            applied.push(match response.map(|response| step.outcome(&response)) {
+                Ok(Outcome::Done) => Applied::Written,
+                Ok(Outcome::AlreadyDone) => Applied::AlreadyBack,
                 Ok(Outcome::WrittenMeanwhile) => {
-                    (&mut tally.newer, Some("it was written after the preview"))
+                    skip(&mut tally.newer, "it was written after the preview")
                 }
                 Err(error) if error.is(Error::LeaseNotFound) => {
-                    (&mut tally.lease_ended, Some(LEASE_ENDED))
+                    skip(&mut tally.lease_ended, LEASE_ENDED)
                 }
                 Err(error) if error.is_too_large() => {
-                    (&mut tally.too_large, Some("it needs a higher --max-request-bytes"))
+                    skip(&mut tally.too_large, "it needs a higher --max-request-bytes")
                 }
                 Err(error) if error.is(Error::PermissionDenied) => {
-                    (&mut tally.denied, Some("you may not write it, or another key of its lease"))
+                    skip(&mut tally.denied, "you may not write it, or another key of its lease")
                 }
                 Err(error) => return Err(error).with_context(|| quote(&step.key)),
-            };
-            *count += 1;
-            are_back.push(reason.is_none());
-            if let Some(reason) = reason {
-                self.print(&format!("skip   {}: {reason}", quote(&step.key)));
-            }
+            });
         }
-        Ok(are_back)
+        Ok(applied)
     }
 
     /// The key of each step as it is now.
@@ -337,4 +368,20 @@ fn found(response: TxnResponse) -> Option<KeyValue> {
         Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
         _ => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_counts_every_key_once() {
+        let skipped = Tally { newer: 1, lease_ended: 2, denied: 4, too_large: 8, ..<_>::default() };
+        assert_eq!(skipped.summary(), "Keys brought back: 0, already back: 0, skipped: 15.");
+        let lost = Tally { done: 3, reverted: 1, written_again: 2, expired: 4, ..<_>::default() };
+        assert_eq!(
+            lost.summary(),
+            "Keys brought back: 3, already back: 0, skipped: 0, changed again: 7."
+        );
+    }
 }
