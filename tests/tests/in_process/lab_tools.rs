@@ -51,7 +51,7 @@ fn a_restored_snapshot_lacks_later_orders_and_the_application_notices() {
     lab.run(500);
     run(&mut lab, &["snapshot save new.db --endpoints=node1:2379"]);
     for (file, status) in [("new.db", ClientStatus::Served), ("old.db", ClientStatus::Lost)] {
-        let restore = format!("etcdutl snapshot restore {file}");
+        let restore = format!("etcdutl --data-dir new snapshot restore {file}");
         run(&mut lab, &["stop shop node1 node2 node3", "wipe node1 node2 node3", &restore]);
         run(&mut lab, &["start node1 node2 node3 shop"]);
         until(&mut lab, status);

@@ -80,7 +80,8 @@ impl Line {
     /// Returns nothing if the line is for etcdctl, and a sentence if a tool cannot accept it.
     pub(super) fn parse(line: &str) -> Option<Result<Line, String>> {
         let words = split_words(line).ok()?;
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
+        move_restore_before_flags(&mut words);
         let (tool, rest) = match words.strip_prefix(&["etcdctl"]).unwrap_or(&words) {
             ["help", "tools"] => (Tool::Help, &[][..]),
             ["help", name, ..] if TOOLS.contains(name) => (Tool::Help, &[][..]),
@@ -160,6 +161,20 @@ impl Line {
         nodes.sort_unstable();
         nodes.dedup();
         Ok(Some(nodes))
+    }
+}
+
+/// Reorders `etcdutl --data-dir DIR snapshot restore FILE`, the form in Kubernetes' manual, so that
+/// the command's names follow the program's.
+fn move_restore_before_flags(words: &mut [&str]) {
+    let ["etcdutl", words @ ..] = words else { return };
+    for (place, name) in ["snapshot", "restore"].into_iter().enumerate() {
+        let rest = &mut words[place..];
+        let Some(at) = rest.iter().position(|word| *word == name) else { return };
+        if at > 0 && !rest[0].starts_with('-') {
+            return;
+        }
+        rest[..=at].rotate_right(1);
     }
 }
 
