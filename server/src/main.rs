@@ -1,5 +1,6 @@
 //! The `coracle` command: `demo`, `serve`, `ctl`, `utl`, `gateway`, `grpc-proxy`, `links`,
-//! `check-settings`. Called as `etcd`, `etcdctl` or `etcdutl`, it behaves as that program.
+//! `check-settings`, `version`. Called as `etcd`, `etcdctl` or `etcdutl`, it behaves as that
+//! program.
 
 mod allocator;
 
@@ -11,10 +12,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use coracle_core::node::{ETCD_VERSION, StopReason};
+use coracle_ctl::Invocation;
 use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::{Server, check_settings};
-use coracle_server::{demo, descriptors, links, outline, proxy, refusal, sd_notify};
+use coracle_server::{demo, descriptors, links, outline, proxy, refusal, sd_notify, suggestion};
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use {coracle_tools::tcp_gateway, coracle_tools::utl};
@@ -35,8 +37,9 @@ Commands:
   grpc-proxy      Pass calls on to members, with failover, TLS and a namespace
   links           Make links to this program called etcd, etcdctl and etcdutl
   check-settings  Find out whether serve would accept its settings, without starting it
+  version         Print Coracle's release, and the release of etcd whose API it has
 
-`coracle COMMAND --help` describes a command, and `coracle --version` prints the version.
+`coracle COMMAND --help` describes a command.
 ";
 
 fn main() -> ExitCode {
@@ -47,42 +50,49 @@ fn main() -> ExitCode {
     let text = |word: &OsString| word.to_string_lossy().into_owned();
     let arguments: Vec<String> = given.iter().map(text).collect();
     let name = Path::new(&program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    match name {
-        "etcd" if arguments.first().is_some_and(|first| first == "gateway") => {
-            return gateway(&arguments[1..]);
-        }
-        "etcd" if arguments.first().is_some_and(|first| first == "grpc-proxy") => {
-            return grpc_proxy(&arguments[1..]);
-        }
-        "etcd" => return serve(&arguments),
-        "etcdctl" => return ctl(&arguments, given),
-        "etcdutl" => return utl::run(&arguments),
-        _ => {}
-    }
-    match arguments.first().map(String::as_str) {
-        Some("demo") => run_demo(&arguments[1..]),
-        Some("serve") => serve(&arguments[1..]),
-        Some("check-settings") => with_config(&arguments[1..], check),
-        Some("gateway") => gateway(&arguments[1..]),
-        Some("grpc-proxy") => grpc_proxy(&arguments[1..]),
-        Some("ctl") => ctl(&arguments[1..], given.split_off(1)),
-        Some("utl") => utl::run(&arguments[1..]),
-        Some("links") => match links::make(&arguments[1..]) {
+    let invocation = match name {
+        "etcd" | "etcdctl" | "etcdutl" => Invocation::Etcd,
+        _ => Invocation::Coracle,
+    };
+    match (name, arguments.first().map(String::as_str)) {
+        ("etcdctl", _) => ctl(invocation, &arguments, given),
+        ("etcdutl", _) => utl::run(invocation, &arguments),
+        (_, Some("gateway")) => gateway(invocation, &arguments[1..]),
+        (_, Some("grpc-proxy")) => grpc_proxy(invocation, &arguments[1..]),
+        ("etcd", _) => serve(invocation, &arguments),
+        (_, Some("demo")) => run_demo(&arguments[1..]),
+        (_, Some("serve")) => serve(invocation, &arguments[1..]),
+        (_, Some("check-settings")) => with_config(invocation, &arguments[1..], check),
+        (_, Some("ctl")) => ctl(invocation, &arguments[1..], given.split_off(1)),
+        (_, Some("utl")) => utl::run(invocation, &arguments[1..]),
+        (_, Some("links")) => match links::make(&arguments[1..]) {
             Ok(made) => print(&made),
             Err(error) => {
                 print_error(&format!("Error: {error}"));
                 ExitCode::FAILURE
             }
         },
-        Some("outline") => print(&outline::programs()),
-        None | Some("help" | "-h" | "-help" | "--help") => print(COMMANDS),
-        // `coracle --version`, and flags without `serve`.
-        Some(flag) if flag.starts_with('-') => serve(&arguments),
-        Some(other) => {
-            print_error(&format!("unknown command {other:?}\n\n{COMMANDS}"));
-            ExitCode::from(2)
+        (_, Some("outline")) => print(&outline::programs()),
+        (_, Some("version")) => {
+            print(&format!("{}etcd version: {ETCD_VERSION}\n", invocation.release_line()))
         }
+        (_, None | Some("help" | "-h" | "-help" | "--help")) => print(COMMANDS),
+        (_, Some(first)) => without_command(first, &arguments),
     }
+}
+
+/// Handles `coracle --version`, flags without `serve`, and commands that `coracle` does not have.
+fn without_command(first: &str, arguments: &[String]) -> ExitCode {
+    let is_flag = first.starts_with('-');
+    let serve_rejects = || matches!(config::parse(arguments, &[]), Err(ConfigError::Usage(_)));
+    match suggestion::intended_command(arguments) {
+        Some(intended) if !is_flag || serve_rejects() => {
+            print_error(&format!("Error: unknown command; did you mean `{intended}`?"));
+        }
+        _ if is_flag => return serve(Invocation::Coracle, arguments),
+        _ => print_error(&format!("unknown command {first:?}\n\n{COMMANDS}")),
+    }
+    ExitCode::from(2)
 }
 
 fn run_demo(arguments: &[String]) -> ExitCode {
@@ -103,16 +113,20 @@ fn run_demo(arguments: &[String]) -> ExitCode {
     }
 }
 
-fn serve(arguments: &[String]) -> ExitCode {
+fn serve(invocation: Invocation, arguments: &[String]) -> ExitCode {
     // Some kernels use huge pages without being asked. They double an idle member's memory, and
     // requests are not faster with them. A kernel that does not know this request has none.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    with_config(arguments, start)
+    with_config(invocation, arguments, start)
 }
 
 /// Reads the settings of a member, and gives them to `command` if they are valid.
-fn with_config(arguments: &[String], command: fn(Config) -> ExitCode) -> ExitCode {
+fn with_config(
+    invocation: Invocation,
+    arguments: &[String],
+    command: fn(Config) -> ExitCode,
+) -> ExitCode {
     // Variables that are not UTF-8 cannot be ours.
     let environment: Vec<_> = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -123,7 +137,7 @@ fn with_config(arguments: &[String], command: fn(Config) -> ExitCode) -> ExitCod
             print_error(usage);
             return print(&flags);
         }
-        Ok(Parsed::Version) => return print(&version()),
+        Ok(Parsed::Version) => return print(&(version() + &invocation.release_line())),
         Err(error) => return refuse(&error),
     };
     command(config)
@@ -157,22 +171,23 @@ fn start(config: Config) -> ExitCode {
 
 /// Runs a command of etcdctl, or of etcdutl if etcdctl once had it. `arguments` are `given` as
 /// text.
-fn ctl(arguments: &[String], given: Vec<OsString>) -> ExitCode {
+fn ctl(invocation: Invocation, arguments: &[String], given: Vec<OsString>) -> ExitCode {
     match utl::from_etcdctl_arguments(arguments) {
-        None => coracle_tools::ctl::run(given, config::check_etcds_flags),
+        None => coracle_tools::ctl::run(invocation, given, config::check_etcds_flags),
         Some(words) => {
-            print_error("Deprecated: this is a command of `etcdutl` now.\n");
-            utl::run(&words)
+            print_error(&format!("Deprecated: this is a command of `{}` now.\n", invocation.utl()));
+            utl::run(invocation, &words)
         }
     }
 }
 
-fn gateway(arguments: &[String]) -> ExitCode {
-    let config = match tcp_gateway::parse(arguments) {
+fn gateway(invocation: Invocation, arguments: &[String]) -> ExitCode {
+    let usage = tcp_gateway::usage(invocation);
+    let config = match tcp_gateway::parse(invocation, arguments) {
         Ok(Some(config)) => config,
-        Ok(None) => return print(tcp_gateway::USAGE),
+        Ok(None) => return print(&usage),
         Err(error) => {
-            print_error(&format!("Error: {error}\n{}", tcp_gateway::USAGE));
+            print_error(&format!("Error: {error}\n{usage}"));
             return ExitCode::FAILURE;
         }
     };
@@ -187,10 +202,10 @@ fn gateway(arguments: &[String]) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn grpc_proxy(arguments: &[String]) -> ExitCode {
-    match proxy::parse(arguments).and_then(|flags| flags.map(proxy::run).transpose()) {
+fn grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
+    match proxy::parse(invocation, arguments).and_then(|flags| flags.map(proxy::run).transpose()) {
         Ok(Some(())) => ExitCode::SUCCESS,
-        Ok(None) => print(&proxy::usage()),
+        Ok(None) => print(&proxy::usage(invocation)),
         Err(error) => {
             print_error(&format!("Error: {error:#}"));
             ExitCode::FAILURE
@@ -303,7 +318,7 @@ fn version() -> String {
     format!(
         "etcd Version: {ETCD_VERSION}\nGit SHA: coracle-{}\nGo Version: none (Rust)\n\
          Go OS/Arch: {}/{architecture}\n",
-        env!("CARGO_PKG_VERSION"),
+        coracle_ctl::RELEASE,
         env::consts::OS
     )
 }

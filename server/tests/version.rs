@@ -11,3 +11,14 @@ fn the_binary_reports_etcds_version() {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.starts_with(&format!("etcd Version: {ETCD_VERSION}\n")), "{printed}");
 }
+
+#[test]
+fn the_binary_reports_its_release_after_etcds_lines() {
+    let lines = |argument| {
+        let output = Command::new(env!("CARGO_BIN_EXE_coracle")).arg(argument).output().unwrap();
+        Vec::from_iter(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned))
+    };
+    let release = format!("Coracle version: {}", env!("CARGO_PKG_VERSION"));
+    assert_eq!(lines("version")[0], release);
+    assert_eq!(lines("--version")[4..], [release]);
+}

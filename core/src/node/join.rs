@@ -227,7 +227,7 @@ fn own_record<'a>(
     });
     let Some(own) = own else {
         return Err(StartError::Join(format!(
-            "the cluster has no member with the peer URLs {}: run `etcdctl member add {} \
+            "the cluster has no member with the peer URLs {}: run `coracle ctl member add {} \
              --peer-urls={}` first",
             advertised.join(","),
             config.name,

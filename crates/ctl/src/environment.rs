@@ -14,6 +14,11 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::args::Parsed;
 use crate::client::{Client, RpcError};
+use crate::invocation::Invocation;
+
+/// The error of [`Environment::output_file`] on a terminal.
+pub const TERMINAL_OUTPUT: &str =
+    "standard output is a terminal; redirect it, or give a file name instead of -";
 
 /// Where and how to connect: the connection flags of the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +97,11 @@ pub trait FileWriter {
 
 /// The host of one run of a command.
 pub trait Environment {
+    /// How the program was called.
+    fn invocation(&self) -> Invocation {
+        Invocation::Etcd
+    }
+
     /// Writes to standard output, at once (no buffering across calls).
     fn stdout(&self, data: &[u8]);
     /// Writes to standard error.
@@ -99,6 +109,10 @@ pub trait Environment {
 
     /// The next line of standard input with its terminator, if it has one; `None` at the end.
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>>;
+
+    /// The unread input that no later command would get. It must not wait for the end of the input,
+    /// which a terminal or an open pipe never reaches.
+    fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>>;
 
     /// Whether standard input is a file.
     fn reads_file(&self) -> bool {
@@ -119,6 +133,11 @@ pub trait Environment {
     /// writes to `path` + `.part` and renames it (as `etcdctl snapshot save` does); a page offers a
     /// download. Errors have Go's form: `open x.part: no such file or directory`.
     fn create_file(&self, path: &str) -> LocalBoxFuture<'_, Result<Box<dyn FileWriter>, String>>;
+
+    /// Standard output as a file, whose writes report every error. Fails if it is a terminal.
+    fn output_file(&self) -> Result<Box<dyn FileWriter>, String> {
+        Err(TERMINAL_OUTPUT.into())
+    }
 
     /// Fails if the files of `tls` cannot be used. Called before the first connection; hosts
     /// without files need not implement it.

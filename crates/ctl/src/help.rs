@@ -4,15 +4,24 @@ use std::fmt::Write;
 
 use crate::args::{Command, Flag, GLOBAL, Kind};
 use crate::commands::{API_VERSION, VERSION};
+use crate::invocation::{Invocation, RELEASE};
+
+/// What the user types to run the last command of `path`, which starts with the root.
+pub(crate) fn command_line(path: &[&Command], invocation: Invocation) -> String {
+    let names = path.iter().skip(1).map(|command| command.name);
+    Vec::from_iter([invocation.ctl()].into_iter().chain(names)).join(" ")
+}
 
 /// The help of the last command of `path`, which starts with the root.
-pub(crate) fn help(path: &[&Command]) -> String {
+pub(crate) fn help(path: &[&Command], invocation: Invocation) -> String {
     let Some((command, parents)) = path.split_last() else { return String::new() };
-    let names: Vec<_> = path.iter().map(|command| command.name).collect();
+    let mut names: Vec<_> = path.iter().map(|command| command.name).collect();
+    names[0] = invocation.ctl();
     let is_root = parents.is_empty();
     let title = if is_root { names[0].to_string() } else { names[1..].join(" ") };
 
-    let mut text = format!("NAME:\n\t{title} - {}\n\nUSAGE:\n\t", command.short);
+    let short = invocation.in_help(command.short);
+    let mut text = format!("NAME:\n\t{title} - {short}\n\nUSAGE:\n\t");
     for word in names.iter().copied().chain([command.usage, "[flags]\n"]) {
         if !word.is_empty() {
             text.push_str(word);
@@ -22,27 +31,31 @@ pub(crate) fn help(path: &[&Command]) -> String {
     text.truncate(text.trim_end().len());
     text.push_str("\n\n");
     if is_root {
+        let version = match invocation {
+            Invocation::Etcd => VERSION,
+            Invocation::Coracle => RELEASE,
+        };
         // Writing to a string cannot fail, here and below.
-        let _ = write!(text, "VERSION:\n\t{VERSION}\n\n");
+        let _ = write!(text, "VERSION:\n\t{version}\n\n");
     }
     if !command.subcommands.is_empty() {
         let _ = write!(text, "API VERSION:\n\t{API_VERSION}\n\n\nCOMMANDS:\n");
         let mut rows = Vec::new();
         list_commands(command, "", is_root, &mut rows);
         rows.sort();
-        text.push_str(&aligned(&rows));
+        text.push_str(&invocation.in_help(&aligned(&rows)));
         text.push('\n');
     }
     if !command.long.is_empty() {
         text.push_str("DESCRIPTION:\n");
-        for line in command.long.lines() {
+        for line in invocation.in_help(command.long).lines() {
             let _ = writeln!(text, "\t{line}");
         }
         text.push('\n');
     }
     let (inherited, own): (Vec<_>, Vec<_>) = command.flags.iter().partition(|flag| flag.inherited);
     let globals = inherited.into_iter().chain(&GLOBAL);
-    let mut options = vec![help_row(command.name)];
+    let mut options = vec![help_row(names[parents.len()])];
     options.extend(own.into_iter().map(flag_row));
     if is_root {
         options.extend(globals.map(flag_row));

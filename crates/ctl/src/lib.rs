@@ -8,7 +8,8 @@
 //! The output and the exit codes are etcdctl's to the byte, because scripts read them: results are
 //! printed as by release 3.7, tables and help as by 3.5. `docs/differences.md` lists the
 //! deviations. Where etcdctl crashes, an error is reported. The log lines of etcdctl's client
-//! library (retries, the progress of a snapshot) are not printed.
+//! library (retries, the progress of a snapshot) are not printed. Called as `coracle ctl`, the help
+//! and the hints use that name ([`Invocation`]).
 //!
 //! | module | contains |
 //! |---|---|
@@ -31,11 +32,13 @@ mod commands;
 mod completion;
 mod format;
 mod help;
+mod invocation;
 mod outline;
 
 pub use commands::prefix_range;
 pub use completion::completion_script;
 pub use format::draw_table;
+pub use invocation::{Invocation, RELEASE};
 
 use std::cell::Cell;
 
@@ -63,7 +66,9 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     {
         return unknown_command(&words[index], environment);
     }
-    let print_help = |path: &[&Command]| environment.stdout(help::help(path).as_bytes());
+    let invocation = environment.invocation();
+    let print_help =
+        |path: &[&Command]| environment.stdout(help::help(path, invocation).as_bytes());
     let mut parsed = match Parsed::parse(&[command.flags, &GLOBAL], &words) {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => {
@@ -75,8 +80,17 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
             if command.name == "undo" {
                 commands::undo::discard_plan_of(&words, environment);
             }
-            print_help(&path);
-            environment.stderr(format!("Error: {message}\n\nError: {message}\n").as_bytes());
+            let text = match invocation {
+                Invocation::Etcd => {
+                    print_help(&path);
+                    format!("Error: {message}\n\nError: {message}\n")
+                }
+                Invocation::Coracle => {
+                    let command = help::command_line(&path, invocation);
+                    format!("Error: {message}\nRun '{command} --help' for usage.\n")
+                }
+            };
+            environment.stderr(text.as_bytes());
             return 1;
         }
     };
@@ -138,14 +152,17 @@ fn help_topic(mut words: Vec<Vec<u8>>, environment: &dyn Environment) -> Vec<&'s
 
 fn unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
     let name = String::from_utf8_lossy(name);
-    let mut message = format!("Error: unknown command \"{name}\" for \"etcdctl\"\n");
+    let invocation = environment.invocation();
+    let program = invocation.ctl();
+    let mut message = format!("Error: unknown command \"{name}\" for \"{program}\"\n");
     let similar = ROOT.subcommands.iter().filter(|command| is_similar(command.name, &name));
     let similar: Vec<_> = similar.map(|command| format!("\t{}\n", command.name)).collect();
     if !similar.is_empty() {
         message.push_str(&format!("\nDid you mean this?\n{}\n", similar.concat()));
     }
-    let hint = "Run 'etcdctl --help' for usage.\n";
-    environment.stderr(format!("{message}{hint}{message}").as_bytes());
+    // etcdctl prints the error twice.
+    let again = if invocation == Invocation::Etcd { message.as_str() } else { "" };
+    environment.stderr(format!("{message}Run '{program} --help' for usage.\n{again}").as_bytes());
     1
 }
 

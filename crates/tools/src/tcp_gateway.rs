@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use coracle_ctl::Invocation;
 use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
 use coracle_net::socket::{Listener, PlainStream, SocketOptions};
 use coracle_net::srv::{self, Endpoint};
@@ -26,10 +27,12 @@ use tokio::time::{sleep, timeout};
 /// How long a member may take to accept a connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub const USAGE: &str = "\
-Usage:
-  etcd gateway start [flags]
+/// The help text.
+pub fn usage(invocation: Invocation) -> String {
+    format!("Usage:\n  {} gateway start [flags]\n\n{FLAGS_HELP}", invocation.server())
+}
 
+const FLAGS_HELP: &str = "\
 Flags:
       --discovery-srv string       DNS domain used to bootstrap initial cluster
       --discovery-srv-name string  DNS service name used to bootstrap initial cluster
@@ -56,7 +59,7 @@ pub struct GatewayConfig {
     pub trusted_ca_file: String,
 }
 
-/// The descriptions are for the manual; `--help` prints [`USAGE`].
+/// The descriptions are for the manual; `--help` prints [`usage`].
 pub static FLAGS: [Flag; 7] = [
     Flag::new("discovery-srv", Kind::Text, "", "the domain whose SRV records name the members"),
     Flag::new("discovery-srv-name", Kind::Text, "", "the suffix of the service in those records"),
@@ -75,8 +78,8 @@ pub static FLAGS: [Flag; 7] = [
 /// An invalid command line, with cobra's text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UsageError {
-    #[error("unknown command {0:?} for \"etcd gateway\"")]
-    Command(String),
+    #[error("unknown command {name:?} for \"{} gateway\"", .invocation.server())]
+    Command { name: String, invocation: Invocation },
     #[error("{0}")]
     Flag(String),
     #[error("no endpoints found")]
@@ -84,7 +87,10 @@ pub enum UsageError {
 }
 
 /// Parses the arguments after `gateway`; `None` if they ask for help.
-pub fn parse(arguments: &[String]) -> Result<Option<GatewayConfig>, UsageError> {
+pub fn parse(
+    invocation: Invocation,
+    arguments: &[String],
+) -> Result<Option<GatewayConfig>, UsageError> {
     let words: Vec<_> = arguments.iter().map(|word| word.clone().into_bytes()).collect();
     let parsed = match Parsed::parse(&[&FLAGS], &words) {
         Ok(parsed) => parsed,
@@ -93,7 +99,8 @@ pub fn parse(arguments: &[String]) -> Result<Option<GatewayConfig>, UsageError> 
     };
     let Some((command, rest)) = parsed.arguments.split_first() else { return Ok(None) };
     if let Some(word) = if command == b"start" { rest.first() } else { Some(command) } {
-        return Err(UsageError::Command(String::from_utf8_lossy(word).into_owned()));
+        let name = String::from_utf8_lossy(word).into_owned();
+        return Err(UsageError::Command { name, invocation });
     }
     let text = |name| parsed.text(name).to_owned();
     Ok(Some(GatewayConfig {
@@ -286,7 +293,7 @@ mod tests {
 
     fn parsed(arguments: &[&str]) -> Result<Option<GatewayConfig>, UsageError> {
         let arguments: Vec<_> = arguments.iter().map(|text| (*text).to_owned()).collect();
-        parse(&arguments)
+        parse(Invocation::Etcd, &arguments)
     }
 
     #[test]

@@ -58,6 +58,10 @@ pub fn programs() -> String {
             proxy.clone(),
             links,
             check,
+            command(
+                "version",
+                "Prints Coracle's release, and the release of etcd whose API it has",
+            ),
         ],
         ..command("coracle", "A key-value store that speaks etcd's API")
     };

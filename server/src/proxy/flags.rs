@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_api::text;
+use coracle_ctl::Invocation;
 use coracle_ctl::args::Kind::{Duration, Int64, List, Text, Uint64};
 use coracle_ctl::args::{Flag, FlagError, Parsed};
 use coracle_ctl::environment::{Connection, Tls};
@@ -118,15 +119,16 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// The help text.
-pub fn usage() -> String {
+pub fn usage(invocation: Invocation) -> String {
     format!(
-        "Usage:\n  etcd grpc-proxy start [flags]\n\nFlags:\n{}",
+        "Usage:\n  {} grpc-proxy start [flags]\n\nFlags:\n{}",
+        invocation.server(),
         coracle_tools::utl::describe_flags(FLAGS)
     )
 }
 
 /// Parses the arguments after `grpc-proxy`; `None` if they ask for help.
-pub fn parse(arguments: &[String]) -> Result<Option<Parsed>> {
+pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<Parsed>> {
     let words: Vec<_> = arguments.iter().map(|word| word.clone().into_bytes()).collect();
     let flags = match Parsed::parse(&[FLAGS], &words) {
         Ok(flags) => flags,
@@ -136,8 +138,9 @@ pub fn parse(arguments: &[String]) -> Result<Option<Parsed>> {
     let Some(command) = flags.arguments.first() else { return Ok(None) };
     ensure!(
         command == b"start",
-        "unknown command \"{}\" for \"etcd grpc-proxy\"",
-        command.escape_ascii()
+        "unknown command \"{}\" for \"{} grpc-proxy\"",
+        command.escape_ascii(),
+        invocation.server()
     );
     let (registers, ttl) = (!flags.text("resolver-prefix").is_empty(), flags.int64("resolver-ttl"));
     ensure!(!registers || ttl > 0, "invalid resolver-ttl {ttl}");

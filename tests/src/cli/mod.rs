@@ -21,6 +21,7 @@ mod protobuf;
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
 
@@ -174,7 +175,8 @@ impl Shell {
             Program::Etcdctl => commands::isolated(programs::etcdctl(EtcdctlRelease::V35)?),
             Program::Coracle => {
                 let mut command = commands::isolated(programs::coracle()?);
-                command.arg("ctl");
+                // Only under this name is every text etcdctl's.
+                command.arg0("etcdctl");
                 command
             }
         };

@@ -4,6 +4,7 @@
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
 
@@ -12,7 +13,7 @@ use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::DEFAULT_ELECTIONS;
-use coracle_tests::programs::EtcdctlRelease;
+use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
@@ -28,7 +29,12 @@ impl Program {
     fn command(self, cluster: &Cluster) -> Result<Command> {
         let mut command = match self {
             Program::Etcdctl => commands::etcdctl(EtcdctlRelease::V35)?,
-            Program::Coracle => commands::coracle_ctl()?,
+            Program::Coracle => {
+                let mut command = commands::isolated(programs::coracle()?);
+                // Only under this name is every text etcdctl's.
+                command.arg0("etcdctl").envs(commands::timeout_variables());
+                command
+            }
         };
         command.env("ETCDCTL_ENDPOINTS", cluster.endpoints());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());

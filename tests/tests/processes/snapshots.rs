@@ -3,6 +3,7 @@
 //! etcd, `etcdctl` and `etcdutl` do their part of each direction. What clients see afterwards (keys
 //! at earlier revisions, leases, hashes) must be the same as before.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -491,7 +492,9 @@ async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
         // Deletes the files that etcdutl leaves after an error.
         _ = std::fs::remove_dir_all(folder.path().join("new"));
         _ = std::fs::remove_dir_all(folder.path().join("new2"));
-        let ours = in_folder(coracle_utl()?)?;
+        let mut as_etcdutl = Command::new(programs::coracle()?);
+        as_etcdutl.arg0("etcdutl");
+        let ours = in_folder(as_etcdutl)?;
         ensure!(said(&ours) == said(&real), "{line}:\n{ours:#?}\n{real:#?}");
         _ = std::fs::remove_dir_all(folder.path().join("new"));
     }

@@ -121,7 +121,7 @@ async fn perf(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("check perf command does not accept any arguments")?;
     let model = model(context, [(50, 150), (200, 1_000), (500, 8_000), (1_000, 15_000)])?;
     let prefix = context.parsed.text("prefix");
-    let way_out = format!("'etcdctl del --prefix {prefix}'");
+    let way_out = format!("'{} del --prefix {prefix}'", context.environment.invocation().ctl());
     let clients = clients(context, prefix, &way_out, model.clients).await?;
     let load = Load::at_rate(model.puts, PERF_DURATION, VALUE_BYTES);
     let report = load.run(context, &clients, prefix).await;
@@ -173,7 +173,7 @@ async fn datascale(context: &Context<'_>) -> Result<(), Failure> {
         model(context, [(50, 10_000), (200, 100_000), (500, 1_000_000), (1_000, 3_000_000)])?;
     let prefix = context.parsed.text("prefix");
     // etcdctl prints this command without quotes here, and with them in `check perf`.
-    let way_out = format!("etcdctl del --prefix {prefix}");
+    let way_out = format!("{} del --prefix {prefix}", context.environment.invocation().ctl());
     let clients = clients(context, prefix, &way_out, model.clients).await?;
     let before = resident_memory(context).await.map_err(|error| unreadable("before", &error))?;
     context.print(&format!(

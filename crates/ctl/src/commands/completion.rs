@@ -23,8 +23,9 @@ fn completion(context: &Context<'_>) -> Result<(), Failure> {
     let shell = context.only_argument("")?;
     let Some(script) = completion_script(&outline(), &shell) else {
         let message = format!(
-            "invalid argument \"{shell}\" for \"etcdctl completion\": \
-             it is bash, zsh, fish or powershell"
+            "invalid argument \"{shell}\" for \"{} completion\": \
+             it is bash, zsh, fish or powershell",
+            context.environment.invocation().ctl()
         );
         return Err(Failure::arguments(message));
     };

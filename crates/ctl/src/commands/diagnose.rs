@@ -51,7 +51,10 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             return Err(Failure { exit: Exit::Program(3), message, rpc });
         }
     };
-    let (findings, unchecked) = (warnings(&seen), unchecked(&seen));
+    let (mut findings, unchecked) = (warnings(&seen), unchecked(&seen));
+    for command in findings.iter_mut().flat_map(|finding| &mut finding.commands) {
+        *command = context.environment.invocation().in_command(command);
+    }
     let (status, code) = match findings.first().map(|worst| worst.severity) {
         Some(Severity::Critical) => ("critical", 2),
         Some(Severity::Warning) => ("warning", 1),

@@ -48,6 +48,7 @@ pub(super) static FLAGS: [Flag; 16] = [
 
 async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let mut request = request(&context.parsed)?;
+    context.warn_of_extra_arguments();
     let time = revision::time(context, &context.parsed)?;
     let client = context.client().await?;
     if let Some(time) = time {

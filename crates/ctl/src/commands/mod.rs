@@ -65,6 +65,7 @@ pub(crate) mod undo;
 mod user;
 mod version;
 mod watch;
+mod words;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -75,7 +76,8 @@ use crate::args::{Command, Parsed};
 use crate::client::{Client, Reply, RpcError};
 use crate::environment::{Connection, Credentials, Environment, Tls};
 use crate::format::{Format, Output, Style, render};
-use crate::go::{parse_i64, parse_u64};
+use crate::go::{parse_i64, parse_u64, quote};
+use crate::invocation::Invocation;
 
 /// The release of etcdctl whose commands these are, and its API version.
 pub(crate) const VERSION: &str = "3.7.1";
@@ -270,6 +272,19 @@ impl Context<'_> {
         match self.arguments() {
             [] => Ok(()),
             _ => Err(Failure::arguments(complaint)),
+        }
+    }
+
+    /// Warns of arguments after the second, which `put` and `get` ignore. etcdctl does so silently.
+    fn warn_of_extra_arguments(&self) {
+        if let Some(extra) = self.arguments().get(2)
+            && self.environment.invocation() == Invocation::Coracle
+        {
+            self.complain(&format!(
+                "Warning: the arguments from {} on are ignored; quote a key or value that \
+                 contains spaces",
+                quote(extra)
+            ));
         }
     }
 

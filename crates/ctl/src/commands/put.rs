@@ -42,6 +42,7 @@ pub(super) static FLAGS: [Flag; 4] = [
 
 async fn put(context: &Context<'_>) -> Result<(), Failure> {
     let request = request(&context.parsed, Some(context.environment)).await?;
+    context.warn_of_extra_arguments();
     let client = context.client().await?;
     let response = context.within_timeout(client.put(request)).await?;
     context.show(&Output::Put(response))

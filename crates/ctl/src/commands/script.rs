@@ -37,6 +37,13 @@ impl<'a> Script<'a> {
         self.ahead.extend(text.split_inclusive(|byte| *byte == b'\n').map(without_terminator));
         Ok(self.ahead.pop_front())
     }
+
+    /// The further lines that have arrived. It does not wait for the end of the input.
+    pub(super) async fn pending_lines(&mut self) -> Result<Vec<Vec<u8>>, String> {
+        let pending = self.environment.read_pending().await?;
+        let pending = pending.split_inclusive(|byte| *byte == b'\n').map(without_terminator);
+        Ok(self.ahead.drain(..).chain(pending).collect())
+    }
 }
 
 fn without_terminator(line: &[u8]) -> Vec<u8> {

@@ -22,7 +22,8 @@ pub(super) const COMMAND: Command = Command {
         name: "save",
         usage: "<filename>",
         short: "Stores an etcd node backend snapshot to a given file",
-        long: "",
+        long: "With - as <filename>, writes the snapshot to standard output and its messages to\n\
+               standard error. If the exit code is not 0, the output is incomplete.",
         flags: &[],
         subcommands: &[],
         run: Some(|context| Box::pin(save(context))),
@@ -33,9 +34,14 @@ pub(super) const COMMAND: Command = Command {
 /// Page sizes are multiples of this, and so is a backend's length.
 const PAGE_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
+/// The names of standard output. Renaming a finished file to the second would replace that link.
+const STANDARD_OUTPUT: [&str; 2] = ["-", "/dev/stdout"];
 
 async fn save(context: &Context<'_>) -> Result<(), Failure> {
     let path = context.only_argument("snapshot save expects one argument <filename>")?;
+    let is_streamed = STANDARD_OUTPUT.contains(&path.as_str());
+    let output = is_streamed.then(|| context.environment.output_file());
+    let output = output.transpose().map_err(Failure::arguments)?;
     let connection = context.connection().await?;
     if connection.endpoints.len() > 1 {
         let list = connection.endpoints.join(" ");
@@ -45,9 +51,13 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
     }
     let client = context.connect(connection).await;
     let client = client.map_err(|error| interrupted(told(error)))?;
-    let file = context.environment.create_file(&path).await;
-    let file =
-        file.map_err(|error| interrupted(format!("could not open {path}.part ({error})")))?;
+    let file = match output {
+        Some(output) => output,
+        None => {
+            let file = context.environment.create_file(&path).await;
+            file.map_err(|error| interrupted(format!("could not open {path}.part ({error})")))?
+        }
+    };
     let replies = client.snapshot(SnapshotRequest {});
     let version = if context.parsed.is_set("command-timeout") {
         let timeout = context.environment.sleep(context.parsed.duration("command-timeout"));
@@ -58,9 +68,12 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
     } else {
         download(replies, file).await?
     };
-    context.print(&format!("Snapshot saved at {path}"));
+    // On standard output, a message would become a part of the snapshot.
+    let report = if is_streamed { Context::complain } else { Context::print };
+    let place = if is_streamed { "to standard output" } else { &format!("at {path}") };
+    report(context, &format!("Snapshot saved {place}"));
     if !version.is_empty() {
-        context.print(&format!("Server version {version}"));
+        report(context, &format!("Server version {version}"));
     }
     Ok(())
 }

@@ -14,6 +14,11 @@
 //! operation is written like the command of its name, with its flags and abbreviations. Words are
 //! split as in a shell, with Go's escapes between double quotes (so `"\xff"` is a key).
 //!
+//! etcdctl silently drops what it does not expect: the rest of a compare, further words of an
+//! operation, a quote that is not closed, and lines after the third section. It then commits
+//! another transaction than the user wrote. Here all of these are errors, except for a trailing `;`
+//! or comment (`# ...`, `// ...`).
+//!
 //! etcdctl 3.5 crashes at an unknown operator and at a compare of a lease. Here the first is an
 //! error and the second works, as in newer releases.
 
@@ -21,6 +26,7 @@ use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUni
 use coracle_api::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op};
 
 use super::script::Script;
+use super::words::first_word;
 use super::{Context, Exit, Failure, del, get, put};
 use crate::args::{Command, Flag, Parsed};
 use crate::format::Output;
@@ -30,7 +36,10 @@ pub(super) const COMMAND: Command = Command {
     name: "txn",
     usage: "[options]",
     short: "Txn processes all the requests in one transaction",
-    long: "",
+    long: "Reads three sections from standard input, each ended by an empty line: the compares,\n\
+           the requests if all of them hold, and the requests otherwise.\n\
+           Write one compare or request per line, and quote values that contain spaces.\n\
+           Any other text is an error, except for a trailing # comment.",
     flags: &FLAGS,
     subcommands: &[],
     run: Some(|context| Box::pin(txn(context))),
@@ -47,38 +56,89 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
             context.print(text);
         }
     };
-    let mut script = Script::new(context.environment);
+    let mut input = Input { script: Script::new(context.environment), lines_read: 0 };
     prompt("compares:");
     let mut compare = Vec::new();
-    while let Some(line) = line(&mut script).await? {
+    while let Some(line) = input.line_of_section().await? {
         compare.push(parse_compare(&line)?);
     }
     prompt("success requests (get, put, del):");
     let mut success = Vec::new();
-    while let Some(line) = line(&mut script).await? {
+    while let Some(line) = input.line_of_section().await? {
         success.push(parse_operation(&line).await?);
     }
     prompt("failure requests (get, put, del):");
     let mut failure = Vec::new();
     // The last line may lack its terminator, as many editors save it, so the end of the input ends
     // it too.
-    while let Some(line) = script.line().await.map_err(invalid)?
-        && !line.trim_ascii().is_empty()
+    while let Some(line) = input.line().await?
+        && !line.text.is_empty()
     {
-        failure.push(parse_operation(line.trim_ascii()).await?);
+        failure.push(parse_operation(&line).await?);
     }
-    let client = context.client().await?;
+    // This comes first, because without a terminal the password is the next line of the input.
+    let connection = context.connection().await?;
+    input.expect_end().await?;
+    let client = context.client_of(connection).await?;
     let request = TxnRequest { compare, success, failure };
     let response = context.within_timeout(client.txn(request)).await?;
     context.show(&Output::Txn(response))
 }
 
-/// The next line, trimmed; `None` if it is empty. The end of the input is an error here, because a
-/// transaction that was cut off must not run.
-async fn line(script: &mut Script<'_>) -> Result<Option<Vec<u8>>, Failure> {
-    let line = script.line().await.map_err(invalid)?.ok_or_else(|| invalid("EOF"))?;
-    let line = line.trim_ascii();
-    Ok((!line.is_empty()).then(|| line.to_vec()))
+/// A line of the input, trimmed.
+struct Line {
+    /// Counts from 1.
+    number: usize,
+    text: Vec<u8>,
+}
+
+impl Line {
+    /// The error for a line that would not be executed as it is written.
+    fn rejected(&self, reason: &str) -> Failure {
+        // On a terminal, a carriage return would make the line overwrite the reason.
+        let shown = String::from_utf8_lossy(&self.text).replace('\r', "\\r");
+        invalid(format!("line {}: {reason}: {shown}", self.number))
+    }
+}
+
+struct Input<'a> {
+    script: Script<'a>,
+    lines_read: usize,
+}
+
+impl Input<'_> {
+    fn numbered(&mut self, text: &[u8]) -> Line {
+        self.lines_read += 1;
+        Line { number: self.lines_read, text: text.trim_ascii().to_vec() }
+    }
+
+    /// The next line; `None` at the end of the input.
+    async fn line(&mut self) -> Result<Option<Line>, Failure> {
+        let text = self.script.line().await.map_err(invalid)?;
+        Ok(text.map(|text| self.numbered(&text)))
+    }
+
+    /// The next line; `None` if it is empty. The end of the input is an error here, because a
+    /// transaction that was cut off must not run.
+    async fn line_of_section(&mut self) -> Result<Option<Line>, Failure> {
+        let line = self.line().await?.ok_or_else(|| invalid("EOF"))?;
+        Ok((!line.text.is_empty()).then_some(line))
+    }
+
+    /// Rejects text after the third section. It usually means that an extra empty line has moved
+    /// the operations into the wrong branch.
+    async fn expect_end(&mut self) -> Result<(), Failure> {
+        for text in self.script.pending_lines().await.map_err(invalid)? {
+            let line = self.numbered(&text);
+            if !is_trailer(&line.text) {
+                return Err(line.rejected(
+                    "text follows the end of the transaction; separate its three sections with \
+                     exactly one empty line each",
+                ));
+            }
+        }
+        Ok(())
+    }
 }
 
 fn invalid(message: impl Into<String>) -> Failure {
@@ -86,15 +146,15 @@ fn invalid(message: impl Into<String>) -> Failure {
 }
 
 /// Parses one compare.
-fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
-    let shown = String::from_utf8_lossy(line);
+fn parse_compare(line: &Line) -> Result<Compare, Failure> {
+    let shown = String::from_utf8_lossy(&line.text);
     let malformed = |detail: String| invalid(format!("malformed comparison: {shown}{detail}"));
-    let Some(open) = line.iter().position(|byte| *byte == b'(') else {
+    let Some(open) = line.text.iter().position(|byte| *byte == b'(') else {
         return Err(malformed(String::new()));
     };
-    let target = String::from_utf8_lossy(&line[..open]);
-    let parts = scan_parts(&line[open + 1..]);
-    let Parts { key, operator, value: Some(value) } = parts else {
+    let target = String::from_utf8_lossy(&line.text[..open]);
+    let parts = scan_parts(&line.text[open + 1..]);
+    let Parts { key, operator, value: Some(value), rest } = parts else {
         let Parts { key, operator, .. } = parts;
         return Err(malformed(format!("; got {target}({}) {operator} \"\"", quote(&key))));
     };
@@ -118,6 +178,11 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "<" => CompareResult::Less,
         _ => return Err(malformed(format!(" (unknown operator {operator})"))),
     };
+    if !is_trailer(rest) {
+        return Err(line.rejected(
+            "text follows the comparison; write each comparison on its own line (all must hold)",
+        ));
+    }
     Ok(Compare {
         result: result.into(),
         target: target.into(),
@@ -129,13 +194,15 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
 
 /// The parts of `"key") op "value"` that could be read; later parts are missing if one could not.
 #[derive(Default)]
-struct Parts {
+struct Parts<'a> {
     key: Vec<u8>,
     operator: String,
     value: Option<Vec<u8>>,
+    /// What follows the value.
+    rest: &'a [u8],
 }
 
-fn scan_parts(input: &[u8]) -> Parts {
+fn scan_parts(input: &[u8]) -> Parts<'_> {
     let mut parts = Parts::default();
     let Some((key, rest)) = scan_quoted(input) else { return parts };
     parts.key = key;
@@ -143,8 +210,8 @@ fn scan_parts(input: &[u8]) -> Parts {
     let rest = rest.trim_ascii_start();
     let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
     parts.operator = String::from_utf8_lossy(&rest[..end]).into_owned();
-    parts.value = scan_quoted(&rest[end..]).map(|(value, _)| value);
-    parts
+    let Some((value, rest)) = scan_quoted(&rest[end..]) else { return parts };
+    Parts { value: Some(value), rest, ..parts }
 }
 
 /// The commands for a transaction's operations.
@@ -159,9 +226,9 @@ static OPERATIONS: Command = Command {
 };
 
 /// Parses one operation.
-async fn parse_operation(line: &[u8]) -> Result<RequestOp, Failure> {
-    let shown = String::from_utf8_lossy(line);
-    let words = split_words(line)?;
+async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {
+    let shown = String::from_utf8_lossy(&line.text);
+    let words = operation_words(line)?;
     let [name, words @ ..] = words.as_slice() else {
         return Err(invalid(format!("invalid txn compare request: {shown}")));
     };
@@ -171,6 +238,13 @@ async fn parse_operation(line: &[u8]) -> Result<RequestOp, Failure> {
     let unknown = || invalid(format!("invalid txn request: {shown}"));
     let command = OPERATIONS.subcommand(name).ok_or_else(unknown)?;
     let parsed = Parsed::parse(&[command.flags], words).map_err(|_| unknown())?;
+    if parsed.arguments.len() > 2 {
+        return Err(line.rejected(&format!(
+            "{} takes at most two arguments; quote any that contain spaces, and write each \
+             request on its own line",
+            command.name
+        )));
+    }
     let request = match command.name {
         "put" => request_op::Request::RequestPut(put::request(&parsed, None).await?),
         "get" if parsed.is_set("time") => return Err(unknown()),
@@ -180,49 +254,55 @@ async fn parse_operation(line: &[u8]) -> Result<RequestOp, Failure> {
     Ok(RequestOp { request: Some(request) })
 }
 
-/// Splits a line into words: `"..."` with Go's escapes, `'...'` unchanged, or any run without
-/// spaces. A quote that is not closed is skipped.
-pub(super) fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+/// The words of an operation, without a trailing `;` and comment.
+fn operation_words(line: &Line) -> Result<Vec<Vec<u8>>, Failure> {
     let mut words = Vec::new();
-    let mut rest = line;
-    while let Some(first) = rest.first() {
-        match first {
-            b'"' => match closing_quote(rest) {
-                Some(end) => {
-                    let (value, _) =
-                        scan_quoted(&rest[..=end]).ok_or_else(|| invalid("invalid syntax"))?;
-                    words.push(value);
-                    rest = &rest[end + 1..];
-                }
-                None => rest = &rest[1..],
-            },
-            b'\'' => match rest[1..].iter().position(|byte| *byte == b'\'') {
-                Some(length) => {
-                    words.push(rest[1..=length].to_vec());
-                    rest = &rest[length + 2..];
-                }
-                None => rest = &rest[1..],
-            },
-            byte if byte.is_ascii_whitespace() => rest = &rest[1..],
-            _ => {
-                let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
-                words.push(rest[..end].to_vec());
-                rest = &rest[end..];
-            }
-        }
+    let mut rest = line.text.as_slice();
+    while !is_end_of_operation(&words, rest) {
+        let word = first_word(rest.trim_ascii_start())?;
+        let unclosed = || line.rejected("a quote is not closed; close it on the same line");
+        words.push(word.value.ok_or_else(unclosed)?);
+        rest = word.rest;
     }
     Ok(words)
 }
 
-/// The index of the double quote that closes the string at the beginning of `text`.
-fn closing_quote(text: &[u8]) -> Option<usize> {
-    let mut index = 1;
-    loop {
-        match text.get(index)? {
-            b'"' => return Some(index),
-            b'\\' => index += 2,
-            _ => index += 1,
+/// Whether `rest`, which follows `words`, adds nothing to the operation. Keys and values may begin
+/// with `#` too, so a comment begins only where the operation has no use for another argument.
+fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
+    let next = rest.trim_ascii_start();
+    if next.is_empty() {
+        return true;
+    }
+    if !is_trailer(next) {
+        return false;
+    }
+    let Some((name, words)) = words.split_first() else { return false };
+    // An invalid operation is reported whatever follows it.
+    let Some(command) = OPERATIONS.subcommand(name) else { return true };
+    let Ok(parsed) = Parsed::parse(&[command.flags], words) else { return true };
+    match parsed.arguments.as_slice() {
+        [] => false,
+        [_] if command.name == put::COMMAND.name => parsed.is_on("ignore-value"),
+        // As a range end, a stray `;` would make `del /a ;` delete most keys.
+        [_] if next.starts_with(b";") => true,
+        [key] => {
+            let has_end = parsed.is_on("prefix") || parsed.is_on("from-key");
+            let word = next.split(u8::is_ascii_whitespace).next().unwrap_or(next);
+            // A range that ends before its key would be empty, so that word is a comment.
+            has_end || word <= key.as_slice()
         }
+        _ => true,
+    }
+}
+
+/// Whether `text` has at most a `;` and a comment.
+fn is_trailer(text: &[u8]) -> bool {
+    let text = text.trim_ascii_start();
+    match text.strip_prefix(b";").unwrap_or(text).trim_ascii_start() {
+        [] | [b'#', ..] | [b'/', b'/'] => true,
+        [b'/', b'/', next, ..] => next.is_ascii_whitespace(),
+        _ => false,
     }
 }
 
@@ -230,9 +310,13 @@ fn closing_quote(text: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
 
+    fn first_line(text: &str) -> Line {
+        Line { number: 1, text: text.into() }
+    }
+
     #[test]
     fn ctl_07_compares_are_parsed() {
-        let compare = |line: &str| parse_compare(line.as_bytes()).expect(line);
+        let compare = |line: &str| parse_compare(&first_line(line)).expect(line);
         let parsed = compare(r#"mod("key1") > "0""#);
         assert_eq!(parsed.key, "key1");
         assert_eq!(parsed.result, i32::from(CompareResult::Greater));
@@ -241,7 +325,7 @@ mod tests {
         for (line, union) in [
             (r#"c("k") = "7""#, TargetUnion::CreateRevision(7)),
             (r#"create("k") != "7""#, TargetUnion::CreateRevision(7)),
-            (r#"m( "k")   <   "7" and more"#, TargetUnion::ModRevision(7)),
+            (r#"m( "k")   <   "7" # and more"#, TargetUnion::ModRevision(7)),
             (r#"ver("k") = "-1""#, TargetUnion::Version(-1)),
             (r#"version("k") = "1""#, TargetUnion::Version(1)),
             (r#"lease("k") = "1f""#, TargetUnion::Lease(31)),
@@ -285,23 +369,7 @@ mod tests {
                 r#"malformed comparison: mod("key1") >= "0" (unknown operator >=)"#,
             ),
         ] {
-            assert_eq!(parse_compare(line.as_bytes()), Err(invalid(message)), "{line}");
+            assert_eq!(parse_compare(&first_line(line)), Err(invalid(message)), "{line}");
         }
-    }
-
-    #[test]
-    fn ctl_07_words_are_split_as_by_a_shell() {
-        for (line, words) in [
-            ("get a b", vec![&b"get"[..], b"a", b"b"]),
-            (r#"put "a b"  c"#, vec![b"put", b"a b", b"c"]),
-            (r#"put 'x y' "z\tq\xff""#, vec![b"put", b"x y", b"z\tq\xff"]),
-            (r#"put k "unterminated"#, vec![b"put", b"k", b"unterminated"]),
-            (r#"put a b"c d"e"#, vec![b"put", b"a", b"b\"c", b"d\"e"]),
-            (r#"put k """#, vec![b"put", b"k", b""]),
-            ("put k ''", vec![b"put", b"k", b""]),
-        ] {
-            assert_eq!(split_words(line.as_bytes()).expect(line), words, "{line}");
-        }
-        assert!(split_words(br#"put "\q" v"#).is_err());
     }
 }

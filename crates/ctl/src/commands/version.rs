@@ -14,6 +14,8 @@ pub(super) const COMMAND: Command = Command {
 };
 
 async fn version(context: &Context<'_>) -> Result<(), Failure> {
-    context.print(&format!("etcdctl version: {VERSION}\nAPI version: {API_VERSION}"));
+    let release = context.environment.invocation().release_line();
+    let text = format!("etcdctl version: {VERSION}\nAPI version: {API_VERSION}\n{release}");
+    context.environment.stdout(text.as_bytes());
     Ok(())
 }

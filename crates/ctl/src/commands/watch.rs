@@ -19,7 +19,7 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 
 use super::revision;
-use super::txn::split_words;
+use super::words::split_words;
 use super::{Context, Exit, Failure, INTERNAL, UNAVAILABLE, prefix_range};
 use crate::args::{Command, Flag, FlagError, Kind, Parsed};
 use crate::client::{Client, Duplex, RpcError};

@@ -300,8 +300,8 @@ pub fn is_nearly_full(report: &Report) -> bool {
 fn corruption(seen: &Observation) -> Option<Warning> {
     seen.has_alarm("CORRUPT").then(|| {
         let advice = "The members' data differs. Stop the member with another hash, compare its \
-                      keys with etcdutl diff, and move its data aside. Then end the alarm, and \
-                      start that member: it can fetch the data only after the alarm has ended.";
+                      keys with coracle utl diff, and move its data aside. Then end the alarm, \
+                      and start that member: it can fetch the data only after the alarm has ended.";
         warning("corrupt", "The alarm CORRUPT is raised: writes are refused".into(), advice)
             .critical()
             .command(&contact(seen), "endpoint hashkv --cluster -w table")

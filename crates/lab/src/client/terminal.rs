@@ -100,6 +100,11 @@ impl Environment for Terminal {
         Box::pin(async { Ok(self.line().await) })
     }
 
+    fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>> {
+        let lines = std::mem::take(&mut self.keyboard.borrow_mut().lines);
+        Box::pin(async { Ok(lines.into_iter().flatten().collect()) })
+    }
+
     fn read_password(&self, prompt: &str) -> LocalBoxFuture<'_, Result<String, String>> {
         self.stderr(prompt.as_bytes());
         Box::pin(async {

@@ -1,6 +1,8 @@
 //! `coracle ctl` (and `etcdctl`): the commands of [`coracle_ctl`] on this machine's terminal, files
 //! and network.
 
+mod input;
+mod output;
 mod process;
 mod terminal;
 mod undo;
@@ -8,7 +10,7 @@ mod undo;
 use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Dialers, GrpcClient, JsonClient};
 use bytes::Bytes;
+use coracle_ctl::Invocation;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{Connection, Environment, FileWriter, Tls};
 use coracle_ctl::environment::{Undo, UndoError};
@@ -33,7 +36,11 @@ pub use self::undo::planned_transactions;
 pub type FlagCheck = fn(&str) -> Result<Vec<String>, String>;
 
 /// Runs one command line (without the program's name), and exits with its exit code.
-pub fn run(arguments: Vec<OsString>, check_server_flags: FlagCheck) -> ExitCode {
+pub fn run(
+    invocation: Invocation,
+    arguments: Vec<OsString>,
+    check_server_flags: FlagCheck,
+) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -43,8 +50,13 @@ pub fn run(arguments: Vec<OsString>, check_server_flags: FlagCheck) -> ExitCode 
         }
     };
     let (is_interrupted, speaks_json) = Default::default();
-    let native =
-        Native { started: Instant::now(), is_interrupted, speaks_json, check_server_flags };
+    let native = Native {
+        invocation,
+        started: Instant::now(),
+        is_interrupted,
+        speaks_json,
+        check_server_flags,
+    };
     let arguments = arguments.into_iter().map(OsString::into_vec).collect();
     let code = runtime.block_on(coracle_ctl::run(arguments, &native));
     terminal::restore();
@@ -76,6 +88,7 @@ fn after_writing(written: io::Result<()>) {
 }
 
 struct Native {
+    invocation: Invocation,
     started: Instant,
     is_interrupted: Cell<bool>,
     /// Whether the user was told that the server has no gRPC.
@@ -84,6 +97,10 @@ struct Native {
 }
 
 impl Environment for Native {
+    fn invocation(&self) -> Invocation {
+        self.invocation
+    }
+
     fn waits_for_members(&self) -> bool {
         true
     }
@@ -99,13 +116,16 @@ impl Environment for Native {
 
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         Box::pin(async {
-            let line = spawn_blocking(|| {
-                let mut line = Vec::new();
-                io::stdin().lock().read_until(b'\n', &mut line).map(|_| line)
-            });
-            let line = line.await.map_err(|error| error.to_string())?;
+            let line = spawn_blocking(input::read_line).await.map_err(|error| error.to_string())?;
             let line = line.map_err(|error| error.to_string())?;
             Ok((!line.is_empty()).then_some(line))
+        })
+    }
+
+    fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>> {
+        Box::pin(async {
+            let pending = spawn_blocking(input::read_pending).await;
+            pending.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
         })
     }
 
@@ -146,6 +166,10 @@ impl Environment for Native {
             let writer = PartFile { file, part, path: PathBuf::from(path), finished: false };
             Ok(Box::new(writer) as Box<dyn FileWriter>)
         })
+    }
+
+    fn output_file(&self) -> Result<Box<dyn FileWriter>, String> {
+        Ok(Box::new(output::OutputFile::open()?))
     }
 
     fn check_tls(&self, tls: &Tls) -> Result<(), String> {

@@ -21,9 +21,7 @@ pub(super) fn read_password(prompt: &str) -> io::Result<String> {
             // The typed line break was not shown either.
             terminal.write_all(b"\n")?;
         }
-        Err(_) => {
-            io::stdin().lock().read_line(&mut line)?;
-        }
+        Err(_) => line = String::from_utf8(super::input::read_line()?).map_err(io::Error::other)?,
     }
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }

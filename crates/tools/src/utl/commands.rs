@@ -1,7 +1,7 @@
 //! The tree of commands and its help, in etcdutl's layout.
 
 use coracle_ctl::args::{Flag, Kind, Parsed};
-use coracle_ctl::{FlagOutline, Outline, describe_flag};
+use coracle_ctl::{FlagOutline, Invocation, Outline, describe_flag};
 
 use super::backup;
 use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
@@ -9,6 +9,9 @@ use super::{diff, inspect, received, replace_data};
 
 /// A command's function; returns its output.
 type Run = fn(&Parsed) -> Result<String, Failure>;
+
+/// The function of a command that only describes the program.
+type Describe = fn(Invocation) -> Result<String, Failure>;
 
 /// A command, or a group of commands.
 pub(super) struct Command {
@@ -22,6 +25,8 @@ pub(super) struct Command {
     subcommands: &'static [Command],
     /// `None` for a group, which prints its help.
     pub(super) run: Option<Run>,
+    /// Takes the place of `run`.
+    pub(super) describe: Option<Describe>,
     /// The exit code after wrong flags or a general failure.
     pub(super) error_exit: u8,
     /// The length of its shortest abbreviation.
@@ -36,6 +41,7 @@ const NONE: Command = Command {
     required: &[],
     subcommands: &[],
     run: None,
+    describe: None,
     error_exit: 1,
     shortest: 0,
 };
@@ -127,7 +133,7 @@ pub(super) static ROOT: Command = Command {
         Command {
             name: "version",
             short: "Prints the version of etcdutl",
-            run: Some(version),
+            describe: Some(version),
             ..NONE
         },
     ],
@@ -302,11 +308,14 @@ const RESTORE: Command = Command {
 const SAVE: Command = Command {
     name: "save",
     arguments: "<filename>",
-    run: Some(|_| {
-        super::print_error(
-            "Command \"save\" is deprecated, Use `etcdctl snapshot save` to download snapshot",
-        );
-        Err(Failure::arguments("In order to download snapshot use: `etcdctl snapshot save ...`"))
+    describe: Some(|invocation| {
+        if invocation == Invocation::Etcd {
+            super::print_error(
+                "Command \"save\" is deprecated, Use `etcdctl snapshot save` to download snapshot",
+            );
+        }
+        let save = format!("{} snapshot save", invocation.ctl());
+        Err(Failure::arguments(format!("In order to download snapshot use: `{save} ...`")))
     }),
     ..NONE
 };
@@ -323,6 +332,17 @@ impl Command {
     /// The subcommands that the help lists.
     pub(super) fn shown(&self) -> impl Iterator<Item = &'static Command> {
         self.subcommands.iter().filter(|command| !command.short.is_empty())
+    }
+
+    /// Whether `word` is a flag of this command, or of one below it, whose value is the next word.
+    pub(super) fn takes_value(&self, word: &[u8]) -> bool {
+        let is_named = |flag: &Flag| match word {
+            [b'-', b'-', name @ ..] => name == flag.name.as_bytes(),
+            [b'-', letter] => flag.short == Some(char::from(*letter)),
+            _ => false,
+        };
+        self.flags.iter().chain(&GLOBAL).any(|flag| is_named(flag) && flag.kind != Kind::Bool)
+            || self.subcommands.iter().any(|command| command.takes_value(word))
     }
 
     /// The subcommand called `name`, or the only one that `name` abbreviates.
@@ -357,11 +377,16 @@ fn describe(command: &Command) -> Outline {
     }
 }
 
-/// The usage of the last command in `path`.
-pub(super) fn usage(path: &[&Command]) -> String {
-    let Some(command) = path.last() else { return String::new() };
+/// What the user types to run the last command in `path`.
+pub(super) fn command_line(path: &[&Command], invocation: Invocation) -> String {
     let names: Vec<_> = path.iter().map(|command| command.name).collect();
-    let name = names.join(" ");
+    invocation.in_command(&names.join(" "))
+}
+
+/// The usage of the last command in `path`.
+pub(super) fn usage(path: &[&Command], invocation: Invocation) -> String {
+    let Some(command) = path.last() else { return String::new() };
+    let name = command_line(path, invocation);
     let mut text = String::from("Usage:\n");
     if command.subcommands.is_empty() {
         let arguments = command.arguments;
@@ -370,10 +395,11 @@ pub(super) fn usage(path: &[&Command]) -> String {
     } else {
         text += &format!("  {name} [command]\n\nAvailable Commands:\n");
         for command in command.shown() {
-            text += &format!("  {:11} {}\n", command.name, command.short);
+            text += &format!("  {:11} {}\n", command.name, invocation.in_help(command.short));
         }
     }
-    let help = ("  -h, --help".to_owned(), format!("help for {}", command.name));
+    let help =
+        ("  -h, --help".to_owned(), format!("help for {}", invocation.in_help(command.name)));
     let mut rows: Vec<_> = command.flags.iter().map(row).chain([help]).collect();
     let is_root = path.len() == 1;
     if is_root {

@@ -8,19 +8,13 @@ use coracle_ctl::{FlagOutline, outline};
 pub fn from_etcdctl_arguments(arguments: &[String]) -> Option<Vec<String>> {
     let global: Vec<_> = outline().flags.into_iter().filter(|flag| flag.is_global).collect();
     let mut words = Vec::new();
-    // Flags before the last word of the command, each with its value.
-    let mut early = Vec::new();
-    let mut path = Vec::new();
     let mut rest = arguments.iter();
     while let Some(word) = rest.next() {
         let Some(flag) = global.iter().find(|flag| is_given(flag, word)) else {
-            if path.len() < 2 && word.starts_with("--") && !word.contains('=') {
-                early.push(word.clone());
-                early.extend(rest.next().cloned());
-                continue;
-            }
             words.push(word.clone());
-            path.extend((!word.starts_with('-')).then_some(word.as_str()));
+            if word == "--" {
+                words.extend(rest.by_ref().cloned());
+            }
             continue;
         };
         let is_alone = [format!("--{}", flag.name), short(flag)].contains(word);
@@ -30,11 +24,11 @@ pub fn from_etcdctl_arguments(arguments: &[String]) -> Option<Vec<String>> {
             words.extend(value.cloned());
         }
     }
-    words.extend(early);
+    let path = super::descend(&mut words.iter().map(|word| word.clone().into_bytes()).collect());
     let is_of_a_directory = || words.iter().any(|word| word.starts_with("--data-dir"));
-    match path[..] {
-        ["snapshot", "status" | "restore", ..] => Some(words),
-        ["defrag", ..] if is_of_a_directory() => Some(words),
+    match Vec::from_iter(path.iter().skip(1).map(|command| command.name))[..] {
+        ["snapshot", "status" | "restore"] => Some(words),
+        ["defrag"] if is_of_a_directory() => Some(words),
         _ => None,
     }
 }
@@ -71,7 +65,10 @@ mod tests {
                 "--write-out=table snapshot restore --data-dir=d x.db --name n",
                 Some("--write-out=table snapshot restore --data-dir=d x.db --name n"),
             ),
-            ("--data-dir d snapshot restore x.db", Some("snapshot restore x.db --data-dir d")),
+            ("--data-dir d snapshot restore x.db", Some("--data-dir d snapshot restore x.db")),
+            ("--name n snap rest -- -d.db", Some("--name n snap rest -- -d.db")),
+            ("snapshot --skip-hash-check restore x", Some("snapshot --skip-hash-check restore x")),
+            ("snapshot s x.db", None),
             ("-wjson --debug defrag --data-dir d", Some("-wjson defrag --data-dir d")),
             ("defrag --cluster", None),
             ("snapshot save x.db", None),

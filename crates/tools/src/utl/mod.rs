@@ -37,6 +37,7 @@ use commands::{Command, ROOT};
 pub use commands::{describe_flags, outline};
 use coracle_core::error::Fatal;
 use coracle_core::node::ETCD_VERSION;
+use coracle_ctl::Invocation;
 use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
 use coracle_native::logging::{LogConfig, LogOutput};
 pub use data_dir::DataDir;
@@ -119,32 +120,38 @@ impl From<Fatal> for Failure {
 }
 
 /// Runs one command line (without the program's name).
-pub fn run(arguments: &[String]) -> ExitCode {
+pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
     let mut words = arguments.iter().map(|word| word.clone().into_bytes()).collect();
     let path = descend(&mut words);
     let Some(command) = path.last().copied() else { return ExitCode::FAILURE };
+    let misused = |message: &str| {
+        print_error(&misuse(invocation, &path, message));
+        ExitCode::from(command.error_exit)
+    };
     let parsed = match Parsed::parse(&[command.flags, &GLOBAL], &words) {
         Ok(parsed) => parsed,
-        Err(FlagError::Help) => return print(&commands::usage(&path)),
-        Err(FlagError::Bad(message)) => return misuse(&path, &message),
+        Err(FlagError::Help) => return print(&commands::usage(&path, invocation)),
+        Err(FlagError::Bad(message)) => return misused(&message),
     };
     if path.len() == 1
         && let Some(name) = parsed.arguments.first()
     {
-        let name = String::from_utf8_lossy(name);
-        let error = format!("Error: unknown command {name:?} for \"etcdutl\"");
-        print_error(&format!("{error}\nRun 'etcdutl --help' for usage.\n{error}"));
+        print_error(&unknown_command(invocation, name));
         return ExitCode::FAILURE;
+    }
+    if let Some(describe) = command.describe {
+        return finish(command, describe(invocation));
     }
     let Some(run) = command.run else {
         let mut topic = parsed.arguments;
         let is_help = command.name == "help";
-        return print(&commands::usage(&if is_help { descend(&mut topic) } else { path }));
+        let path = if is_help { descend(&mut topic) } else { path };
+        return print(&commands::usage(&path, invocation));
     };
     let unset: Vec<_> = command.required.iter().filter(|name| !parsed.is_set(name)).collect();
     if !unset.is_empty() {
         let names: Vec<_> = unset.iter().map(|name| format!("{name:?}")).collect();
-        return misuse(&path, &format!("required flag(s) {} not set", names.join(", ")));
+        return misused(&format!("required flag(s) {} not set", names.join(", ")));
     }
     let outputs = vec![LogOutput::Stderr];
     // Cannot fail for standard error.
@@ -153,7 +160,12 @@ pub fn run(arguments: &[String]) -> ExitCode {
         json: false,
         outputs,
     });
-    match run(&parsed) {
+    finish(command, run(&parsed))
+}
+
+/// Prints the output or the error of `command`.
+fn finish(command: &Command, outcome: Result<String, Failure>) -> ExitCode {
+    match outcome {
         Ok(output) => print(&output),
         Err(Failure { exit, message }) if message.is_empty() => ExitCode::from(exit),
         Err(Failure { exit, message }) => {
@@ -164,26 +176,54 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 /// Descends from the root along the words that name or abbreviate commands, and removes them.
+///
+/// A command's flags may precede its name. Cobra assumes that each such flag has a value; here the
+/// tables decide, so that a switch may also precede the name.
 fn descend(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
     let mut path = vec![&ROOT];
     let mut at = 0;
-    while let (Some(command), Some(word)) = (path.last(), words.get(at)) {
+    let mut follows_switch = false;
+    while let (Some(command), Some(word)) = (path.last(), words.get(at))
+        && word != b"--"
+    {
         if word.starts_with(b"-") {
-            // `-w json` and `--write-out json` are two words each.
-            let alone = [&b"-w"[..], b"--write-out", b"--timeout"].contains(&&word[..]);
-            at += 1 + usize::from(alone);
+            let has_value = command.takes_value(word);
+            follows_switch = !has_value && !word.contains(&b'=');
+            at += 1 + usize::from(has_value);
             continue;
         }
-        let Some(next) = command.subcommand(word) else { break };
-        words.remove(at);
-        path.push(next);
+        match command.subcommand(word) {
+            Some(next) => {
+                words.remove(at);
+                path.push(next);
+            }
+            // Cobra skips this word as the flag's value, and later finds it to be an argument.
+            None if follows_switch => at += 1,
+            None => break,
+        }
+        follows_switch = false;
     }
     path
 }
 
-fn misuse(path: &[&Command], message: &str) -> ExitCode {
-    print_error(&format!("Error: {message}\n{}\nError: {message}", commands::usage(path)));
-    path.last().map_or(ExitCode::FAILURE, |command| command.error_exit.into())
+/// The error for invalid flags. etcdutl prints it twice, around the usage.
+fn misuse(invocation: Invocation, path: &[&Command], message: &str) -> String {
+    match invocation {
+        Invocation::Etcd => {
+            format!("Error: {message}\n{}\nError: {message}", commands::usage(path, invocation))
+        }
+        Invocation::Coracle => {
+            let command = commands::command_line(path, invocation);
+            format!("Error: {message}\nRun '{command} --help' for usage.")
+        }
+    }
+}
+
+fn unknown_command(invocation: Invocation, name: &[u8]) -> String {
+    let (name, program) = (String::from_utf8_lossy(name), invocation.utl());
+    let error = format!("Error: unknown command {name:?} for \"{program}\"");
+    let again = if invocation == Invocation::Etcd { &format!("\n{error}") } else { "" };
+    format!("{error}\nRun '{program} --help' for usage.{again}")
 }
 
 fn print(text: &str) -> ExitCode {
@@ -197,9 +237,12 @@ fn print_error(text: &str) {
     _ = writeln!(std::io::stderr(), "{text}");
 }
 
-fn version(_: &Parsed) -> Result<String, Failure> {
+fn version(invocation: Invocation) -> Result<String, Failure> {
     let api = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(api, _)| api);
-    Ok(format!("etcdutl version: {ETCD_VERSION}\nAPI version: {api}\n"))
+    Ok(format!(
+        "etcdutl version: {ETCD_VERSION}\nAPI version: {api}\n{}",
+        invocation.release_line()
+    ))
 }
 
 /// The only argument, or an error with `complaint` if there is not exactly one.
@@ -246,4 +289,67 @@ fn show<T: Serialize>(parsed: &Parsed, shown: Report<'_, T>) -> Result<String, F
         "json" => serde_json::to_string(shown.json).map_err(Failure::error)? + "\n",
         other => return Err(Failure::format(format!("{other} not supported as output format"))),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The command that `line` selects, and the words that remain for it.
+    fn descended(line: &str) -> String {
+        let mut words = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
+        let command = commands::command_line(&descend(&mut words), Invocation::Etcd);
+        format!("{command}: {}", String::from_utf8_lossy(&words.join(&b' ')))
+    }
+
+    #[test]
+    fn ctl_01_every_flag_may_stand_before_each_name_of_its_command() {
+        let mut commands = vec![(Vec::new(), &ROOT)];
+        while let Some((names, command)) = commands.pop() {
+            commands.extend(command.shown().map(|it| ([&names[..], &[it.name]].concat(), it)));
+            for flag in command.flags.iter().chain(&GLOBAL) {
+                // The value is also the name of a command.
+                let value = if flag.kind == Kind::Bool { "" } else { " snapshot" };
+                let name = flag.name;
+                for given in [format!("--{name}{value}"), format!("--{name}=snapshot")] {
+                    for at in 0..names.len() {
+                        let line = [&names[..at], &[&given], &names[at..]].concat().join(" ");
+                        let expected = format!("etcdutl {}: {given}", names.join(" "));
+                        assert_eq!(descended(&line), expected);
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn ctl_01_other_words_end_the_search_for_a_command_as_in_cobra() {
+        for (line, expected) in [
+            ("-w json snap stat x", "etcdutl snapshot status: -w json x"),
+            ("-wjson snapshot status x", "etcdutl snapshot status: -wjson x"),
+            ("--force x migrate", "etcdutl migrate: --force x"),
+            ("x snapshot restore", "etcdutl: x snapshot restore"),
+            ("-- snapshot", "etcdutl: -- snapshot"),
+        ] {
+            assert_eq!(descended(line), expected);
+        }
+    }
+
+    #[test]
+    fn ctl_01_coracle_names_itself_and_prints_an_error_once() {
+        let path = descend(&mut vec![b"snapshot".to_vec()]);
+        let errors = |called| [misuse(called, &path, "bad"), unknown_command(called, b"x")];
+        assert_eq!(
+            errors(Invocation::Coracle),
+            [
+                "Error: bad\nRun 'coracle utl snapshot --help' for usage.",
+                "Error: unknown command \"x\" for \"coracle utl\"\n\
+                 Run 'coracle utl --help' for usage."
+            ]
+        );
+        for error in errors(Invocation::Etcd) {
+            assert!(error.matches("Error: ").count() == 2 && !error.contains("coracle"), "{error}");
+        }
+        assert!(!commands::usage(&[&ROOT], Invocation::Coracle).contains("etcdutl"));
+    }
 }

@@ -48,7 +48,7 @@ impl OverlayDisk {
                 Err(TryLockError::WouldBlock) => {
                     let text = format!(
                         "{} is in use by another process: stop the member first, or save its data \
-                         with `etcdctl snapshot save`",
+                         with `coracle ctl snapshot save`",
                         folder.display()
                     );
                     return Err(io::Error::new(io::ErrorKind::WouldBlock, text));

@@ -47,7 +47,7 @@ fn store(dir: &DataDir) -> Result<String> {
     let path = file.path().to_string_lossy();
     let checked = snapshot_file::check_hash(&path).and_then(|()| snapshot_file::open(&path));
     checked.map_err(anyhow::Error::from).with_context(|| {
-        format!("these {bytes} bytes are not a whole file of `etcdctl snapshot save`")
+        format!("these {bytes} bytes are not a whole file of `coracle ctl snapshot save`")
     })?;
     file.as_file().sync_all()?;
     inherit_owner(file.path())?;

@@ -138,8 +138,8 @@ pub fn recovery_advice(data_dir: &Path) -> String {
     let marked = |name: String| name.strip_suffix(".complete").map(str::to_owned);
     let names = names.filter_map(|entry| marked(entry.file_name().into_string().ok()?));
     let replace = "if the cluster has other members, they have its data: start this one again \
-                   with --self-healing while they run, or replace it (`etcdctl member remove`, \
-                   then `member add`)";
+                   with --self-healing while they run, or replace it (`coracle ctl member \
+                   remove`, then `member add`)";
     let Some(newest) = names.filter(|name| number(name).is_some()).max() else {
         return replace.to_owned();
     };

@@ -48,8 +48,8 @@ pub(super) fn open_file(path: &str) -> Result<File, Failure> {
     if metadata.is_file() && is_placeholder(path.as_ref()) {
         return Err(Failure::error(format!(
             "{path} is the placeholder that Coracle keeps at member/snap/db, and contains no data. \
-             Make backups with `etcdctl snapshot save`, or copy the whole data directory of a \
-             stopped member"
+             Make backups with `coracle ctl snapshot save`, or copy the whole data directory of \
+             a stopped member"
         )));
     }
     File::open(path).map_err(|error| failed("open", error))

@@ -184,7 +184,10 @@ fn verify_accepts_or_refuses_a_mutated_backup() {
         let verify = ["backup", "verify", root.path().to_str().unwrap()].map(str::to_owned);
         Search { cases: 5, limit: Cost { bytes: 64 * MB, allocations: 500_000 } }.run(
             |mutator| backup.mutated(mutator).write(root.path()),
-            |()| is_complete(root.path()) & (coracle_tools::utl::run(&verify) == ExitCode::SUCCESS),
+            |()| {
+                is_complete(root.path())
+                    & (coracle_tools::utl::run(Default::default(), &verify) == ExitCode::SUCCESS)
+            },
         );
     });
 }

@@ -14,8 +14,9 @@ use coracle_api::etcdserverpb::*;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 
+use crate::Invocation;
 use crate::client::{Client, Duplex, Replies, Reply, Requests, RpcError};
-use crate::environment::{Connection, Credentials, Environment, FileWriter};
+use crate::environment::{Connection, Credentials, Environment, FileWriter, TERMINAL_OUTPUT};
 
 /// What happened, in order: requests (their `Debug` text), files, programs, failed connections.
 type Log = Rc<RefCell<Vec<String>>>;
@@ -26,7 +27,9 @@ type Streams<T> = RefCell<VecDeque<Vec<Result<T, RpcError>>>>;
 /// The scripted part.
 #[derive(Default)]
 pub(super) struct Script {
+    pub(super) invocation: Invocation,
     pub(super) stdin: Stdin,
+    pub(super) is_stdout_a_terminal: bool,
     pub(super) variables: Vec<(&'static str, &'static str)>,
     /// Unary requests that fail, by the beginning of their `Debug` text.
     pub(super) errors: Vec<(&'static str, RpcError)>,
@@ -137,6 +140,10 @@ pub(super) fn typed(input: impl AsRef<[u8]>) -> Stdin {
 }
 
 impl Environment for Host {
+    fn invocation(&self) -> Invocation {
+        self.script.invocation
+    }
+
     fn waits_for_members(&self) -> bool {
         true
     }
@@ -157,6 +164,18 @@ impl Environment for Host {
             return pause.then(|()| self.read_line()).boxed_local();
         }
         ready(Ok(line)).boxed_local()
+    }
+
+    fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>> {
+        let lines = self.script.stdin.take().into_iter().take_while(|line| line != b"...");
+        ready(Ok(lines.flatten().collect())).boxed_local()
+    }
+
+    fn output_file(&self) -> Result<Box<dyn FileWriter>, String> {
+        if self.script.is_stdout_a_terminal {
+            return Err(TERMINAL_OUTPUT.into());
+        }
+        Ok(Box::new(File { log: self.log.clone(), size: 0 }))
     }
 
     fn read_password(&self, _: &str) -> LocalBoxFuture<'_, Result<String, String>> {

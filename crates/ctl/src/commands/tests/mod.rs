@@ -5,7 +5,10 @@
 
 mod endpoints;
 mod host;
+mod invocation;
+mod snapshot;
 mod streams;
+mod txn;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -198,7 +201,7 @@ fn ctl_02_mistakes_in_transactions_have_their_exit_codes() {
             "bad lease ID (strconv.ParseInt: parsing \"zz\": invalid syntax), expecting ID in Hex",
         ),
         (
-            "\ndel a b c\n",
+            "\ndel --prefix\n",
             128,
             "del command needs one argument as key and an optional argument as range_end",
         ),

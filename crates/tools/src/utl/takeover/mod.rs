@@ -77,7 +77,7 @@ impl Refusal {
             "it is etcd's, and cannot be taken over as it is: {}. Nothing was changed. {way_out}. \
              If a majority already works without this member, remove it and add it again with an \
              empty directory. Its database alone, which may lack writes, can be restored into \
-             another folder: `etcdutl snapshot restore {} --skip-hash-check`",
+             another folder: `coracle utl snapshot restore {} --skip-hash-check`",
             self.cause(),
             dir.database().display()
         );

@@ -1,0 +1,31 @@
+//! `snapshot save` to standard output.
+
+use std::cell::RefCell;
+
+use coracle_api::etcdserverpb::SnapshotResponse;
+
+use super::host::{Script, run};
+
+fn streaming(bytes: usize) -> Script {
+    let (blob, version) = (vec![0; bytes].into(), "3.7.0".into());
+    let response = SnapshotResponse { blob, version, ..SnapshotResponse::default() };
+    Script { snapshot: RefCell::new(vec![response]), ..Script::default() }
+}
+
+#[test]
+fn a_snapshot_on_standard_output_is_not_mixed_with_messages() {
+    for line in ["snapshot save -", "snapshot save /dev/stdout"] {
+        let ran = run(line, streaming(544));
+        assert_eq!(ran.log, ["SnapshotRequest", "finish 544 bytes"]);
+        assert_eq!((ran.code, ran.stdout.as_str()), (0, ""));
+        assert_eq!(ran.stderr, "Snapshot saved to standard output\nServer version 3.7.0\n");
+    }
+}
+
+#[test]
+fn a_terminal_or_a_truncated_stream_fails_the_snapshot() {
+    let ran = run("snapshot save -", Script { is_stdout_a_terminal: true, ..streaming(544) });
+    assert!(ran.code == 128 && ran.log.is_empty() && ran.stderr.contains("redirect"), "{ran:?}");
+    let ran = run("snapshot save -", streaming(512));
+    assert!(ran.code == 5 && !ran.stderr.contains("saved"), "{ran:?}");
+}

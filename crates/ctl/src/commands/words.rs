@@ -1,0 +1,79 @@
+//! Splits a line of `txn` or `watch -i` into words, as etcdctl does.
+
+use super::{Exit, Failure};
+use crate::go::scan_quoted;
+
+/// The beginning of some text, as one word.
+pub(super) struct Word<'a> {
+    /// `None` for a quote that is not closed, after which the text continues.
+    pub(super) value: Option<Vec<u8>>,
+    pub(super) rest: &'a [u8],
+}
+
+/// Reads `"..."` with Go's escapes, `'...'` unchanged, or any run without spaces. `text` must not
+/// begin with a space.
+pub(super) fn first_word(text: &[u8]) -> Result<Word<'_>, Failure> {
+    let unclosed = |rest| Word { value: None, rest };
+    Ok(match text {
+        [b'"', rest @ ..] if !is_closed(rest) => unclosed(rest),
+        [b'"', ..] => {
+            let invalid = || Failure::new(Exit::InvalidInput, "invalid syntax");
+            let (value, rest) = scan_quoted(text).ok_or_else(invalid)?;
+            Word { value: Some(value), rest }
+        }
+        [b'\'', rest @ ..] => match rest.iter().position(|byte| *byte == b'\'') {
+            Some(end) => Word { value: Some(rest[..end].to_vec()), rest: &rest[end + 1..] },
+            None => unclosed(rest),
+        },
+        _ => {
+            let end = text.iter().position(u8::is_ascii_whitespace).unwrap_or(text.len());
+            Word { value: Some(text[..end].to_vec()), rest: &text[end..] }
+        }
+    })
+}
+
+/// All words of a line. A quote that is not closed is skipped.
+pub(super) fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+    let mut words = Vec::new();
+    let mut rest = line.trim_ascii_start();
+    while !rest.is_empty() {
+        let word = first_word(rest)?;
+        words.extend(word.value);
+        rest = word.rest.trim_ascii_start();
+    }
+    Ok(words)
+}
+
+/// Whether `text`, which follows a double quote, has the closing one.
+fn is_closed(text: &[u8]) -> bool {
+    let mut index = 0;
+    loop {
+        match text.get(index) {
+            None => return false,
+            Some(b'"') => return true,
+            Some(b'\\') => index += 2,
+            Some(_) => index += 1,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ctl_07_words_are_split_as_by_a_shell() {
+        for (line, words) in [
+            ("get a b", vec![&b"get"[..], b"a", b"b"]),
+            (r#"put "a b"  c"#, vec![b"put", b"a b", b"c"]),
+            (r#"put 'x y' "z\tq\xff""#, vec![b"put", b"x y", b"z\tq\xff"]),
+            (r#"put k "unterminated"#, vec![b"put", b"k", b"unterminated"]),
+            (r#"put a b"c d"e"#, vec![b"put", b"a", b"b\"c", b"d\"e"]),
+            (r#"put k """#, vec![b"put", b"k", b""]),
+            ("put k ''", vec![b"put", b"k", b""]),
+        ] {
+            assert_eq!(split_words(line.as_bytes()).expect(line), words, "{line}");
+        }
+        assert!(split_words(br#"put "\q" v"#).is_err());
+    }
+}
