@@ -17,6 +17,7 @@ use coracle_core::error::Error;
 use coracle_core::journal::{self, Action};
 use coracle_core::node::Node;
 use coracle_gateway::metrics::Page;
+use coracle_native::directory::Directory;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
@@ -49,6 +50,7 @@ pub(crate) fn destination(config: &Config) -> Result<Option<Arc<dyn Destination>
 /// Without a destination, the member only watches whether others continue the backup.
 pub(crate) fn start(
     config: &Config,
+    folder: Arc<Directory>,
     destination: Option<Arc<dyn Destination>>,
     member: &Arc<Node>,
     runtime: &Handle,
@@ -71,7 +73,6 @@ pub(crate) fn start(
         return Ok(None);
     };
     let encoding = config.backup_encoding.clone();
-    let folder = config.data_dir.join("member");
     let threads =
         Threads::start(Writer::new(source, destination, config.backup, encoding, folder))?;
     observer.get_or_init(|| Observer::Writer(Arc::downgrade(threads.writer())));
@@ -119,6 +120,11 @@ impl BackupStatus {
             "coracle_backup_lost_files",
             backup.lost_files,
             "On the writer: files that are missing although the retention needs them.",
+        );
+        page.gauge(
+            "coracle_backup_unrestored_generations",
+            (backup.orphans.len() + backup.rivals.len()) as u64,
+            "On the writer: generations in the destination with data that this cluster lacks.",
         );
         for (name, count, help) in [
             ("failures", counts.failures, "Attempts at the backup that have failed."),

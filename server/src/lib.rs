@@ -43,6 +43,6 @@ mod security;
 mod system;
 mod trust;
 
-pub use self::commands::{links, outline, suggestion};
+pub use self::commands::{links, outline, restore, suggestion};
 pub use self::server::refusal;
 pub use self::system::{descriptors, sd_notify};

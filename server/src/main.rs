@@ -1,6 +1,6 @@
-//! The `coracle` command: `demo`, `serve`, `ctl`, `utl`, `gateway`, `grpc-proxy`, `links`,
-//! `check-settings`, `version`. Called as `etcd`, `etcdctl` or `etcdutl`, it behaves as that
-//! program.
+//! The `coracle` command: `demo`, `serve`, `restore`, `ctl`, `utl`, `gateway`, `grpc-proxy`,
+//! `links`, `check-settings`, `version`. Called as `etcd`, `etcdctl` or `etcdutl`, it behaves as
+//! that program.
 
 mod allocator;
 
@@ -16,7 +16,8 @@ use coracle_ctl::Invocation;
 use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::{Server, check_settings};
-use coracle_server::{demo, descriptors, links, outline, proxy, refusal, sd_notify, suggestion};
+use coracle_server::{demo, descriptors, links, outline, proxy};
+use coracle_server::{refusal, restore, sd_notify, suggestion};
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use {coracle_tools::tcp_gateway, coracle_tools::utl};
@@ -31,6 +32,7 @@ Coracle is a key-value store with etcd's API.
 Commands:
   demo            Start three members, and a page in which you can watch and break them
   serve           Run a member, with etcd's flags
+  restore         Restore this member from a backup or a snapshot
   ctl             Use a cluster, as etcdctl does
   utl             Work on a member's files and on snapshots, as etcdutl does
   gateway         Forward TCP connections to members
@@ -65,6 +67,13 @@ fn main() -> ExitCode {
         (_, Some("check-settings")) => with_config(invocation, &arguments[1..], check),
         (_, Some("ctl")) => ctl(invocation, &arguments[1..], given.split_off(1)),
         (_, Some("utl")) => utl::run(invocation, &arguments[1..]),
+        (_, Some("restore")) => match restore::run(&arguments[1..]) {
+            Ok(help) => print(&help),
+            Err(error) => {
+                print_error(&format!("Error: {error:#}"));
+                ExitCode::FAILURE
+            }
+        },
         (_, Some("links")) => match links::make(&arguments[1..]) {
             Ok(made) => print(&made),
             Err(error) => {

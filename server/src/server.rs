@@ -14,8 +14,10 @@
 
 mod announcements;
 mod check;
+mod forced;
 mod former_peers;
 mod join;
+mod own_host;
 mod own_peer_urls;
 mod peer_ports;
 pub mod refusal;
@@ -42,7 +44,7 @@ use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
 use coracle_net::urls::Url;
-use coracle_tools::utl::{AdoptError, DataDir};
+use coracle_tools::utl::{AdoptError, DataDir, finish_restore};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::{Handle, Runtime};
@@ -115,8 +117,8 @@ pub enum ServeError {
         "member {:x} has already been bootstrapped: its data directory is empty, but member {:x} \
          of its cluster calls it. Is a disk not mounted? If the data is lost, start it with \
          --initial-cluster-state=existing and all members in --initial-cluster. To begin an empty \
-         cluster instead, stop the former members, and delete member/former-cluster in the data \
-         directory",
+         cluster instead, stop the former members, and run `coracle utl forget-cluster` with its \
+         --data-dir",
         .0.to,
         .0.from
     )]
@@ -180,12 +182,13 @@ impl Server {
         let limits = config.limits_file.as_deref().map(|path| LimitsFile::open(path, &config));
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
+        forced::limit_to_once(&mut config.node, &disk.member_directory());
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = match config.join.clone() {
             Some(join) => Box::pin(join::find_place(&mut config, &join, &disk)).await?,
             None => find_cluster_if_new(&mut config, &disk).await?,
         };
-        let evidence = join::EvidenceFile::of(&config);
+        let evidence = join::EvidenceFile::of(&disk);
         let restart = Restart { config, disk, journal: Arc::default(), limits };
         let server = match Server::start_or_repair(restart, is_new).await {
             Ok(server) => server,
@@ -213,6 +216,7 @@ impl Server {
         if !self.stop_in_time().await {
             return Err(ServeError::StillWriting);
         }
+        check_in_place(&restart.config, &restart.disk)?;
         Server::start_or_repair(restart, false).await
     }
 
@@ -256,11 +260,14 @@ impl Server {
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
         let recorder = reporter.slow.recorder.clone();
-        let sampling = Sampling::start(recorder.clone(), &member, &config, &node.handle).await?;
+        let files = || restart.disk.member_directory();
+        let sampling =
+            Sampling::start(recorder.clone(), &member, &config, files(), &node.handle).await?;
         let peers = move || recorder.as_ref().map(|it| it.peers()).unwrap_or_default();
         let _upkeep = Upkeep::start(reporter.callers.clone(), &member, peers)?;
         served.announce_peers();
-        let backup = backup::start(&config, destination, &member, &node.handle, &reporter.backup);
+        let backup =
+            backup::start(&config, files(), destination, &member, &node.handle, &reporter.backup);
         let backup = backup.map_err(ServeError::Backup)?;
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(
@@ -285,14 +292,12 @@ impl Server {
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
-        wait_until_ready(&config, &member, &node.handle).await?;
+        wait_until_ready(&restart, &member, &node.handle).await?;
         node.handle.spawn(own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, config.front_threads, &services)?;
-        if let Some(join) = &config.join {
-            join::keep_checking(join, member.clone(), services.reporter.clone())?;
-        }
+        join::keep_checking(&config, &member, &services.reporter)?;
         tracing::info!("ready to serve client requests");
         served.announce_clients();
         let fronts = [monitoring, clients];
@@ -364,9 +369,12 @@ async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
 }
 
 /// Returns when the member may serve clients, or has stopped.
-async fn wait_until_ready(config: &Config, member: &Arc<Node>, node: &Handle) -> io::Result<()> {
+async fn wait_until_ready(restart: &Restart, member: &Arc<Node>, node: &Handle) -> io::Result<()> {
+    let Restart { config, disk, .. } = restart;
+    let published = forced::published(&config.node, member.clone(), disk.member_directory());
+    let published = node.spawn(published.boxed());
     let ready = async {
-        if timeout(config.wait_cluster_ready, member.published()).await.is_err() {
+        if timeout(config.wait_cluster_ready, published).await.is_err() {
             // etcd's text, which process supervisors wait for.
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
         }
@@ -495,7 +503,15 @@ fn open_disk(config: &Config) -> Result<Arc<NativeDisk>, ServeError> {
         None => NativeDisk::open(&config.data_dir, config.fsync),
         Some(wal_dir) => NativeDisk::open_with_wal(&config.data_dir, wal_dir, config.fsync),
     };
-    disk.map(Arc::new).map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
+    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+    let disk = disk.and_then(|disk| finish_restore(&dir).map(|()| Arc::new(disk)));
+    disk.map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
+}
+
+/// For the steps of a start that use paths, and may follow a long wait.
+fn check_in_place(config: &Config, disk: &NativeDisk) -> Result<(), ServeError> {
+    let checked = disk.check_in_place();
+    checked.map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
 }
 
 /// Returns whether the member is new. It has then found the other members of its cluster.
@@ -509,16 +525,16 @@ async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<b
         }
         join::name_etcds_data(config);
         discover(&config.discovery, &mut config.node).await?;
-        Box::pin(join::outlast_former_cluster(config)).await?;
+        Box::pin(join::outlast_former_cluster(config, disk)).await?;
     }
     Ok(is_new)
 }
 
 /// Makes etcd refuse the member's folders. The node must have accepted them first: an empty log
 /// folder may be a disk that is not mounted.
-fn claim(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), ServeError> {
+fn claim(disk: &NativeDisk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), ServeError> {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
-    match DataDir::new(data_dir, wal_dir).claim() {
+    match disk.check_in_place().and_then(|()| DataDir::new(data_dir, wal_dir).claim()) {
         // The member must start, so that an operator can make room.
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
             tracing::warn!(%error, "cannot protect the data directory from a start of etcd");
@@ -601,7 +617,7 @@ fn run_node(
                 election_timeout,
             );
             transport.set_peer_urls(&config.node.advertise_peer_urls);
-            let native = Native::new(disk, Arc::new(transport), secrets, journal);
+            let native = Native::new(disk.clone(), Arc::new(transport), secrets, journal);
             let listeners = peers.listeners.into_iter();
             let listeners = listeners
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))
@@ -615,7 +631,7 @@ fn run_node(
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
             node = Some(member.clone());
-            claim(&config.data_dir, config.wal_dir.as_deref())?;
+            claim(&disk, &config.data_dir, config.wal_dir.as_deref())?;
             announcements::member(&member.info(), peers.turn_away);
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();

@@ -7,9 +7,9 @@
 //! both with `F_FULLFSYNC`, which also empties the drive's cache. Each folder is locked while open,
 //! whatever path leads to it, so that two processes never write the same log or state.
 
-use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,6 +18,7 @@ use coracle_core::platform::{DAMAGED_PREFIX, Disk, File};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 use rustix::io::Errno;
 
+use crate::directory::{Directory, OFlags};
 use crate::syncs::LongSyncs;
 
 /// Files of the log have this prefix, and a folder of their own.
@@ -36,7 +37,9 @@ pub fn belongs_to_log(name: &str) -> bool {
 /// The open, locked folders of one member.
 pub struct NativeDisk {
     /// Also locked, because the first release checks only this lock.
-    _member: Folder,
+    member: Folder,
+    /// The same directory without the lock, for threads that may outlive the member.
+    side_files: Arc<Directory>,
     snap: Folder,
     wal: Folder,
     fsync: bool,
@@ -44,24 +47,26 @@ pub struct NativeDisk {
 }
 
 struct Folder {
-    path: PathBuf,
-    /// Used to sync the folder, and holds its lock.
-    open: fs::File,
+    /// Holds the lock.
+    directory: Directory,
     lock_file: Option<fs::File>,
 }
 
 impl Folder {
     fn open(path: PathBuf) -> io::Result<Folder> {
         create_folders(&path)?;
-        let open = fs::File::open(&path)?;
-        Ok(Folder { path, open, lock_file: None })
+        Ok(Folder { directory: Directory::open(path)?, lock_file: None })
+    }
+
+    fn path(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Locks the folder for this process, unless it is one of `locked` under another path. If
     /// another process holds the lock, the error calls the folder `what`.
     fn lock(&mut self, locked: &[&Folder], what: &str) -> io::Result<()> {
         let inode = |folder: &Folder| {
-            folder.open.metadata().map(|metadata| (metadata.dev(), metadata.ino()))
+            folder.directory.handle().metadata().map(|metadata| (metadata.dev(), metadata.ino()))
         };
         let own = inode(self)?;
         for other in locked {
@@ -69,7 +74,7 @@ impl Folder {
                 return Ok(());
             }
         }
-        let mut result = self.open.try_lock();
+        let mut result = self.directory.handle().try_lock();
         if !locked.is_empty() && !matches!(result, Err(TryLockError::WouldBlock)) {
             result = self.lock_file();
         }
@@ -89,16 +94,16 @@ impl Folder {
     }
 
     fn lock_file(&mut self) -> Result<(), TryLockError> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).mode(0o600);
-        let file = options.open(self.path.join(LOCK_FILE)).map_err(TryLockError::Error)?;
+        let file = self.directory.file(LOCK_FILE, OFlags::RDWR | OFlags::CREATE);
+        let file = file.map_err(TryLockError::Error)?;
         file.try_lock()?;
         if file.metadata().is_ok_and(|it| it.nlink() == 0) {
             // Its former holder has just removed it.
             return Err(TryLockError::WouldBlock);
         }
         // The lock holds even if these fail. Operators run tools as root, and servers as a user.
-        if let (Ok(0), Ok(folder)) = (file.metadata().map(|it| it.len()), self.open.metadata()) {
+        let folder = self.directory.handle().metadata();
+        if let (Ok(0), Ok(folder)) = (file.metadata().map(|it| it.len()), folder) {
             _ = fchown(&file, Some(folder.uid()), Some(folder.gid()));
             _ = file.write_all_at(LOCK_TEXT, 0);
         }
@@ -107,14 +112,8 @@ impl Folder {
     }
 
     fn files(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            if entry.file_type()?.is_file() && entry.file_name() != LOCK_FILE {
-                // Names that are not UTF-8 are not ours.
-                names.extend(entry.file_name().into_string());
-            }
-        }
+        let mut names = self.directory.files()?;
+        names.retain(|name| name != LOCK_FILE);
         Ok(names)
     }
 }
@@ -125,7 +124,7 @@ impl Drop for Folder {
         let is_own = |name: &String| name.starts_with("db-") || belongs_to_log(name);
         if self.lock_file.is_some() && self.files().is_ok_and(|files| !files.iter().any(is_own)) {
             // If this fails, the file does no harm.
-            _ = fs::remove_file(self.path.join(LOCK_FILE));
+            _ = self.directory.remove(LOCK_FILE);
         }
     }
 }
@@ -144,10 +143,29 @@ impl NativeDisk {
         let mut member = Folder::open(data_dir.join("member"))?;
         member.lock(&[], &format!("the data directory {}", data_dir.display()))?;
         let mut snap = Folder::open(data_dir.join("member/snap"))?;
-        snap.lock(&[&member], &format!("the folder {}", snap.path.display()))?;
+        snap.lock(&[&member], &format!("the folder {}", snap.path().display()))?;
         let mut wal = Folder::open(wal_dir.to_path_buf())?;
-        wal.lock(&[&member, &snap], &format!("the log folder {}", wal.path.display()))?;
-        Ok(NativeDisk { _member: member, snap, wal, fsync, long_syncs: Arc::default() })
+        wal.lock(&[&member, &snap], &format!("the log folder {}", wal.path().display()))?;
+        let side_files = Arc::new(member.directory.reopen()?);
+        Ok(NativeDisk { member, side_files, snap, wal, fsync, long_syncs: Arc::default() })
+    }
+
+    /// The directory `member`, for the files that are neither the database nor the log.
+    pub fn member_directory(&self) -> Arc<Directory> {
+        self.side_files.clone()
+    }
+
+    /// Fails if a directory has been moved or replaced since it was opened. Call this before any
+    /// step that uses paths.
+    pub fn check_in_place(&self) -> io::Result<()> {
+        let is_moved = |folder: &&Folder| !folder.directory.is_at(folder.path());
+        match [&self.member, &self.snap, &self.wal].into_iter().find(is_moved) {
+            None => Ok(()),
+            Some(folder) => Err(io::Error::other(format!(
+                "{} was moved or replaced while the member was running; start the member again",
+                folder.path().display()
+            ))),
+        }
     }
 
     pub fn long_syncs(&self) -> Arc<LongSyncs> {
@@ -164,7 +182,7 @@ impl NativeDisk {
     }
 
     fn sync_folder(&self, folder: &Folder) -> io::Result<()> {
-        if self.fsync { folder.open.sync_all() } else { Ok(()) }
+        if self.fsync { folder.directory.sync() } else { Ok(()) }
     }
 }
 
@@ -187,12 +205,10 @@ fn create_folders(path: &Path) -> io::Result<()> {
 impl Disk for NativeDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
         let folder = self.folder(name);
-        let path = folder.path.join(name);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).mode(0o600);
-        let file = match options.open(&path) {
+        let file = match folder.directory.file(name, OFlags::RDWR) {
             Err(error) if create && error.kind() == io::ErrorKind::NotFound => {
-                let file = options.create_new(true).open(&path)?;
+                let file =
+                    folder.directory.file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
                 self.sync_folder(folder)?;
                 file
             }
@@ -213,23 +229,23 @@ impl Disk for NativeDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let folder = self.folder(name);
-        fs::remove_file(folder.path.join(name))?;
+        folder.directory.remove(name)?;
         self.sync_folder(folder)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.folder(from).path.join(from), self.folder(to).path.join(to))?;
+        self.folder(from).directory.rename(from, &self.folder(to).directory, to)?;
         self.sync_folder(self.folder(to))
     }
 
     fn free_bytes(&self, name: &str) -> Option<u64> {
-        let space = rustix::fs::fstatvfs(&self.folder(name).open).ok()?;
+        let space = rustix::fs::fstatvfs(self.folder(name).directory.handle()).ok()?;
         // File systems without a fixed size report no blocks at all.
         (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
     }
 
     fn folder_of(&self, name: &str) -> String {
-        self.folder(name).path.display().to_string()
+        self.folder(name).path().display().to_string()
     }
 }
 
@@ -331,6 +347,31 @@ mod tests {
         assert_eq!(disk.list().unwrap(), ["0", "a"]);
         disk.remove("a").unwrap();
         assert_eq!(disk.list().unwrap(), ["0"]);
+        fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn a_directory_that_replaces_the_open_one_is_never_touched() {
+        let path = scratch("swapped");
+        let (data, moved) = (path.join("data"), path.join("moved"));
+        let disk = NativeDisk::open(&data, true).unwrap();
+        disk.open("db-1", true).unwrap();
+        disk.check_in_place().unwrap();
+        fs::rename(&data, &moved).unwrap();
+        let restored = NativeDisk::open(&data, true).unwrap();
+        restored.open("db-1", true).unwrap();
+
+        disk.open("wal-1", true).unwrap();
+        disk.open("db-2", true).unwrap();
+        disk.rename("db-2", "db-3").unwrap();
+        disk.remove("db-1").unwrap();
+        disk.member_directory().replace("history", b"old").unwrap();
+        assert_eq!(disk.list().unwrap(), ["db-3", "wal-1"]);
+        assert!(disk.check_in_place().unwrap_err().to_string().contains("was moved"));
+        drop(disk);
+        assert_eq!(restored.list().unwrap(), ["db-1"]);
+        assert!(restored.member_directory().files().unwrap().is_empty());
+        assert_eq!(fs::read(moved.join("member/history")).unwrap(), b"old");
         fs::remove_dir_all(&path).unwrap();
     }
 

@@ -7,18 +7,20 @@
 //! The file system writes tens of kilobytes for each append, so the samples of a quiet member wait
 //! in memory.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_api::console::{OccurrenceKind, Sample};
 use coracle_core::sync::Mutex;
+use coracle_native::directory::{Directory, OFlags};
 use serde_json::{Value, json};
 
 use super::history::{History, Record};
 
+const NAME: &str = "history";
+const PARTIAL: &str = "history.part";
 /// After this many appended bytes, the file is replaced by one without the expired records.
 const APPENDED: usize = 1 << 20;
 /// How many quiet samples are appended together: those of half an hour.
@@ -32,7 +34,7 @@ const READ_BYTES: u64 = 8 << 20;
 const OLD_CRASH_TEXT: &str = "restarted after a crash or a kill";
 
 pub(super) struct HistoryFile {
-    path: PathBuf,
+    directory: Arc<Directory>,
     head: String,
     appended: usize,
     replaced: Option<Instant>,
@@ -40,13 +42,13 @@ pub(super) struct HistoryFile {
 }
 
 impl HistoryFile {
-    pub(super) fn new(path: PathBuf, cluster: u64, member: u64) -> HistoryFile {
+    pub(super) fn new(directory: Arc<Directory>, cluster: u64, member: u64) -> HistoryFile {
         let head = format!("Coracle's history of member {member:x} in cluster {cluster:x}");
-        HistoryFile { path, head, appended: 0, replaced: None, has_failed: false }
+        HistoryFile { directory, head, appended: 0, replaced: None, has_failed: false }
     }
 
     pub(super) fn load(&self, history: &Mutex<History>) {
-        let Ok(file) = File::open(&self.path) else { return };
+        let Ok(file) = self.directory.file(NAME, OFlags::RDONLY) else { return };
         let mut lines = BufReader::new(file.take(READ_BYTES)).split(b'\n').map_while(Result::ok);
         if lines.next().is_some_and(|head| head == self.head.as_bytes()) {
             let records = lines.filter_map(|line| decode(&line));
@@ -74,33 +76,28 @@ impl HistoryFile {
         drop(locked);
         let result = if is_whole { self.replace(&records) } else { self.append(&records) };
         if let (Err(error), false) = (&result, self.has_failed) {
-            let path = self.path.display();
-            tracing::warn!(%error, %path, "cannot save the console's history");
+            let path = self.directory.path().join(NAME);
+            tracing::warn!(%error, path = %path.display(), "cannot save the console's history");
         }
         self.has_failed = result.is_err();
     }
 
     fn append(&mut self, records: &[Record]) -> io::Result<()> {
-        self.appended += write(OpenOptions::new().append(true).open(&self.path)?, records)?;
+        let file = self.directory.file(NAME, OFlags::WRONLY | OFlags::APPEND)?;
+        self.appended += write(file, records)?;
         Ok(())
     }
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {
         (self.appended, self.replaced) = (0, Some(Instant::now()));
-        let part = self.path.with_extension("part");
-        let create = |part: &Path| {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(part)?;
+        let create = || {
+            let mut file = self.directory.create(PARTIAL)?;
             writeln!(file, "{}", self.head)?;
             write(file, records)?;
-            fs::rename(part, &self.path)
+            self.directory.rename(PARTIAL, &self.directory, NAME)
         };
         // A full disk gets its space back.
-        create(&part).inspect_err(|_| _ = fs::remove_file(&part))
+        create().inspect_err(|_| _ = self.directory.remove(PARTIAL))
     }
 }
 
@@ -167,15 +164,15 @@ mod tests {
     #[test]
     fn an_idle_member_writes_twice_an_hour_and_a_busy_one_at_once() {
         let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history");
-        let mut file = HistoryFile::new(path.clone(), 1, 2);
+        let path = folder.path().join(NAME);
+        let mut file = HistoryFile::new(Arc::new(Directory::open(folder.path()).unwrap()), 1, 2);
         let history = Mutex::new(History::default());
         let mut lengths = Vec::new();
         for at_ms in (0..DAY_MS).step_by(5_000) {
             history.lock().measure(&idle(at_ms));
             if HistoryFile::is_due(&history.lock()) {
                 file.save(&history, true);
-                lengths.push(fs::metadata(&path).unwrap().len());
+                lengths.push(std::fs::metadata(&path).unwrap().len());
             }
         }
         assert_eq!(lengths.len(), 48);

@@ -10,6 +10,7 @@ use std::{io, thread};
 use coracle_api::console::{Sample, Timing};
 use coracle_core::node::{Node, NodeInfo};
 use coracle_core::sync::Mutex;
+use coracle_native::directory::Directory;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::runtime::{Builder, Handle};
@@ -47,6 +48,7 @@ impl Sampling {
         recorder: Option<Arc<Recorder>>,
         member: &Arc<Node>,
         config: &Config,
+        directory: Arc<Directory>,
         node: &Handle,
     ) -> io::Result<Option<Sampling>> {
         let Some(recorder) = recorder else { return Ok(None) };
@@ -54,8 +56,8 @@ impl Sampling {
         recorder.member.get_or_init(|| Arc::downgrade(&member));
         let schedule = node.spawn(async { File::open("/proc/thread-self/schedstat").ok() });
         let schedule = schedule.await.ok().flatten();
-        let (path, name) = (config.data_dir.join("member/history"), config.node.name.clone());
-        let file = HistoryFile::new(path, member.cluster_id(), member.member_id());
+        let name = config.node.name.clone();
+        let file = HistoryFile::new(directory, member.cluster_id(), member.member_id());
         let runtime =
             Builder::new_current_thread().enable_all().thread_name("history-file").build()?;
         let ((running, stopping), (ending, ended)) = (oneshot::channel(), oneshot::channel());

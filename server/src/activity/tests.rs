@@ -86,7 +86,7 @@ fn the_history_and_its_file_keep_a_day() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history");
     let (history, mut file) =
-        (Mutex::new(History::default()), HistoryFile::new(path.clone(), 1, 2));
+        (Mutex::new(History::default()), HistoryFile::new(directory_of(&path), 1, 2));
     history.lock().note(deletion(0, 5));
     for at_ms in (0..2 * DAY_MS).step_by(5_000) {
         history.lock().measure(&Sample {
@@ -109,7 +109,7 @@ fn the_history_and_its_file_keep_a_day() {
     std::fs::write(&path, [&written[..], &damaged[..]].concat()).unwrap();
     let loaded = |member| {
         let history = Mutex::default();
-        HistoryFile::new(path.clone(), 1, member).load(&history);
+        HistoryFile::new(directory_of(&path), 1, member).load(&history);
         history.lock().timeline(&DAY, 2 * DAY_MS)
     };
     assert_eq!(loaded(2), day);
@@ -174,7 +174,8 @@ fn a_history_of_format_1_is_read_and_saved_as_format_2() {
     std::fs::copy("../tests/data/released/history-format-1.txt", &path).unwrap();
     let open = || {
         let history = Mutex::<History>::default();
-        let mut file = HistoryFile::new(path.clone(), 0xcdf818194e3a8c32, 0x8e9e05c52164694d);
+        let mut file =
+            HistoryFile::new(directory_of(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d);
         file.load(&history);
         file.save(&history, true);
         let history = history.lock();
@@ -194,7 +195,7 @@ fn a_released_history_yields_its_crashes_and_causes() {
     let path = directory.path().join("history");
     std::fs::copy("../tests/data/released/history-repair.txt", &path).unwrap();
     let history = Mutex::<History>::default();
-    HistoryFile::new(path, 0xcdf818194e3a8c32, 0x8e9e05c52164694d).load(&history);
+    HistoryFile::new(directory_of(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d).load(&history);
     let history = history.lock();
     let starts = history.of_kind(&OccurrenceKind::Start);
     assert_eq!(Vec::from_iter(starts.iter().map(|it| it.follows_crash)), [false, true]);
@@ -216,4 +217,8 @@ fn one_import_is_no_growth() {
     };
     assert_eq!(rate(|at_ms| at_ms.max(400_000)), Some(1_000));
     assert_eq!(rate(|at_ms| if at_ms < 400_000 { 1 } else { 1 << 30 }), None);
+}
+
+fn directory_of(history: &std::path::Path) -> Arc<coracle_native::directory::Directory> {
+    coracle_native::directory::Directory::open(history.parent().unwrap()).unwrap().into()
 }

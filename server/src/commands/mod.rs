@@ -2,4 +2,5 @@
 
 pub mod links;
 pub mod outline;
+pub mod restore;
 pub mod suggestion;

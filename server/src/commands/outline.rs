@@ -52,6 +52,7 @@ pub fn programs() -> String {
         commands: vec![
             demo,
             config::outline(),
+            super::restore::outline(),
             Outline { name: "ctl", ..coracle_ctl::outline() },
             Outline { name: "utl", ..coracle_tools::utl::outline() },
             gateway.clone(),

@@ -84,6 +84,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         backup_encoding: super::backup::encoding(&values)?,
         activity_history: values.boolean("activity-history"),
         initial_cluster_fault,
+        has_initial_cluster: !values.get("initial-cluster").is_empty(),
         join: join::read(&values, &node)?,
         root_password,
         former_peers_wait: values.duration("former-peers-wait"),

@@ -94,6 +94,12 @@ pub fn usage() -> &'static str {
     flags::USAGE
 }
 
+/// Whether the flag `name` of `serve` takes the next argument as its value; `None` if there is no
+/// such flag.
+pub(crate) fn takes_value(name: &str) -> Option<bool> {
+    flags::find(name).map(|flag| !flag.is_bool()).or((name == "config-file").then_some(true))
+}
+
 /// Reads and checks the configuration of `serve`.
 ///
 /// `arguments` come after the command's name; `environment` is the whole environment.

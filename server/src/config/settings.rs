@@ -19,6 +19,8 @@ pub struct Config {
     pub node: NodeConfig,
     /// The fault of the initial cluster, if there is one. It matters only to a new member.
     pub initial_cluster_fault: Option<String>,
+    /// Without `--initial-cluster`, the initial cluster is this member alone.
+    pub has_initial_cluster: bool,
     /// `--former-peers-wait`
     pub former_peers_wait: Duration,
     pub join: Option<JoinConfig>,

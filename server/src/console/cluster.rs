@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_api::console::{self as console, Cluster, Disk, Entry, GetCluster, Report};
+use coracle_api::console::{self as console, Cluster, Disk, DryRuns, Entry, GetCluster, Report};
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
@@ -47,6 +47,7 @@ pub(crate) struct Reporter {
     pub(crate) backup: BackupStatus,
     /// The URLs of `--join` that lead to another cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
+    pub(crate) dry_runs: Arc<Mutex<DryRuns>>,
     history_share: HistoryShare,
     private_folders: Vec<String>,
     /// Held during a search for locks, so that such searches take at most one core.
@@ -70,6 +71,7 @@ impl Reporter {
             expiries,
             backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
+            dry_runs: Arc::default(),
             history_share: HistoryShare::default(),
             private_folders: crate::config::private_folders::find(config),
             finding_locks: Default::default(),
@@ -111,6 +113,7 @@ impl Reporter {
             refuses_clients: standing.is_refusing,
             differences: standing.differences.into_iter().map(difference).collect(),
             foreign_join_urls: self.foreign_join_urls.lock().iter().cloned().collect(),
+            dry_runs: self.dry_runs.lock().clone(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             role: progress.role,
             term: progress.term,
@@ -255,7 +258,8 @@ fn redact(report: &mut Report, rights: &Rights, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
     report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
     report.self_healing.iter_mut().for_each(|entry| entry.text.redact());
-    if let Some(error) = report.backup.as_mut().and_then(|backup| backup.error.as_mut()) {
+    let DryRuns { join, backup, .. } = &mut report.dry_runs;
+    for error in report.backup.iter_mut().flat_map(|it| &mut it.error).chain(join).chain(backup) {
         *error = "its log has the cause".to_owned();
     }
     for slow in &mut report.slow_requests {

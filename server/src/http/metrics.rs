@@ -4,7 +4,9 @@
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
+use coracle_api::console::DryRuns;
 use coracle_core::node::Node;
+use coracle_core::sync::Mutex;
 use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
@@ -27,6 +29,7 @@ pub(super) struct Sources<'a> {
     pub(super) gates: &'a FeatureGates,
     pub(super) expiries: &'a Expiries,
     pub(super) backup: &'a BackupStatus,
+    pub(super) dry_runs: &'a Mutex<DryRuns>,
     /// `--metrics=extensive`
     pub(super) extensive: bool,
     /// How many times this page was requested.
@@ -34,8 +37,18 @@ pub(super) struct Sources<'a> {
 }
 
 pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
-    let Sources { member, router, callers, health, gates, expiries, backup, extensive, scrapes } =
-        *sources;
+    let Sources {
+        member,
+        router,
+        callers,
+        health,
+        gates,
+        expiries,
+        backup,
+        extensive,
+        scrapes,
+        ..
+    } = *sources;
     let mut page = Page::new(Time::Runs);
     let traffic = Native::of(member).traffic();
     let shared = metrics::Sources {
@@ -51,6 +64,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     features(&mut page, gates);
     expiries.metrics(&mut page);
     backup.metrics(&mut page);
+    dry_runs(&mut page, &sources.dry_runs.lock());
     callers.metrics(&mut page);
     watch_sends(&mut page, router.watch_sends());
     process(&mut page, &Process::read());
@@ -63,6 +77,14 @@ fn features(page: &mut Page, gates: &FeatureGates) {
     for (gate, enabled) in gates.list() {
         let labels = [("name", gate.name), ("stage", gate.stage.label())];
         page.sample(name, &labels, u64::from(enabled));
+    }
+}
+
+fn dry_runs(page: &mut Page, failures: &DryRuns) {
+    let name = "coracle_dry_run_failing";
+    page.family(name, "gauge", "Whether --join or --start-from-backup would fail after a loss.");
+    for (check, failure) in [("join", &failures.join), ("backup", &failures.backup)] {
+        page.sample(name, &[("check", check)], u64::from(failure.is_some()));
     }
 }
 

@@ -17,7 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
+use coracle_api::console::DryRuns;
 use coracle_core::node::{ETCD_VERSION, Node};
+use coracle_core::sync::Mutex;
 use coracle_gateway::health::{self, HealthCounters};
 pub(crate) use coracle_gateway::pages::version_of;
 use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
@@ -52,6 +54,7 @@ pub(crate) struct Pages {
     health: HealthCounters,
     expiries: Expiries,
     backup: BackupStatus,
+    dry_runs: Arc<Mutex<DryRuns>>,
     gates: FeatureGates,
     extensive_metrics: bool,
     pprof: bool,
@@ -79,6 +82,7 @@ impl Pages {
             gates,
             expiries: reporter.expiries.clone(),
             backup: reporter.backup.clone(),
+            dry_runs: reporter.dry_runs.clone(),
             extensive_metrics: config.extensive_metrics,
             pprof: config.pprof,
             scrapes: AtomicU64::new(0),
@@ -138,6 +142,7 @@ impl Pages {
             gates: &self.gates,
             expiries: &self.expiries,
             backup: &self.backup,
+            dry_runs: &self.dry_runs,
             extensive: self.extensive_metrics,
             scrapes: &self.scrapes,
         }

@@ -16,6 +16,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
+use super::own_host::is_served_under_loopback_name;
 use crate::config::Config;
 
 /// How often the member list is read, which `member update` may change at any time.
@@ -110,6 +111,7 @@ impl Flags {
         for place in &recorded {
             let is_served = match listeners.iter().find(|it| it.listens_at(place)) {
                 Some(listener) => listener.url.secure == place.url.secure,
+                None if is_served_under_loopback_name(&place.url, &self.listened).await => true,
                 // A proxy or a router may forward the port. Some routers drop a machine's packets
                 // to its own public address, so after a timeout the flag is believed.
                 None => timeout(NETWORK_LIMIT, place.accepts()).await.unwrap_or(is_advertised),

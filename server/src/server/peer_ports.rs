@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::standby::Standby;
+use super::waiting::WaitStatus;
 use super::{PeerSocket, ServeError, listen_for_peers};
 use crate::config::Config;
 use crate::platform::{Handshakes, Identity, PeerListener, RecentCallers, TcpTransport};
@@ -28,6 +29,7 @@ pub(super) struct PeerPorts {
     handshakes: Handshakes,
     pub(super) transport: Arc<TcpTransport>,
     pub(super) callers: RecentCallers,
+    pub(super) status: WaitStatus,
     _probes: Standby,
 }
 
@@ -35,7 +37,8 @@ impl PeerPorts {
     pub(super) fn bind(config: &Config) -> Result<PeerPorts, ServeError> {
         let security = Security::new(config).map_err(ServeError::Tls)?;
         let (listeners, handshakes) = (listen_for_peers(config, &security)?, Handshakes::start()?);
-        let _probes = Standby::start(config, &security)?;
+        let status = WaitStatus::default();
+        let _probes = Standby::start(config, &security, &status)?;
         let transport = TcpTransport::new(
             Handle::current(),
             handshakes.clone(),
@@ -49,6 +52,7 @@ impl PeerPorts {
             handshakes,
             transport: Arc::new(transport),
             callers: RecentCallers::default(),
+            status,
             _probes,
         })
     }

@@ -11,6 +11,9 @@ use crate::platform::Native;
 use crate::scheduling::TurnRuntime;
 use crate::secrets::Secrets;
 
+const REPAIRING: &str = "fetching this member's data from another member, which needs a majority \
+                         without it. If that lasts, start the other members";
+
 /// Returns whether it has repaired the cause of `error`.
 pub(super) async fn run(error: &StartError, restart: &Restart) -> Result<bool, ServeError> {
     if error.damage().is_none() {
@@ -24,6 +27,7 @@ pub(super) async fn run(error: &StartError, restart: &Restart) -> Result<bool, S
     else {
         return Ok(false);
     };
+    ports.status.set(REPAIRING);
     ports.serve_during(repair.identity(), repair.protocol(), repair.clone(), repair.run()).await
 }
 

@@ -8,8 +8,9 @@ use coracle_core::auth::Caller::Internal;
 use coracle_core::error::Error;
 use coracle_core::node::Node;
 
-use super::waiting::Waiting;
+use super::waiting::{WaitStatus, Waiting};
 
+const WAITING: &str = "waiting to turn authentication on before serving clients";
 const ROOT: &str = "root";
 /// How long a follower leaves the work to the leader, which may lack the flag.
 const LEADERS_TURN: Duration = Duration::from_secs(2);
@@ -17,13 +18,14 @@ const LEADERS_TURN: Duration = Duration::from_secs(2);
 /// Returns when authentication is on. Several members may do this at once, and any may be killed
 /// between two steps.
 pub(super) async fn ensure(member: Arc<Node>, password: String) {
-    let mut waiting = Waiting::new("waiting to turn authentication on before serving clients");
+    let mut waiting = Waiting::new(WaitStatus::default());
     let began = Instant::now();
     while !member.authenticator().auth_enabled() {
         if !member.info().is_leader && began.elapsed() < LEADERS_TURN {
             waiting.pause().await;
         } else if let Err(error) = enable(&member, &password).await {
-            waiting.report(error.to_string());
+            waiting
+                .report(WAITING, &format!("{error}. That needs a leader; start the other members"));
             waiting.pause().await;
         }
     }

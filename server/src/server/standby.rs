@@ -8,6 +8,7 @@ use coracle_gateway::pages::{TEXT, content, error, only_get};
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 
+use super::waiting::WaitStatus;
 use super::{ServeError, listen_as};
 use crate::config::Config;
 use crate::front::body::{Answer, RequestBody, whole};
@@ -19,10 +20,15 @@ use crate::security::Security;
 pub(super) struct Standby(Option<Front>);
 
 impl Standby {
-    pub(super) fn start(config: &Config, security: &Security) -> Result<Standby, ServeError> {
+    pub(super) fn start(
+        config: &Config,
+        security: &Security,
+        status: &WaitStatus,
+    ) -> Result<Standby, ServeError> {
         let ports =
             listen_as(config, security, &config.listen_metrics_urls, false, Plain::Metrics)?;
-        let front = (!ports.is_empty()).then(|| Front::start(ports, 1, &Arc::new(Probes)));
+        let front =
+            (!ports.is_empty()).then(|| Front::start(ports, 1, &Arc::new(Probes(status.clone()))));
         Ok(Standby(front.transpose()?))
     }
 }
@@ -35,7 +41,7 @@ impl Drop for Standby {
     }
 }
 
-struct Probes;
+struct Probes(WaitStatus);
 
 impl Handler for Probes {
     fn grpc(
@@ -49,10 +55,11 @@ impl Handler for Probes {
     async fn http(self: &Arc<Self>, _: Settings, request: http::Request<RequestBody>) -> Answer {
         let page = match request.uri().path() {
             "/livez" => only_get(request.method(), || content(TEXT, "ok\n")),
-            _ => error(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the member waits for its cluster or for its data; its log has the details",
-            ),
+            _ => {
+                let text =
+                    format!("the member waits for its cluster or its data\n{}", self.0.get());
+                error(StatusCode::SERVICE_UNAVAILABLE, text.trim_end())
+            }
         };
         page.map(whole).into()
     }

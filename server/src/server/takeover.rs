@@ -23,8 +23,8 @@ use tokio::time::sleep;
 
 use super::ServeError;
 use super::peer_ports::{PeerPorts, Responder};
+use super::waiting::WaitStatus;
 use crate::config::Config;
-use crate::system::sd_notify::notify_status;
 
 const PAUSE: Duration = Duration::from_millis(50);
 const CALL_LIMIT: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(30);
 const FRESH: Duration = Duration::from_secs(2);
 const FIRST_REPORT: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// `coracle-from-etcd` looks for this status of the service.
+/// `coracle-from-etcd` looks for this beginning of the service's status.
 const WAITING: &str = "waiting until a majority of the members runs Coracle";
 
 /// Returns whether the directory was etcd's.
@@ -48,13 +48,14 @@ pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool,
         && members.len() > 1
         && !config.node.force_new_cluster
     {
-        let waiting = Arc::new(Waiting { own, members: members.to_vec(), peers: Mutex::default() });
+        let (members, status) = (members.to_vec(), ports.status.clone());
+        let waiting = Arc::new(Waiting { own, members, status, peers: Mutex::default() });
         let transport = ports.transport.clone();
         ports
             .serve_during(own, protocol::OLDEST, waiting.clone(), waiting.run(&*transport))
             .await?;
-        notify_status("");
     }
+    super::check_in_place(config, disk)?;
     takeover.commit(disk.clone(), &config.node).map_err(ServeError::Adoption)?;
     Ok(true)
 }
@@ -62,6 +63,7 @@ pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool,
 struct Waiting {
     own: MemberIdentity,
     members: Vec<Member>,
+    status: WaitStatus,
     peers: Mutex<BTreeMap<u64, Peer>>,
 }
 
@@ -126,7 +128,7 @@ impl Waiting {
                               process and start etcd again: its files are unchanged",
                     "{WAITING}"
                 );
-                notify_status(WAITING);
+                self.status.set(&format!("{WAITING}: {}. Switch it to Coracle", missing[0]));
             }
             sleep(PAUSE).await;
         }

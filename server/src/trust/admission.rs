@@ -4,7 +4,7 @@ use coracle_core::api::coraclepb::MembersResponse;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
 
-use super::reason::describe;
+use super::reason::{ctl, describe, removal};
 use super::{ClientAnswer, Flags, Learned, Listing, PeerAnswer, Reason, Step, Table, Witness};
 
 /// A cluster, and the client URL at which it has answered.
@@ -36,7 +36,7 @@ fn attempt(flags: &Flags, learned: &Learned) -> Result<Step, Step> {
     }
     // The first answer may come from a URL that is outdated.
     if !learned.has_heard_all(flags) {
-        return Err(Step::Wait(Vec::new()));
+        return Err(Step::Wait(None));
     }
     match (&listing[..], &others[..]) {
         ([own], _) => {
@@ -64,26 +64,29 @@ fn clusters<'a>(flags: &Flags, learned: &'a Learned) -> Vec<Reached<'a>> {
 }
 
 fn without_majority(flags: &Flags, learned: &Learned) -> Step {
-    let answers = learned.clients.iter().filter(|(url, _)| !learned.is_vacant(url));
-    let answers = Vec::from_iter(answers.map(|(_, answer)| answer));
-    if !learned.has_heard_all(flags) || (answers.is_empty() && flags.may_found) {
-        return Step::Wait(Vec::new());
+    let occupied =
+        Vec::from_iter(learned.clients.iter().filter(|(url, _)| !learned.is_vacant(url)));
+    if !learned.has_heard_all(flags) || (occupied.is_empty() && flags.may_found) {
+        return Step::Wait(None);
     }
     if let Err(exit) = expect_no_refused_login(learned) {
         return exit;
     }
-    let causes =
-        Vec::from_iter(learned.clients.values().filter_map(ClientAnswer::cause)).join("; ");
-    let mut members = answers.iter().filter_map(|answer| match answer {
-        ClientAnswer::Minority { table, .. } => Some(table),
-        _ => None,
-    });
-    wait(if members.clone().next().is_none() {
-        Reason::NoMember(causes)
-    } else if members.all(|table| table.as_ref().is_some_and(|it| it.response.refuses_clients)) {
-        Reason::OnlyRefusing(causes)
-    } else {
-        Reason::NoMajority(causes)
+    let cause = |answer: &ClientAnswer| answer.cause().unwrap_or_default().to_owned();
+    let refuses = |answer: &ClientAnswer| matches!(answer, ClientAnswer::Minority { table: Some(it), .. } if it.response.refuses_clients);
+    let members = occupied.iter().filter(|(_, it)| matches!(it, ClientAnswer::Minority { .. }));
+    wait(match (members.min_by_key(|(_, answer)| refuses(answer)), occupied.first()) {
+        (Some((url, answer)), _) if refuses(answer) => {
+            Reason::OnlyRefusing { diagnose: ctl("diagnose", url) }
+        }
+        (Some((url, answer)), _) => {
+            Reason::NoLeader { cause: cause(answer), diagnose: ctl("diagnose", url) }
+        }
+        (None, Some((_, answer))) if flags.may_found => Reason::UrlHangs(cause(answer)),
+        (None, Some((_, answer))) => Reason::NoMember(cause(answer)),
+        (None, None) => {
+            Reason::NoMember(learned.clients.values().next().map(cause).unwrap_or_default())
+        }
     })
 }
 
@@ -129,7 +132,7 @@ fn expect_no_twin(flags: &Flags, learned: &Learned) -> Result<(), Step> {
         _ => false,
     });
     match learned.peers.get(&flags.peer_urls) {
-        None => Err(Step::Wait(Vec::new())),
+        None => Err(Step::Wait(None)),
         Some(PeerAnswer::Itself(_) | PeerAnswer::Silent(_)) if !is_answering => Ok(()),
         Some(_) => Err(Step::Exit(Reason::Twin(flags.peer_urls.join(",")))),
     }
@@ -157,13 +160,14 @@ fn peer_table<'a>(flags: &Flags, learned: &'a Learned, of: &Table) -> Result<&'a
         return Ok(table);
     }
     if !learned.has_heard_all(flags) {
-        return Err(Step::Wait(Vec::new()));
+        return Err(Step::Wait(None));
     }
-    let causes = of.others().map(|member| match learned.peers.get(&member.peer_ur_ls) {
-        Some(PeerAnswer::Silent(cause)) => cause.as_str(),
-        _ => "a peer URL leads to a process outside the cluster",
+    let mut causes = of.others().filter_map(|member| match learned.peers.get(&member.peer_ur_ls) {
+        Some(PeerAnswer::Silent(cause)) => Some(format!("{}: {cause}", describe(member))),
+        _ => None,
     });
-    Err(wait(Reason::NoPeer(Vec::from_iter(causes).join("; "))))
+    let outside = || "a peer URL leads to a process outside the cluster".to_owned();
+    Err(wait(Reason::NoPeer(causes.next().unwrap_or_else(outside))))
 }
 
 fn join(flags: &Flags, learned: &Learned, cluster: Reached) -> Result<Step, Step> {
@@ -181,7 +185,7 @@ fn join(flags: &Flags, learned: &Learned, cluster: Reached) -> Result<Step, Step
     };
     expect_none(flags, learned.awaited().filter(|witness| !is_answered_for(witness)))?;
     if learned.listened < flags.leader_calls_within {
-        return Err(Step::Wait(Vec::new()));
+        return Err(Step::Wait(None));
     }
     if let Some(other) = &cluster.table.own {
         let name = other.name.clone();
@@ -191,7 +195,7 @@ fn join(flags: &Flags, learned: &Learned, cluster: Reached) -> Result<Step, Step
         let urls = flags.peer_urls.join(",");
         return Err(wait(Reason::CannotReachItself { urls, cause: cause.clone() }));
     }
-    expect_room(flags, &cluster.table.response.members)?;
+    expect_room(flags, cluster)?;
     Ok(Step::Join(cluster.url.to_owned()))
 }
 
@@ -217,16 +221,18 @@ fn expect_no_other_cluster(flags: &Flags, learned: &Learned, cluster: Reached) -
             || learned.table_at(&founder.peer_ur_ls).is_some_and(|table| !is_other(table))
     };
     let is_named = cluster_id == flags.cluster_id || flags.other_founders().any(is_in_cluster);
-    let is_empty = |it: &&Member| matches!(learned.peers[&it.peer_ur_ls], PeerAnswer::Empty(_));
-    match flags.other_founders().find(|founder| !is_empty(founder)) {
-        Some(founder) if flags.may_found && !is_named => {
-            Err(wait(Reason::Unrelated { cluster: cluster.describe(), founder: describe(founder) }))
-        }
-        _ => Ok(()),
+    // A sole initial member may have grown into any cluster, unless it has a source to restore.
+    let expects_own_cluster = flags.other_founders().next().is_some()
+        || flags.starts_from_backup
+        || flags.starts_from_snapshot;
+    if flags.may_found && expects_own_cluster && !is_named {
+        return Err(wait(Reason::Unrelated(cluster.describe())));
     }
+    Ok(())
 }
 
-fn expect_room(flags: &Flags, members: &[Member]) -> Result<(), Step> {
+fn expect_room(flags: &Flags, Reached { url, table }: Reached) -> Result<(), Step> {
+    let members = &table.response.members;
     let is_local =
         |url: &String| ["//localhost:", "//127.", "//[::1]"].iter().any(|it| url.contains(it));
     if flags.peer_urls == [DEFAULT_PEER_URL]
@@ -236,11 +242,16 @@ fn expect_room(flags: &Flags, members: &[Member]) -> Result<(), Step> {
     }
     if let Some(other) = members.iter().find(|it| it.name == flags.name && it.name != DEFAULT_NAME)
     {
-        return Err(wait(Reason::NameTaken { member: describe(other), id: other.id }));
+        return Err(wait(Reason::NameTaken {
+            member: describe(other),
+            remove: removal(other, url),
+        }));
     }
     let mut learners = members.iter().filter(|member| member.is_learner);
     match learners.nth(flags.max_learners.saturating_sub(1)) {
-        Some(it) => Err(wait(Reason::LearnerInTheWay { member: describe(it), id: it.id })),
+        Some(it) => {
+            Err(wait(Reason::LearnerInTheWay { member: describe(it), remove: removal(it, url) }))
+        }
         None => Ok(()),
     }
 }
@@ -254,7 +265,7 @@ fn two_clusters(one: Reached, other: Reached) -> Step {
 }
 
 fn wait(reason: Reason) -> Step {
-    Step::Wait(vec![reason])
+    Step::Wait(Some(reason))
 }
 
 impl Reached<'_> {

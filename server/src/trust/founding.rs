@@ -6,15 +6,17 @@
 
 use coracle_core::api::coraclepb::{FoundBackup, Newcomer};
 use coracle_core::api::etcdserverpb::Member;
+use coracle_tools::utl::shell_word;
 
-use super::reason::describe;
-use super::{BackupEnd, Flags, Learned, Listing, PeerAnswer, Reason, Step, Table, Witness};
+use super::reason::{describe, restore};
+use super::{BackupAnswer, BackupEnd, Flags, Learned, Listing, PeerAnswer};
+use super::{Reason, Received, Step, Table, Witness};
 
 /// The reasons for a wait. There are none while an answer is outstanding.
 type Objections = Vec<Reason>;
 
 pub(super) fn decide(flags: &Flags, learned: &Learned) -> Step {
-    attempt(flags, learned).unwrap_or_else(Step::Wait)
+    attempt(flags, learned).unwrap_or_else(|reasons| Step::Wait(Reason::most_important(reasons)))
 }
 
 fn attempt(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
@@ -46,6 +48,10 @@ fn attempt(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
         Some(table) => follow(flags, learned, table, decides),
         None if decides => begin(flags, learned),
         None if learned.listened < 2 * flags.peer_calls_within => Err(Vec::new()),
+        // The first member waits for this one's backup.
+        None if matches!(learned.backup, Some(BackupAnswer::Unavailable(_))) => {
+            backup_end(flags, learned).map(|_| Step::Wait(None))
+        }
         None => Err(vec![Reason::FirstBegins(describe(first))]),
     }
 }
@@ -109,8 +115,15 @@ fn follow(
         return Err(vec![Reason::RestoredWithoutLeader]);
     }
     // The running member may have been down since the cluster's first seconds.
-    if backup_end(flags, learned)?.is_some_and(|end| end.cluster_id == cluster_id) {
-        return Err(vec![Reason::HasWorked]);
+    let has_worked = match &learned.backup {
+        // A handover has resolved that.
+        Some(BackupAnswer::Ambiguous { clusters, .. }) if !is_empty_cluster => {
+            clusters.contains(&cluster_id)
+        }
+        _ => backup_end(flags, learned)?.is_some_and(|end| end.cluster_id == cluster_id),
+    };
+    if has_worked {
+        return Err(vec![Reason::HasData(format!("cluster {cluster_id:x}"))]);
     }
     if is_empty_cluster && flags.may_begin_empty {
         return Ok(Step::Follow(None));
@@ -129,10 +142,13 @@ fn begin(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
     if learned.listened < flags.peer_calls_within || !is_silent {
         return Err(Vec::new());
     }
+    if learned.received == Received::Handover {
+        return Ok(Step::Import);
+    }
     let end = backup_end(flags, learned)?;
     let former = learned.staged.iter().flat_map(|staged| &staged.former_members);
     let former = Vec::from_iter(former.filter(|member| member.peer_ur_ls != flags.peer_urls));
-    expect_empty(learned, &former)?;
+    expect_empty(flags, learned, &former)?;
     for member in flags.other_founders().chain(former) {
         if let PeerAnswer::Empty(other) = &learned.peers[&member.peer_ur_ls] {
             expect_newest(end.map(|end| end.found).unwrap_or_default(), other)?;
@@ -142,7 +158,12 @@ fn begin(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
         (Some(end), Some(staged)) if staged.found == end.found => Ok(Step::Restore),
         (Some(_), _) => Ok(Step::Stage),
         (None, Some(_)) => Err(vec![Reason::BackupDisappeared]),
-        (None, None) if flags.starts_from_snapshot => Ok(Step::Import),
+        (None, None) if flags.starts_from_snapshot => match learned.received {
+            Received::Nothing => {
+                Err(vec![Reason::NeedsSnapshot { data_dir: shell_word(&flags.data_dir) }])
+            }
+            _ => Ok(Step::Import),
+        },
         (None, None) if !flags.may_begin_empty => Err(vec![Reason::EmptyForbidden]),
         (None, None) => match &flags.etcds_data {
             Some(folder) => Err(vec![Reason::EtcdsData(folder.clone())]),
@@ -154,25 +175,30 @@ fn begin(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
 fn backup_end(flags: &Flags, learned: &Learned) -> Result<Option<BackupEnd>, Objections> {
     match &learned.backup {
         _ if !flags.starts_from_backup => Ok(None),
-        Some(Ok(end)) => Ok(*end),
-        // Each member reports that by itself, also while it waits for something else.
-        Some(Err(_)) | None => Err(Vec::new()),
+        None => Err(Vec::new()),
+        Some(BackupAnswer::Missing) => Ok(None),
+        Some(BackupAnswer::End(end)) => Ok(Some(*end)),
+        Some(BackupAnswer::Ambiguous { cause, .. }) => {
+            Err(vec![Reason::backup_unusable(flags, cause.clone(), "--history=GENERATION")])
+        }
+        Some(BackupAnswer::Unavailable(it)) => Err(vec![Reason::BackupUnavailable(it.clone())]),
     }
 }
 
 /// Fails unless the `former` members of the backed-up cluster are empty.
-fn expect_empty(learned: &Learned, former: &[&Member]) -> Result<(), Objections> {
-    let mut doubts = Vec::new();
+fn expect_empty(flags: &Flags, learned: &Learned, former: &[&Member]) -> Result<(), Objections> {
     for member in former {
-        match learned.peers.get(&member.peer_ur_ls).ok_or_else(Vec::new)? {
-            PeerAnswer::Itself(_) | PeerAnswer::Empty(_) => {}
-            PeerAnswer::Running(_) => doubts.push(format!("{} has data", describe(member))),
-            PeerAnswer::Silent(cause) => {
-                doubts.push(format!("{} is silent: {cause}", describe(member)));
+        let cause = match learned.peers.get(&member.peer_ur_ls).ok_or_else(Vec::new)? {
+            PeerAnswer::Itself(_) | PeerAnswer::Empty(_) => continue,
+            PeerAnswer::Running(_) => {
+                return Err(vec![Reason::BackupInUse(describe(member))]);
             }
-        }
+            PeerAnswer::Silent(cause) => cause.clone(),
+        };
+        let (member, restore) = (describe(member), restore(flags));
+        return Err(vec![Reason::BackupLists { member, cause, restore }]);
     }
-    if doubts.is_empty() { Ok(()) } else { Err(vec![Reason::BackupLists(doubts.join("; "))]) }
+    Ok(())
 }
 
 /// Fails if the `other` member may see more of the backup than this one, which has found `own`. If

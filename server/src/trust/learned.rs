@@ -27,8 +27,8 @@ pub(crate) struct Learned {
     pub(crate) peers: BTreeMap<Vec<String>, PeerAnswer>,
     pub(crate) clients: BTreeMap<String, ClientAnswer>,
     pub(crate) aliases: BTreeMap<Question, bool>,
-    /// `Ok(None)` if the destination certainly has no backup.
-    pub(crate) backup: Option<Result<Option<BackupEnd>, String>>,
+    pub(crate) backup: Option<BackupAnswer>,
+    pub(crate) received: Received,
     pub(crate) staged: Option<Staged>,
     /// The greetings of the members that are still calling.
     pub(crate) callers: Vec<Hello>,
@@ -51,7 +51,12 @@ pub(crate) enum ClientAnswer {
     /// The linearizable table of the member with this ID.
     Majority { table: Table, member_id: u64 },
     /// A member answers that has no majority, refuses clients or is a learner.
-    Minority { table: Option<Table>, cause: String },
+    Minority {
+        table: Option<Table>,
+        cause: String,
+        /// Whether the member has said that it reaches no leader.
+        has_no_leader: bool,
+    },
     /// A member refuses the user of `--join-user`.
     Refused(String),
     /// A connection stays open or times out, and no member answers.
@@ -66,6 +71,30 @@ pub(crate) struct Table {
     pub(crate) response: MembersResponse,
     /// The record with the asking member's peer URLs, or with other names for them.
     pub(crate) own: Option<Member>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum BackupAnswer {
+    /// The destination certainly has no backup.
+    Missing,
+    End(BackupEnd),
+    /// The operator must choose among what these clusters have written.
+    Ambiguous {
+        cause: String,
+        clusters: Vec<u64>,
+    },
+    Unavailable(String),
+}
+
+/// What the operator has stored in the data directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Received {
+    #[default]
+    Nothing,
+    /// From `snapshot receive`. A backup takes precedence.
+    Snapshot,
+    /// From `coracle restore`.
+    Handover,
 }
 
 #[derive(Clone, Copy, Debug)]

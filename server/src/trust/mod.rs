@@ -17,20 +17,27 @@
 //! 4. **Data counts more than flags, and a contradiction is reported.** After each start, a member
 //!    with data asks where `--join` leads ([`leads_elsewhere`]), and the backup's writer looks for
 //!    writes that the cluster lacks. Neither delays or stops the member.
-//! 5. **Each wait has a way out**, which its [`Reason`] names. Only the answer "empty" shows that a
-//!    member is empty. An open connection or a timeout at a URL of `--join` shows nothing, so no
-//!    cluster begins meanwhile, unless the process that owns this URL has answered "empty".
+//! 5. **Each wait has one [`Reason`], which names the way out.** Only the answer "empty" shows that
+//!    a member is empty. An open connection or a timeout at a URL of `--join` shows nothing, so no
+//!    cluster begins meanwhile, unless the process that owns this URL has answered "empty". Only
+//!    evidence of a lost majority leads to the advice to force a new cluster ([`quorum`]).
+//! 6. **An initial member joins only its own cluster**: one that has the ID of its flags, or another
+//!    member of `--initial-cluster`. So a rehearsal with production's `--join` waits.
+//! 7. **A handover replaces the backup**, and the wait for the members that the backup lists. The
+//!    operator has chosen that state. All other conditions for a new cluster still hold.
 //!
 //! The functions here read no clock, file or socket. `server::join` asks the [`questions`], puts
 //! the answers into [`Learned`], and takes the [`Step`] that [`decide`] returns. `model` does the
 //! same for machines that lose disks and messages.
 
 mod admission;
+mod dry_run;
 mod evidence;
 mod founding;
 mod learned;
 #[cfg(test)]
 mod model;
+mod quorum;
 mod reason;
 #[cfg(test)]
 mod tests;
@@ -42,11 +49,14 @@ use coracle_core::api::coraclepb::MembersResponse;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
 
+pub(crate) use self::dry_run::DryRun;
 pub(crate) use self::evidence::{Evidence, Witness};
 pub(crate) use self::learned::{
-    BackupEnd, ClientAnswer, Learned, PeerAnswer, Question, Staged, Table, has_scheme_of, questions,
+    BackupAnswer, BackupEnd, ClientAnswer, Learned, PeerAnswer, Question, Received, Staged, Table,
+    has_scheme_of, questions,
 };
-pub(crate) use self::reason::Reason;
+pub(crate) use self::quorum::not_added;
+pub(crate) use self::reason::{Reason, ctl};
 
 /// What the flags of a member without data say.
 #[derive(Clone, Default)]
@@ -70,8 +80,9 @@ pub(crate) struct Flags {
     /// The times within which a former peer calls: one that leads, and any.
     pub(crate) leader_calls_within: Duration,
     pub(crate) peer_calls_within: Duration,
-    /// The path of the evidence, for the operator.
-    pub(crate) evidence_file: String,
+    /// These two are for the commands in a [`Reason`].
+    pub(crate) data_dir: String,
+    pub(crate) backup_to: String,
 }
 
 impl Flags {
@@ -105,7 +116,7 @@ pub(crate) enum Step {
     /// Begins a cluster with the snapshot that it receives.
     Import,
     /// Without a reason, the wait is part of an ordinary start.
-    Wait(Vec<Reason>),
+    Wait(Option<Reason>),
     /// The flags are wrong.
     Exit(Reason),
 }
@@ -119,17 +130,27 @@ pub(crate) struct Listing {
 
 /// The next step. `learned.evidence` must be [up to date](Evidence::after).
 pub(crate) fn decide(flags: &Flags, learned: &Learned) -> Step {
+    match next_step(flags, learned) {
+        Step::Wait(Some(reason)) if reason.awaits_majority() => {
+            // The missing answer may be that of a majority.
+            let is_known = learned.has_heard_all(flags);
+            Step::Wait(is_known.then(|| quorum::lost_majority(flags, learned).unwrap_or(reason)))
+        }
+        step => step,
+    }
+}
+
+fn next_step(flags: &Flags, learned: &Learned) -> Step {
     let joining = admission::decide(flags, learned);
     if !flags.may_found || matches!(joining, Step::Return(_) | Step::Exit(_)) {
         return joining;
     }
     match (joining, founding::decide(flags, learned)) {
-        (Step::Wait(reasons), Step::Wait(_)) if learned.majorities().next().is_some() => {
-            Step::Wait(reasons)
+        (Step::Wait(reason), Step::Wait(_)) if learned.majorities().next().is_some() => {
+            Step::Wait(reason)
         }
-        (Step::Wait(mut reasons), Step::Wait(more)) => {
-            reasons.extend(more);
-            Step::Wait(reasons)
+        (Step::Wait(one), Step::Wait(other)) => {
+            Step::Wait(Reason::most_important(one.into_iter().chain(other)))
         }
         (joining, Step::Wait(_)) => joining,
         (joining, founding) => {
@@ -148,7 +169,7 @@ pub(crate) fn decide_without_join(flags: &Flags, learned: &Learned) -> Step {
     let awaited = || learned.awaited().filter(|it| !table(it).is_some_and(|it| it.awaits(flags)));
     match Reason::former_cluster(flags, awaited()) {
         Some(reason) if awaited().any(|witness| table(witness).is_some()) => Step::Exit(reason),
-        Some(reason) => Step::Wait(vec![reason]),
+        Some(reason) => Step::Wait(Some(reason)),
         None => Step::Begin,
     }
 }

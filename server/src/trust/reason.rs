@@ -1,67 +1,70 @@
-//! Why a member without data waits or exits. Each text ends with the way out.
+//! Why a member without data waits or exits: one cause, and then the next step.
+//!
+//! A step is a flag or a command of Coracle, because the image has no shell.
 
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::node::DEFAULT_PEER_URL;
+use coracle_tools::utl::shell_word;
 
 use super::{Flags, Witness};
 
-const LOST_MAJORITY: &str = "If the majority is lost for good, start the member with the newest \
-                             data once with --force-new-cluster; the empty ones then join it";
-
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Reason {
-    #[error(
-        "no member with a majority answers: {0}. Start the members, or correct --join. No cluster \
-         begins while a URL there keeps connections open or times out; if it has no member, \
-         remove it"
-    )]
+    #[error("no member with a majority answers ({0}). Start the cluster, or correct --join")]
     NoMember(String),
-    #[error("no member with a majority answers: {0}. Start the other members. {LOST_MAJORITY}")]
-    NoMajority(String),
     #[error(
-        "only members that refuse clients answer: {0}. Name a member that serves in --join. If \
-         none does, run `coracle ctl diagnose`"
+        "no member with a majority answers ({0}), and no cluster is bootstrapped while a URL of \
+         --join hangs. Make it reachable; if it has no member, remove it"
     )]
-    OnlyRefusing(String),
+    UrlHangs(String),
+    #[error("no member with a majority answers ({cause}). If that lasts, run `{diagnose}`")]
+    NoLeader { cause: String, diagnose: String },
+    /// The only reason that names `--force-new-cluster`.
+    #[error(
+        "{survivors} has data, but no majority without {missing}. If that data is lost for good, \
+         restart {chosen} once with --force-new-cluster"
+    )]
+    LostMajority { survivors: String, missing: String, chosen: String },
+    #[error("only members that refuse clients answer. Run `{diagnose}`")]
+    OnlyRefusing { diagnose: String },
     #[error(
         "{0}; joining needs a user with the role root: give --join-user and --join-password, \
          --root-password-file, or that user's --join-cert and --join-key"
     )]
     Refused(String),
     #[error(
-        "two clusters answer: {one}, and {other}. Leave only the URLs of the right one in --join. \
-         If the wrong one lists this member, stop it, or run `coracle ctl member remove` there"
+        "two clusters answer: {one}, and {other}. Leave only the right one in --join, and stop the \
+         other if it lists this member"
     )]
     TwoClusters { one: String, other: String },
     #[error(
-        "{cluster} has no member of --initial-cluster, and {founder} has not answered that it is \
-         empty. Correct --join, or leave --initial-cluster out to join that cluster"
+        "--join leads to {0}, which has no other member of --initial-cluster. Correct --join, or \
+         remove --initial-cluster to join that cluster"
     )]
-    Unrelated { cluster: String, founder: String },
+    Unrelated(String),
     #[error(
-        "this member has belonged to a cluster, and these members may still have its data: \
-         {witnesses}. Start them, with --join if they are empty. {LOST_MAJORITY}. Only if that \
-         data is lost or no longer needed, stop them, and delete {file}"
+        "this member's former cluster may still have its data: {witnesses}. Start that member; if \
+         it is gone for good, run `coracle utl forget-cluster --data-dir={data_dir}`"
     )]
-    FormerCluster { witnesses: String, file: String },
+    FormerCluster { witnesses: String, data_dir: String },
     #[error(
-        "{0} has data and calls this member, which joins if --join leads to a majority of that \
-         cluster. {LOST_MAJORITY}. If that cluster is not this member's, stop the caller"
+        "{0} has data and calls this member, but --join leads to no majority of its cluster. Add \
+         its client URL to --join, or stop it if it is from another cluster"
     )]
     Called(String),
     #[error(
-        "the cluster lists {0}, but has not called this process yet; check that the members can \
-         reach this URL, and that no other process has it"
+        "the cluster lists {0}, but has not connected to this process. Make that URL lead here \
+         from the other members"
     )]
     NotCalled(String),
     #[error(
-        "no member answers at its peer URL ({0}); check `member list`, the firewall and the peer \
-         certificates. Coracle cannot join a cluster of etcd"
+        "no member answers at its peer URL ({0}). Check the firewall and the peer certificates; \
+         Coracle cannot join a cluster of etcd"
     )]
     NoPeer(String),
     #[error(
-        "this member cannot reach itself at {urls} ({cause}); check \
-         --initial-advertise-peer-urls, --listen-peer-urls and the peer certificate"
+        "this member cannot reach itself at {urls} ({cause}). Make --listen-peer-urls and the peer \
+         certificate match that URL"
     )]
     CannotReachItself { urls: String, cause: String },
     #[error(
@@ -80,83 +83,160 @@ pub(crate) enum Reason {
     )]
     DefaultPeerUrl,
     #[error(
-        "the cluster already has {member}; if this member replaces it, run `coracle ctl member \
-         remove {id:x}`, and otherwise choose another --name"
+        "the cluster already has {member}. If this member replaces it, run `{remove}`; otherwise \
+         choose another --name"
     )]
-    NameTaken { member: String, id: u64 },
+    NameTaken { member: String, remove: String },
     #[error(
-        "the learner {member} must be promoted first (--max-learners); only if it is gone for \
-         good, run `coracle ctl member remove {id:x}`"
+        "the learner {member} must be promoted first (--max-learners). Start it; if it is gone for \
+         good, run `{remove}`"
     )]
-    LearnerInTheWay { member: String, id: u64 },
+    LearnerInTheWay { member: String, remove: String },
+    #[error(
+        "the cluster adds no member while {member} is down. Start it; if it is gone for good, run \
+         `{remove}`"
+    )]
+    VoterDown { member: String, remove: String },
+    #[error("the cluster has not added this member ({cause}). If that lasts, run `{diagnose}`")]
+    NotAdded { cause: String, diagnose: String },
 
     #[error(
-        "{member} has not answered that it is empty ({cause}); start it with --join, or take it \
-         out of --initial-cluster on all members if it is gone for good"
+        "{member} has not answered that it is empty ({cause}). Start it; if it is gone for good, \
+         remove it from --initial-cluster on all members"
     )]
     NotEmpty { member: String, cause: String },
-    #[error("{member} {difference}; give all members the same list and flags")]
+    #[error("{member} {difference}. Set the same value on all members")]
     OtherFlags { member: String, difference: String },
-    #[error("{member} waits for {awaited}, which may have data; see its log")]
+    #[error("{member} waits for {awaited}, which may have data. Follow the step in its log")]
     FounderWaits { member: String, awaited: String },
     #[error(
-        "{0} has data, so this member joins when that cluster has a majority. Start its other \
-         members. {LOST_MAJORITY}"
+        "{0} has data, but no majority of its cluster answers. Start the other members, and open \
+         their client ports to this one"
     )]
     HasData(String),
-    #[error("all members are empty, and {0} begins the cluster; see its log")]
+    #[error("all members are empty, and {0} bootstraps the cluster. Follow the step in its log")]
     FirstBegins(String),
     #[error(
-        "other members belong to a restored cluster that has no leader yet. If this member has \
-         lost the restored data before they got it, empty their data directories too"
+        "other members belong to a restored cluster that has no leader. Stop this member, and run \
+         the same `coracle restore` here; if they have no data yet, empty their data directories"
     )]
     RestoredWithoutLeader,
-    #[error("the backup shows that this cluster has worked. {LOST_MAJORITY}")]
-    HasWorked,
     #[error(
-        "all members of --initial-cluster are empty, and --initial-cluster-state=existing forbids \
-         an empty cluster. Restore a snapshot, or leave that flag out to begin one"
+        "all members are empty, and --initial-cluster-state=existing forbids an empty cluster. \
+         Restart them with --start-from-snapshot to restore, or without that flag to start empty"
     )]
     EmptyForbidden,
     #[error(
-        "{0} has the data of etcd, which an empty cluster would lack. Save a snapshot of that \
-         etcd, and give all members --start-from-snapshot. To begin empty, move that folder out \
-         of the data directory, and restart this member"
+        "{0} has the data of etcd, which an empty cluster would lack. Restart all members with \
+         --start-from-snapshot, or this one with that directory as --data-dir"
     )]
     EtcdsData(String),
-    #[error("the backup has disappeared; bring it back, or restart this member to do without it")]
+    #[error(
+        "all members are empty, and --start-from-snapshot needs a snapshot. Run `coracle restore \
+         SOURCE --data-dir={data_dir}` beside this member"
+    )]
+    NeedsSnapshot { data_dir: String },
+    #[error("the backup has disappeared. Bring it back, or restart this member to start empty")]
     BackupDisappeared,
     #[error(
-        "the backup lists other members, which may have newer data: {0}. Start them with --join; \
-         if they are gone for good, use `coracle utl backup restore`"
+        "the backup lists another member, which may have newer data: {member} does not answer \
+         ({cause}). Start it with --join; if it is gone for good, run `{restore}`"
     )]
-    BackupLists(String),
-    #[error("{0} has not read its backup destination yet; see its log")]
+    BackupLists { member: String, cause: String, restore: String },
+    #[error(
+        "the backup lists another member, which may have newer data: {0} is running. Stop it; for a \
+         rehearsal, use --start-from-snapshot instead of --start-from-backup and --backup-to"
+    )]
+    BackupInUse(String),
+    #[error("{0} cannot read its backup destination. Follow the step in its log")]
     BackupUnread(String),
     #[error(
-        "{0} sees backup files that this member lacks. Compare them with `coracle utl backup \
-         list`, and give all members the destination with the newest data, or a copy of it"
+        "{0} sees backup files that this member lacks. Give this member the same --backup-to, or a \
+         copy of those files"
     )]
     SeesMoreBackup(String),
+    /// The cause names the fix.
+    #[error("cannot start from the backup: {0}")]
+    BackupUnavailable(String),
+    #[error("cannot start from the backup: {cause}. Choose what to restore with `{restore}`")]
+    BackupUnusable { cause: String, restore: String },
+    #[error(
+        "cannot start from the snapshot: {cause}. Correct that, or replace it with `coracle \
+         restore SOURCE --data-dir={data_dir}`"
+    )]
+    SnapshotUnusable { cause: String, data_dir: String },
 }
 
 impl Reason {
+    /// The one that the operator should act on first.
+    pub(super) fn most_important(reasons: impl IntoIterator<Item = Reason>) -> Option<Reason> {
+        use Reason::*;
+        reasons.into_iter().min_by_key(|reason| match reason {
+            // These name the member that blocks the start.
+            OtherFlags { .. } | CannotReachItself { .. } | RestoredWithoutLeader => 0,
+            OnlyRefusing { .. } => 1,
+            FormerCluster { .. } | Called(_) => 2,
+            HasData(_) => 3,
+            NotEmpty { .. } => 4,
+            // These follow from the others, or only refer to another member.
+            NoMember(_) | UrlHangs(_) | NoLeader { .. } => 6,
+            FounderWaits { .. } | FirstBegins(_) => 7,
+            _ => 5,
+        })
+    }
+
+    /// Whether it would end if a majority answered.
+    pub(super) fn awaits_majority(&self) -> bool {
+        use Reason::*;
+        matches!(self, NoLeader { .. } | FormerCluster { .. } | Called(_) | HasData(_))
+    }
+
     /// `None` without witnesses.
     pub(super) fn former_cluster<'a>(
         flags: &Flags,
-        awaited: impl Iterator<Item = &'a Witness>,
+        mut awaited: impl Iterator<Item = &'a Witness>,
     ) -> Option<Reason> {
-        let witnesses = Vec::from_iter(awaited.map(Witness::to_string)).join(", ");
-        let file = flags.evidence_file.clone();
-        (!witnesses.is_empty()).then_some(Reason::FormerCluster { witnesses, file })
+        let first = awaited.next()?;
+        let witnesses = match awaited.count() {
+            0 => first.to_string(),
+            more => format!("{first}, and {more} more"),
+        };
+        Some(Reason::FormerCluster { witnesses, data_dir: shell_word(&flags.data_dir) })
     }
+
+    /// `choice` has the flags with which the operator selects a point in time.
+    pub(crate) fn backup_unusable(flags: &Flags, cause: String, choice: &str) -> Reason {
+        Reason::BackupUnusable { cause, restore: format!("{} {choice}", restore(flags)) }
+    }
+
+    pub(crate) fn snapshot_unusable(flags: &Flags, cause: String) -> Reason {
+        Reason::SnapshotUnusable { cause, data_dir: shell_word(&flags.data_dir) }
+    }
+}
+
+/// The command that hands the backup to this member.
+pub(super) fn restore(flags: &Flags) -> String {
+    let (source, data_dir) = (shell_word(&flags.backup_to), shell_word(&flags.data_dir));
+    format!("coracle restore {source} --data-dir={data_dir}")
+}
+
+/// A command for the member at `url`. The waiting member's own client port is closed.
+pub(crate) fn ctl(command: &str, url: &str) -> String {
+    format!("coracle ctl {command} --endpoints={}", shell_word(url))
+}
+
+pub(super) fn removal(member: &Member, url: &str) -> String {
+    ctl(&format!("member remove {:x}", member.id), url)
 }
 
 /// The member's name or ID, and its peer URLs.
 pub(super) fn describe(member: &Member) -> String {
-    let urls = member.peer_ur_ls.join(",");
+    format!("{} ({})", name(member), member.peer_ur_ls.join(","))
+}
+
+pub(super) fn name(member: &Member) -> String {
     match member.name.as_str() {
-        "" => format!("{:x} ({urls})", member.id),
-        name => format!("{name} ({urls})"),
+        "" => format!("{:x}", member.id),
+        name => name.to_owned(),
     }
 }

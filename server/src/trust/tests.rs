@@ -39,6 +39,10 @@ fn table(cluster_id: u64, members: &[Member]) -> Table {
     }
 }
 
+fn minority(table: Table, has_no_leader: bool) -> ClientAnswer {
+    ClientAnswer::Minority { table: Some(table), cause: String::new(), has_no_leader }
+}
+
 /// The step of `c` after the answers of `a` and `b`.
 fn step(answers: [PeerAnswer; 2], callers: Vec<Hello>) -> Step {
     let mut learned = Learned { callers, listened: Duration::from_secs(60), ..Learned::default() };
@@ -59,7 +63,7 @@ fn a_founder_follows_only_if_all_answer_and_none_knows_an_earlier_life() {
     let importing = PeerAnswer::Empty(Newcomer { starts_from_snapshot: true, ..newcomer("b") });
     let other_list = PeerAnswer::Empty(Newcomer { founders: 8, ..newcomer("b") });
     for (case, answers, expected) in [
-        ("all are empty", [empty("a"), empty("b")], "begins the cluster"),
+        ("all are empty", [empty("a"), empty("b")], "bootstraps the cluster"),
         ("one is silent", [empty("a"), silent()], "has not answered"),
         ("two URLs lead to one process", [empty("a"), empty("a")], "has --name=a"),
         ("only one would restore", [empty("a"), restoring], "in --start-from-backup"),
@@ -76,7 +80,7 @@ fn a_founder_follows_only_if_all_answer_and_none_knows_an_earlier_life() {
         let outcome = match step(answers, Vec::new()) {
             Step::Follow(None) => "forms".to_owned(),
             Step::Follow(Some(_)) => "is listed".to_owned(),
-            Step::Wait(reasons) => reasons[0].to_string(),
+            Step::Wait(Some(reason)) => reason.to_string(),
             other => format!("{other:?}"),
         };
         assert!(outcome.contains(expected), "{case}: {outcome}");
@@ -133,7 +137,7 @@ fn a_cluster_adds_a_member_beside_a_refusing_one_but_not_beside_a_refused_login(
     let serving = table(flags.cluster_id, &flags.founders[..1]);
     let mut refusing = table(flags.cluster_id, &flags.founders);
     refusing.response.refuses_clients = true;
-    let minority = ClientAnswer::Minority { table: Some(refusing.clone()), cause: String::new() };
+    let minority = minority(refusing.clone(), false);
     for (answer, joins) in [(minority, true), (ClientAnswer::Refused(String::new()), false)] {
         let mut learned = Learned::default();
         learned
@@ -175,4 +179,96 @@ fn equal_ids_do_not_show_that_join_leads_to_the_own_cluster() {
     }
     let without_majority = Introduction { members: None, ..own };
     assert_eq!(leads_elsewhere(&without_majority, &answer(7, member(3, "c"), 11)), None);
+}
+
+/// The founders, after all have run.
+fn started() -> Vec<Member> {
+    let start = |it: Member| Member { client_ur_ls: vec![format!("http://{}:2", it.name)], ..it };
+    flags().founders.into_iter().map(start).collect()
+}
+
+#[test]
+fn only_evidence_of_a_lost_majority_leads_to_the_advice_to_force() {
+    let own = table(flags().cluster_id, &started());
+    let (running, empty) = (PeerAnswer::Running(own.clone()), PeerAnswer::Empty(newcomer("b")));
+    let silent = PeerAnswer::Silent("timeout".to_owned());
+    let hangs = Some(ClientAnswer::Unclear("timeout".to_owned()));
+    let leaderless = Some(minority(own.clone(), true));
+    for (case, second, first_client, forces) in [
+        ("the second is empty too", &empty, &hangs, true),
+        ("the first says that it has no leader", &silent, &leaderless, true),
+        ("only this member may be isolated", &silent, &hangs, false),
+        ("the first rejects calls for another reason", &silent, &Some(minority(own, false)), false),
+        ("an election is under way", &running, &leaderless, false),
+        ("an answer is outstanding", &empty, &None, false),
+    ] {
+        let flags = Flags { join_urls: vec!["http://a:2".into()], ..flags() };
+        let mut learned = Learned::default();
+        learned.peers.insert(urls("a"), running.clone());
+        learned.peers.insert(urls("b"), second.clone());
+        learned.peers.insert(urls("c"), PeerAnswer::Itself(newcomer("c")));
+        learned.clients.extend(first_client.clone().map(|it| ("http://a:2".to_owned(), it)));
+        learned.clients.insert("http://b:2".into(), ClientAnswer::Absent(String::new()));
+        learned.evidence = Evidence::after(&flags, &learned);
+        let Step::Wait(reason) = decide(&flags, &learned) else { panic!("{case}") };
+        let text = reason.map(|it| it.to_string()).unwrap_or_default();
+        assert_eq!(
+            text.contains("restart a once with --force-new-cluster"),
+            forces,
+            "{case}: {text}"
+        );
+    }
+}
+
+#[test]
+fn an_initial_member_joins_no_cluster_without_another_one() {
+    let stranger = Member { id: 7, name: "x".into(), peer_ur_ls: urls("x"), ..Member::default() };
+    let production = table(9, &[stranger]);
+    let alone = Flags { founders: flags().founders.split_off(2), ..flags() };
+    for (case, flags, joins) in [
+        ("all initial members are empty", flags(), false),
+        ("it is no initial member", Flags { may_found: false, ..flags() }, true),
+        ("it lists only itself", alone.clone(), true),
+        ("it would restore alone", Flags { starts_from_snapshot: true, ..alone }, false),
+    ] {
+        let flags = Flags { join_urls: vec!["x".into()], max_learners: 1, ..flags };
+        let mut learned = Learned::default();
+        learned
+            .clients
+            .insert("x".into(), ClientAnswer::Majority { table: production.clone(), member_id: 7 });
+        learned.peers.insert(urls("x"), PeerAnswer::Running(production.clone()));
+        learned.peers.extend(["a", "b"].map(|it| (urls(it), PeerAnswer::Empty(newcomer(it)))));
+        learned.peers.insert(urls("c"), PeerAnswer::Itself(newcomer("c")));
+        let expected = match joins {
+            true => Step::Join("x".into()),
+            false => Step::Wait(Some(Reason::Unrelated("cluster 9 at x".into()))),
+        };
+        assert_eq!(decide(&flags, &learned), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_dry_run_names_the_flag_that_would_keep_the_member_out() {
+    let own = table(flags().cluster_id, &started());
+    let majority = ClientAnswer::Majority { table: own.clone(), member_id: started()[0].id };
+    let joining = Flags { join_urls: vec!["http://old:2".into()], may_found: false, ..flags() };
+    let lone = Flags { founders: Vec::new(), ..joining.clone() };
+    for (flags, answer_of_others, expected) in [
+        (joining.clone(), majority.clone(), None),
+        (lone, majority.clone(), Some("at the URLs of --join (gone)")),
+        (Flags { name: "renamed".into(), ..joining.clone() }, majority, Some("its --name")),
+        (joining, ClientAnswer::Refused("denied".into()), Some("denied; joining needs a user")),
+    ] {
+        let mut run = DryRun::new(&flags, started()[2].id, own.response.clone(), own.own.clone());
+        while let Some(url) = run.next_url() {
+            let gone = (url == "http://old:2").then(|| ClientAnswer::Absent("gone".into()));
+            run.note(url, gone.unwrap_or_else(|| answer_of_others.clone()));
+        }
+        let failure = run.join_failure();
+        assert_eq!(failure.is_some(), expected.is_some(), "{failure:?}");
+        assert!(failure.iter().zip(expected).all(|(it, part)| it.contains(part)), "{failure:?}");
+    }
+    let shrunk = table(flags().cluster_id, &started()[1..]);
+    let failure = DryRun::new(&flags(), 0, shrunk.response, shrunk.own).bootstrap_failure();
+    assert!(failure.is_some_and(|it| it.contains("wait for a (http://a:1)")));
 }

@@ -37,6 +37,24 @@ tests:
       - expr: sum by (instance, severity) (ALERTS{alertname="CoracleBackupLostFiles",alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: BackupNotRestored
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_unrestored_generations{instance="good"}', values: 0x17 1x2}
+      - {series: 'coracle_backup_unrestored_generations{instance="bad"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleBackupNotRestored",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: RecoveryWouldFail
+    interval: 1m
+    input_series:
+      - {series: 'coracle_dry_run_failing{instance="good",check="join"}', values: 0x9 1x10}
+      - {series: 'coracle_dry_run_failing{instance="bad",check="backup"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleRecoveryWouldFail",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
   - name: MemberDiffers
     interval: 1m
     input_series:

@@ -28,6 +28,20 @@ groups:
           severity: warning
         annotations:
           summary: Files of the backup are lost. Find what deletes them; `diagnose` names the first.
+      - alert: CoracleBackupNotRestored
+        expr: coracle_backup_unrestored_generations > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The backup has data that this cluster lacks, as after an empty start. Run coracle ctl diagnose.
+      - alert: CoracleRecoveryWouldFail
+        expr: coracle_dry_run_failing > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: This member would not recover automatically from a loss of data. Run coracle ctl diagnose.
   - name: coracle-data
     rules:
       - alert: CoracleMemberDiffers

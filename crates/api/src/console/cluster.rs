@@ -56,6 +56,28 @@ impl Member {
     }
 }
 
+/// What would go wrong after a loss of data, with the settings that the member is running with.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DryRuns {
+    /// Why it would not rejoin its cluster after losing its disk.
+    pub join: Option<String>,
+    /// Why `--start-from-backup` would not restore this cluster after the loss of all disks.
+    pub backup: Option<String>,
+    /// `None` unless it has `--join`, and is in its `--initial-cluster`.
+    pub bootstrap: Option<BootstrapFlags>,
+}
+
+/// The flags that must be equal on all initial members before they bootstrap or restore a cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BootstrapFlags {
+    /// A hash of `--initial-cluster` and `--initial-cluster-token`.
+    pub initial_cluster: u32,
+    pub starts_from_backup: bool,
+    pub starts_from_snapshot: bool,
+}
+
 /// What a member says about itself. It travels between members, so later releases may only add
 /// fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -87,6 +109,7 @@ pub struct Report {
     /// The URLs of its `--join` that lead to another cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub foreign_join_urls: Vec<String>,
+    pub dry_runs: DryRuns,
     /// Its folders that systemd deletes when the service stops, each after its flag.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub private_folders: Vec<String>,

@@ -46,7 +46,7 @@ impl Folder {
         for piece in pieces {
             let piece = piece?;
             ensure!(
-                !is_shared || spare_bytes(folder)? >= piece.len() as u64,
+                !is_shared || spare_bytes(rustix::fs::statvfs(folder)?) >= piece.len() as u64,
                 "the disk is nearly full, and the member needs the rest for its own data"
             );
             file.write_all(&piece)?;

@@ -81,7 +81,24 @@ pub enum Address {
     S3 { bucket: String, prefix: String },
 }
 
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Address::Folder(path) => path.display().fmt(f),
+            Address::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+        }
+    }
+}
+
 impl Address {
+    /// The same destination under a name that depends neither on the working directory nor, if it
+    /// exists, on symbolic links.
+    pub fn canonical(&self) -> Address {
+        let Address::Folder(path) = self else { return self.clone() };
+        let found = path.canonicalize().or_else(|_| std::path::absolute(path));
+        Address::Folder(found.unwrap_or_else(|_| path.clone()))
+    }
+
     /// The errors do not repeat `text`, which may contain credentials.
     pub fn parse(text: &str) -> Result<Address> {
         match text.split_once("://").unwrap_or(("file", text)) {
@@ -123,10 +140,9 @@ impl Address {
     }
 }
 
-/// The bytes that a backup may still write to the disk of `path`. It leaves a member a tenth of the
-/// disk, or 2 GB if that is less.
-pub(crate) fn spare_bytes(path: &Path) -> Result<u64> {
-    let disk = rustix::fs::statvfs(path)?;
+/// The bytes that a backup may still write to `disk`. It leaves a member a tenth of the disk, or
+/// 2 GB if that is less.
+pub(crate) fn spare_bytes(disk: rustix::fs::StatVfs) -> u64 {
     let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(2_000_000_000);
-    Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(reserve))
+    disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(reserve)
 }

@@ -73,10 +73,10 @@ impl Writer {
         let mut exported =
             Exported { writer: self, export: Some(export), bytes: 0, sha256: String::new() };
         let first = exported.piece()?.context("the snapshot is empty")?;
-        let fits = spare_bytes(&self.folder)? / 3 >= exported.bytes;
+        let fits = spare_bytes(rustix::fs::fstatvfs(self.folder.handle())?) / 3 >= exported.bytes;
         let mut pieces = once(Ok(first)).chain(from_fn(|| exported.piece().transpose()));
         if fits {
-            let mut file = tempfile::tempfile_in(&self.folder)?;
+            let mut file = self.folder.create_unnamed()?;
             for (piece, number) in pieces.zip(1_usize..) {
                 file.write_all(&piece?)?;
                 if number.is_multiple_of(SYNC_PIECES) {

@@ -30,7 +30,6 @@ mod upkeep;
 mod uploader;
 
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
@@ -43,6 +42,7 @@ use coracle_core::api::coraclepb::BackupMark;
 use coracle_core::apply::decode;
 use coracle_core::snapshot::Piece;
 use coracle_core::sync::Mutex;
+use coracle_native::directory::Directory;
 
 use self::lag::{Lag, Meter};
 pub use self::onlooker::Onlooker;
@@ -122,7 +122,7 @@ pub struct Writer {
     options: Options,
     encoding: EncodingFlags,
     /// A folder of the member, in which a snapshot waits for its upload.
-    folder: PathBuf,
+    folder: Arc<Directory>,
     state: Mutex<State>,
     /// Locked while a mark is proposed, because two would get the same number.
     proposing: Mutex<()>,
@@ -207,7 +207,7 @@ impl Writer {
         destination: Arc<dyn Destination>,
         options: Options,
         encoding: EncodingFlags,
-        folder: PathBuf,
+        folder: Arc<Directory>,
     ) -> Writer {
         Writer {
             source,

@@ -41,6 +41,11 @@ enum Verdict {
     Orphan,
     /// It has writes that this cluster lacks, or claims to succeed this cluster's history.
     Rival,
+    /// Neither it nor this cluster's history has a note about the other. It is harmless only while
+    /// a third history continues it.
+    Unclaimed {
+        is_idle: bool,
+    },
 }
 
 struct Known {
@@ -48,6 +53,8 @@ struct Known {
     read_at: Duration,
     /// Where it ended at the first check of this turn.
     first_index: Option<u64>,
+    /// The histories that it continues.
+    continued: Vec<u64>,
 }
 
 #[derive(Default)]
@@ -84,7 +91,9 @@ impl Others {
         let harmless_since = |other: &History| {
             self.known
                 .get(&other.0)
-                .filter(|it| matches!(it.verdict, Verdict::Harmless | Verdict::Sharer))
+                .filter(|it| {
+                    !matches!(it.verdict, Verdict::Open | Verdict::Orphan | Verdict::Rival)
+                })
                 .map(|it| it.read_at)
         };
         listed.sort_by_key(harmless_since);
@@ -110,6 +119,9 @@ impl Others {
             };
             let own_note = own_end.earlier.iter().find(|note| note.history == other.0);
             let is_unrelated = own_note.is_some_and(|note| note.relation == Relation::Unrelated);
+            let notes = end.iter().flatten().flat_map(|end| &end.earlier);
+            let continued = notes.filter(|note| note.relation != Relation::Unrelated);
+            let continued = continued.map(|note| note.history).collect();
             let has_snapshots = || writer.destination.list(&format!("{other}/snapshot"));
             let verdict = match end {
                 // A fork is reported by itself, and only in the history that follows it.
@@ -130,21 +142,32 @@ impl Others {
                 _ => Verdict::Harmless,
             };
             let read_at = writer.source.monotonic();
-            self.known.insert(other.0, Known { verdict, read_at, first_index });
+            self.known.insert(other.0, Known { verdict, read_at, first_index, continued });
         }
         self.has_checked = true;
+        Ok(self.report(own_end))
+    }
+
+    fn report(&self, own_end: &End) -> Reported {
+        let is_continued = |id| self.known.values().any(|later| later.continued.contains(id));
+        let verdict_on = |id, known: &Known| match known.verdict {
+            Verdict::Unclaimed { .. } if is_continued(id) => Verdict::Harmless,
+            Verdict::Unclaimed { is_idle: true } => Verdict::Orphan,
+            Verdict::Unclaimed { is_idle: false } => Verdict::Sharer,
+            verdict => verdict,
+        };
         let with = |verdict| {
-            let found = self.known.iter().filter(|(_, known)| known.verdict == verdict);
+            let found = self.known.iter().filter(|(id, known)| verdict_on(*id, known) == verdict);
             found.map(|(id, _)| History(*id).to_string()).collect()
         };
         let forked = own_end.forked_from.filter(|id| self.known.contains_key(id));
         let forked = forked.map(|id| History(id).to_string());
-        Ok(Reported {
+        Reported {
             orphans: with(Verdict::Orphan),
             rivals: with(Verdict::Rival),
             sharers: with(Verdict::Sharer),
             forked,
-        })
+        }
     }
 }
 
@@ -174,7 +197,7 @@ fn judge(writer: &Writer, Pair { own, own_end, other, end }: Pair<'_>, is_idle: 
         // A member that is cut off does not know that its own cluster has begun that history.
         (None, Some(Relation::Continued)) => writer.renew(|mark| mark),
         (None, Some(Relation::Restored)) => true,
-        (None, None) => false,
+        (None, None) => return Verdict::Unclaimed { is_idle },
     };
     if is_rival { Verdict::Rival } else { Verdict::Harmless }
 }
@@ -185,8 +208,8 @@ fn warn(writer: &Writer, found: &Reported, former: &Reported) {
         tracing::warn!(
             histories = found.orphans.join(","),
             destination,
-            remedy = "if this cluster should have that data, restore it with `coracle utl backup \
-                      restore --history`; otherwise move its folder away",
+            remedy = "if this cluster should have that data, restore it with `coracle restore \
+                      --history`; otherwise move its folder away",
             "the destination has an earlier backup, and this cluster has begun without its data"
         );
     }
@@ -194,8 +217,8 @@ fn warn(writer: &Writer, found: &Reported, former: &Reported) {
         tracing::warn!(
             histories = found.rivals.join(","),
             destination,
-            remedy = "if this cluster should have those writes, restore them with `coracle utl \
-                      backup restore --history`; otherwise move that folder away",
+            remedy = "if this cluster should have those writes, restore them with `coracle \
+                      restore --history`; otherwise move that folder away",
             "the backup has writes that this cluster lacks"
         );
     }

@@ -3,13 +3,11 @@
 //! While a network folder is not mounted, its path is missing or leads to an empty local folder.
 //! A backup that began anew there would look healthy, and be hidden when the mount returns.
 
-use std::fs;
-use std::io::Write;
-use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use coracle_native::directory::Directory;
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use crate::destination::{Destination, Root};
 use crate::format::History;
@@ -25,14 +23,14 @@ struct Seen {
 
 pub(super) struct Place {
     /// The member's own folder.
-    folder: PathBuf,
+    folder: Arc<Directory>,
     seen: Option<Seen>,
 }
 
 impl Place {
     /// Without an intact file, the member is like one that has never seen its destination.
-    pub(super) fn load(folder: PathBuf) -> Place {
-        let bytes = fs::read(folder.join(FILE)).unwrap_or_default();
+    pub(super) fn load(folder: Arc<Directory>) -> Place {
+        let bytes = folder.read(FILE).unwrap_or_default();
         Place { folder, seen: serde_json::from_slice(&bytes).ok() }
     }
 
@@ -70,13 +68,7 @@ impl Place {
         if self.seen.as_ref() == Some(&seen) {
             return;
         }
-        let save = || -> Result<()> {
-            let mut file = NamedTempFile::new_in(&self.folder)?;
-            file.write_all(&serde_json::to_vec(&seen)?)?;
-            file.as_file().sync_all()?;
-            file.persist(self.folder.join(FILE))?;
-            Ok(fs::File::open(&self.folder)?.sync_all()?)
-        };
+        let save = || anyhow::Ok(self.folder.replace(FILE, &serde_json::to_vec(&seen)?)?);
         // A member whose own disk is full needs its backup most.
         if let Err(error) = save() {
             tracing::warn!(error = format!("{error:#}"), "could not note the backup's place");

@@ -68,8 +68,8 @@ fn earlier_backup(seen: &Observation) -> Option<Warning> {
     let title = "This cluster has begun without the data of an earlier backup".to_owned();
     let advice = format!(
         "The destination of --backup-to also has the history {}. If the members have lost their \
-         disks, restore it with coracle utl backup restore --history; --start-from-backup does \
-         that by itself. Otherwise move its folder out of the destination.",
+         disks, restore it with coracle restore --history; --start-from-backup does that \
+         automatically. Otherwise move its folder out of the destination.",
         writer.orphans.join(" and ")
     );
     Some(warning("earlier-backup", title, advice))
@@ -80,8 +80,8 @@ fn rival_backup(seen: &Observation) -> Option<Warning> {
     let title = "The backup has writes that this cluster lacks".to_owned();
     let advice = format!(
         "Another cluster has written the history {} to the destination of --backup-to. If the \
-         members have started on outdated disks, restore it with coracle utl backup restore \
-         --history. Otherwise give that cluster its own destination, and move the folder there.",
+         members have started on outdated disks, restore it with coracle restore --history. \
+         Otherwise give that cluster its own destination, and move the folder there.",
         writer.rivals.join(" and ")
     );
     Some(warning("rival-backup", title, advice))

@@ -5,6 +5,7 @@ mod callers;
 mod causes;
 mod clocks;
 mod differences;
+mod dry_runs;
 mod failures;
 pub mod observation;
 mod private_folders;

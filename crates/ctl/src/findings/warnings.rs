@@ -8,7 +8,7 @@ pub use super::backup::newest_backup;
 use super::observation::{Observation, Trend};
 use super::standing::{Standing, asker, standing};
 use super::words::{count, duration, list, millis, name, names, phases, plural};
-use super::{backup, callers, causes, clocks, differences, failures, reach, space};
+use super::{backup, callers, causes, clocks, differences, dry_runs, failures, reach, space};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
 pub const SLOW_SYNC_MS: f64 = 25.0;
@@ -135,6 +135,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
             .flatten()
             .collect();
     all.extend(backup::all(seen));
+    all.extend(dry_runs::all(seen));
     all.splice(0..0, differences::all(seen));
     for (member, trend) in seen.members() {
         all.extend(reach::connections(seen, member));
@@ -142,7 +143,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
             None => all.extend(absence(seen, member)),
             Some(report) => {
                 all.extend(reach::one_way(seen, member));
-                all.extend(foreign_join(member, report));
+                all.extend(foreign_join(member, report).or_else(|| dry_runs::of(member, report)));
                 all.extend(lag(member, trend).filter(|_| !differences::concerns(seen, member)));
                 all.extend(
                     slow_disk(member, report, trend)

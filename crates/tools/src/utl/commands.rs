@@ -5,7 +5,7 @@ use coracle_ctl::{FlagOutline, Invocation, Outline, describe_flag};
 
 use super::backup;
 use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
-use super::{diff, inspect, received, replace_data};
+use super::{diff, forget_cluster, inspect, received, replace_data};
 
 /// A command's function; returns its output.
 type Run = fn(&Parsed) -> Result<String, Failure>;
@@ -73,6 +73,7 @@ pub(super) static ROOT: Command = Command {
             ..NONE
         },
         DIFF,
+        FORGET_CLUSTER,
         Command {
             name: "hashkv",
             arguments: "<filename>",
@@ -231,6 +232,15 @@ const REPLACE_DATA: Command = Command {
     flags: &[DATA_DIR],
     required: &["data-dir"],
     run: Some(replace_data::replace_data),
+    ..NONE
+};
+
+const FORGET_CLUSTER: Command = Command {
+    name: "forget-cluster",
+    short: "Lets an empty member stop waiting for the data of its former cluster (not in etcd)",
+    flags: &[DATA_DIR],
+    required: &["data-dir"],
+    run: Some(forget_cluster::forget_cluster),
     ..NONE
 };
 
@@ -394,8 +404,9 @@ pub(super) fn usage(path: &[&Command], invocation: Invocation) -> String {
         text += &format!("  {name}{space}{arguments} [flags]\n");
     } else {
         text += &format!("  {name} [command]\n\nAvailable Commands:\n");
+        let width = command.shown().map(|it| it.name.len()).fold(11, usize::max);
         for command in command.shown() {
-            text += &format!("  {:11} {}\n", command.name, invocation.in_help(command.short));
+            text += &format!("  {:width$} {}\n", command.name, invocation.in_help(command.short));
         }
     }
     let help =

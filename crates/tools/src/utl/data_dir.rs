@@ -13,6 +13,10 @@ use std::path::{Path, PathBuf};
 
 use coracle_core::node::{DIFFERENCES_FILES, MEMBER_FILE, REPLACE_FILE};
 use coracle_core::raft::storage::log::LOG_END_FILE;
+use coracle_native::disk::NativeDisk;
+
+use super::received::WAITING_FILE;
+use super::staging::STAGING;
 
 /// Every release recognises a placeholder by this first line.
 const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no data.\n";
@@ -105,6 +109,32 @@ impl DataDir {
             )));
         }
         Ok(())
+    }
+
+    /// Removes the empty folders of [`restore_folder`], once the directory has a restored state.
+    pub(super) fn remove_restore_markers(&self) {
+        for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(RESTORE_PREFIX) {
+                // A marker beside a database has no effect.
+                _ = fs::remove_dir(entry.path());
+            }
+        }
+    }
+
+    /// Removes what a stopped member without data has created, so that the directory is empty
+    /// again. Anything else stays, and the caller reports it.
+    pub(super) fn remove_if_unused(&self) {
+        let member = self.root.join("member");
+        let opened = member.is_dir().then(|| NativeDisk::open(&self.root, true));
+        let Some(Ok(disk)) = opened else { return };
+        let has_no_side_files =
+            files(&member, |name| name != WAITING_FILE).is_ok_and(|it| it.is_empty());
+        if has_no_side_files && disk.is_used().is_ok_and(|is_used| !is_used) {
+            _ = fs::remove_dir_all(self.snap.join(STAGING));
+            _ = fs::remove_file(member.join(WAITING_FILE));
+            drop(disk);
+            _ = [&member.join("wal"), &self.snap, &member].map(fs::remove_dir);
+        }
     }
 
     /// Coracle's database, with its marks, and its log.
@@ -261,7 +291,7 @@ fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(Path::new("."))
 }
 
-fn sync_parent(path: &Path) -> io::Result<()> {
+pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent(path))?.sync_all()
 }
 

@@ -12,10 +12,12 @@ mod data_dir;
 mod diff;
 mod etcd_raft;
 mod etcd_records;
+mod forget_cluster;
 mod former;
 mod hashkv;
 mod inspect;
 mod maintain;
+mod member_restore;
 mod nearby;
 mod overlay;
 mod received;
@@ -26,13 +28,14 @@ mod snapshot_file;
 mod source;
 mod staging;
 mod status;
+mod swap;
 mod takeover;
 mod to_etcd;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-pub use backup::{BackupEnd, StagedRestore};
+pub use backup::{BackupEnd, FoundEnd, MissingKey, StagedRestore, dry_run_start};
 use commands::{Command, ROOT};
 pub use commands::{describe_flags, outline};
 use coracle_core::error::Fatal;
@@ -41,9 +44,11 @@ use coracle_ctl::Invocation;
 use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
 use coracle_native::logging::{LogConfig, LogOutput};
 pub use data_dir::DataDir;
+pub use forget_cluster::FORMER_CLUSTER_FILE;
 pub use former::from_etcdctl_arguments;
+pub use member_restore::{MemberSettings, Owner, RESTORE_FLAGS, hand_over, restore_member};
 pub use nearby::{closed_folders, etcds_data_dirs, etcds_snapshots};
-pub use received::{ReceivedSnapshot, StagedSnapshot};
+pub use received::{Announcement, ReceivedSnapshot, Receiver, StagedSnapshot};
 pub use salvage::recovery_advice;
 use serde::Serialize;
 pub use staging::finish_restore;
@@ -224,6 +229,16 @@ fn unknown_command(invocation: Invocation, name: &[u8]) -> String {
     let error = format!("Error: unknown command {name:?} for \"{program}\"");
     let again = if invocation == Invocation::Etcd { &format!("\n{error}") } else { "" };
     format!("{error}\nRun '{program} --help' for usage.{again}")
+}
+
+/// `word` as one argument of a shell's command line.
+pub fn shell_word(word: &str) -> String {
+    // The library also quotes `=` and `,`, which are in most flags.
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,+@".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
 fn print(text: &str) -> ExitCode {

@@ -1,10 +1,11 @@
-//! The snapshot from which a member with `--start-from-snapshot` begins its cluster.
+//! The snapshot from which a waiting member bootstraps its cluster, and which it then deletes.
 //!
-//! `snapshot receive` stores it in the data directory. It reads standard input, because a container
-//! may have no other program that could copy a file into its volume.
+//! `snapshot receive` stores one for `--start-from-snapshot`. It reads standard input, because a
+//! container may have no other program that could copy a file into its volume. `coracle restore`
+//! stores a *handover*, which also takes precedence over `--start-from-backup`.
 
-use std::fs;
-use std::io::{self, IsTerminal};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,7 +13,9 @@ use anyhow::{Context, Result, ensure};
 use coracle_api::humanize::humanize_bytes;
 use coracle_core::snapshot::{NewCluster, Replay};
 use coracle_ctl::args::Parsed;
+use coracle_native::directory::Directory;
 use coracle_native::disk::NativeDisk;
+use serde::{Deserialize, Serialize};
 
 use super::data_dir::{files, inherit_owner, rename, restore_folder};
 use super::staging::{Staged, staging_folder};
@@ -20,6 +23,55 @@ use super::{DataDir, Failure, restore, snapshot_file};
 
 /// Unfinished files begin with this name too.
 const FILE: &str = "received-snapshot.db";
+/// These two are in the directory `member`.
+const HANDOVER_FILE: &str = "handover.db";
+pub(super) const WAITING_FILE: &str = "waiting";
+
+/// What a waiting member tells `coracle restore`, which cannot see its flags.
+#[derive(Serialize, Deserialize)]
+pub struct Receiver {
+    pub name: String,
+    /// The member that restores; the others get the data from it.
+    pub first_member: String,
+    /// Those of all members of `--initial-cluster`.
+    pub peer_urls: Vec<String>,
+    pub backup_to: Option<String>,
+    pub backup_identity: String,
+}
+
+/// Shows that a member accepts a handover. The file's lock proves that the process is alive.
+pub struct Announcement {
+    directory: Arc<Directory>,
+    _locked: File,
+}
+
+impl Receiver {
+    /// `directory` is the member's directory `member`.
+    pub fn announce(&self, directory: Arc<Directory>) -> io::Result<Announcement> {
+        let mut file = directory.create(WAITING_FILE)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.lock()?;
+        Ok(Announcement { directory, _locked: file })
+    }
+
+    /// The member that is waiting in `dir` now.
+    pub fn waiting_in(dir: &DataDir) -> Option<Receiver> {
+        let file = File::open(dir.root.join("member").join(WAITING_FILE)).ok()?;
+        let is_alive = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+        serde_json::from_reader(file).ok().filter(|_| is_alive)
+    }
+}
+
+impl Drop for Announcement {
+    fn drop(&mut self) {
+        // Without its lock, the file has no effect.
+        _ = self.directory.remove(WAITING_FILE);
+    }
+}
+
+pub(super) fn handover_path(dir: &DataDir) -> PathBuf {
+    dir.root.join("member").join(HANDOVER_FILE)
+}
 
 /// `snapshot receive`.
 pub(super) fn receive(parsed: &Parsed) -> Result<String, Failure> {
@@ -58,7 +110,7 @@ fn store(dir: &DataDir) -> Result<String> {
     ))
 }
 
-/// The snapshot that `snapshot receive` has stored.
+/// The handover, or else the snapshot that `snapshot receive` has stored.
 pub struct ReceivedSnapshot {
     dir: DataDir,
     path: PathBuf,
@@ -66,8 +118,12 @@ pub struct ReceivedSnapshot {
 
 impl ReceivedSnapshot {
     pub fn find(dir: &DataDir) -> Option<ReceivedSnapshot> {
-        let path = dir.root.join(FILE);
-        path.is_file().then(|| ReceivedSnapshot { dir: dir.clone(), path })
+        let path = [handover_path(dir), dir.root.join(FILE)].into_iter().find(|it| it.is_file())?;
+        Some(ReceivedSnapshot { dir: dir.clone(), path })
+    }
+
+    pub fn is_handover(&self) -> bool {
+        self.path == handover_path(&self.dir)
     }
 
     /// Restores into a temporary folder. `token` must be random: it gives the cluster its ID.
@@ -86,7 +142,9 @@ impl ReceivedSnapshot {
 
     /// Deletes it, and unfinished ones, so that it cannot come back after a later loss of the data.
     pub fn remove_all(dir: &DataDir) -> io::Result<()> {
-        files(&dir.root, |name| name.starts_with(FILE))?.iter().try_for_each(fs::remove_file)
+        let mut paths = files(&dir.root, |name| name.starts_with(FILE))?;
+        paths.extend(Some(handover_path(dir)).filter(|path| path.exists()));
+        paths.iter().try_for_each(fs::remove_file)
     }
 }
 

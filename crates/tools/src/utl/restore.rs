@@ -102,14 +102,24 @@ pub(super) fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<New
     let urls = Url::parse_list(parsed.text("initial-advertise-peer-urls"));
     let urls: Vec<_> = urls.map_err(Failure::error)?.iter().map(ToString::to_string).collect();
     let initial = parse_initial_cluster(parsed.text("initial-cluster")).map_err(Failure::error)?;
-    let listed = initial.iter().filter(|(name, _)| name == parsed.text("name"));
+    let (token, name) = (parsed.text("initial-cluster-token"), parsed.text("name"));
+    let mut cluster = cluster_of(&initial, token, name, urls)?;
+    cluster.bump_revision = bump_revision;
+    Ok(cluster)
+}
+
+/// The cluster of the `initial` members, for the one with this `name` and these peer `urls`.
+pub(super) fn cluster_of(
+    initial: &[(String, String)],
+    token: &str,
+    name: &str,
+    urls: Vec<String>,
+) -> Result<NewCluster, Failure> {
+    let listed = initial.iter().filter(|(listed, _)| listed == name);
     let listed: Vec<_> = listed.map(|(_, url)| url.clone()).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let urls = if runtime.block_on(are_same_urls(&listed, &urls)) { listed } else { urls };
-    let token = parsed.text("initial-cluster-token");
-    let cluster = NewCluster::new(&initial, token, parsed.text("name"), &urls);
-    let mut cluster = cluster.map_err(Failure::error)?;
-    cluster.bump_revision = bump_revision;
+    let mut cluster = NewCluster::new(initial, token, name, &urls).map_err(Failure::error)?;
     cluster.id_from_data = true;
     Ok(cluster)
 }

@@ -98,7 +98,11 @@ impl StoppedMember {
                  `snapshot status` and `diff` also read files"
             )));
         }
-        let disk: Arc<dyn Disk> = Arc::new(when_unlocked(parsed, || overlay(dir))?);
+        StoppedMember::read(dir, when_unlocked(parsed, || overlay(dir))?)
+    }
+
+    pub(super) fn read(dir: &DataDir, disk: OverlayDisk) -> Result<StoppedMember, Failure> {
+        let (root, disk): (_, Arc<dyn Disk>) = (dir.root.display(), Arc::new(disk));
         check_files(dir, &*disk)?;
         let unreadable = |fatal: Fatal| {
             let advice = fatal.damage().map(|_| {
@@ -122,7 +126,8 @@ impl StoppedMember {
     }
 }
 
-fn overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
+/// Fails with [`io::ErrorKind::WouldBlock`] while a member runs in `dir`.
+pub(super) fn overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
     let mut disk = OverlayDisk::new(&dir.snap, &dir.wal);
     for folder in [&dir.root.join("member"), &dir.snap, &dir.wal] {
         disk.lock(folder)?;

@@ -91,7 +91,7 @@ impl ClusterClient {
             // A member that refuses clients cannot check a password, so its members are unknown.
             let response = MembersResponse { refuses_clients: true, ..<_>::default() };
             let table = (error.message == REFUSAL).then_some(Table { response, own: None });
-            ClientAnswer::Minority { table, cause }
+            ClientAnswer::Minority { table, cause, has_no_leader: shows_no_leader(&error) }
         } else if closed.await {
             ClientAnswer::Absent(cause)
         } else {
@@ -109,6 +109,7 @@ impl ClusterClient {
             Ok(status) => status.errors.iter().any(|error| error == REFUSAL),
             Err(error) => !is_refusal(&error),
         };
+        let has_no_leader = linearizable.as_ref().is_err_and(shows_no_leader);
         let cause = match linearizable {
             Ok(list) if !refuses_clients => {
                 let member_id = list.header.unwrap_or_default().member_id;
@@ -119,7 +120,7 @@ impl ClusterClient {
         };
         let mut table = self.table(local).await;
         table.response.refuses_clients = refuses_clients;
-        Ok(ClientAnswer::Minority { table: Some(table), cause })
+        Ok(ClientAnswer::Minority { table: Some(table), cause, has_no_leader })
     }
 
     async fn table(&self, list: MemberListResponse) -> Table {
@@ -142,6 +143,13 @@ pub(super) async fn in_time<T>(
 ) -> Result<T, RpcError> {
     let late = |_| rpc_error(Code::DeadlineExceeded, format!("no answer in {CALL_LIMIT:?}"));
     timeout(CALL_LIMIT, call).await.map_err(late)?
+}
+
+/// Whether a member has failed a call that only needs a leader.
+fn shows_no_leader(error: &RpcError) -> bool {
+    use Error::{NoLeader, Timeout, TimeoutDueToConnectionLost, TimeoutDueToLeaderFail};
+    let errors = [NoLeader, Timeout, TimeoutDueToLeaderFail, TimeoutDueToConnectionLost];
+    errors.into_iter().any(|it| error.is(it))
 }
 
 /// Whether the cluster has refused the user, or the user's rights.

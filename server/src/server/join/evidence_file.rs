@@ -1,47 +1,41 @@
 //! Keeps the [`Evidence`] of a member without data in the file `member/former-cluster`.
 //!
 //! The file is outside the folders of the database and the log, so the member still counts as
-//! empty. The operator ends the evidence by deleting it, also while the member waits.
+//! empty. `coracle utl forget-cluster` deletes it, also while the member waits.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-use std::path::PathBuf;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
 
 use coracle_core::node::StartError;
-use tempfile::NamedTempFile;
+use coracle_native::directory::{Directory, OFlags};
+use coracle_native::disk::NativeDisk;
+use coracle_tools::utl::FORMER_CLUSTER_FILE as NAME;
 
-use crate::config::Config;
 use crate::server::ServeError;
 use crate::trust::{Evidence, Witness};
 
-const NAME: &str = "former-cluster";
-
 pub(in crate::server) struct EvidenceFile {
-    folder: PathBuf,
+    folder: Arc<Directory>,
     /// What the file had when it was last read or written.
     stored: Evidence,
     has_failed: bool,
 }
 
 impl EvidenceFile {
-    pub(in crate::server) fn of(config: &Config) -> EvidenceFile {
-        let folder = config.data_dir.join("member");
+    pub(in crate::server) fn of(disk: &NativeDisk) -> EvidenceFile {
+        let folder = disk.member_directory();
         EvidenceFile { folder, stored: Evidence::default(), has_failed: false }
     }
 
-    fn path(&self) -> PathBuf {
-        self.folder.join(NAME)
-    }
-
     pub(super) fn load(&mut self) -> Result<Evidence, ServeError> {
-        let read = || Ok::<_, io::Error>(serde_json::from_slice(&fs::read(self.path())?)?);
+        let read = || Ok::<_, io::Error>(serde_json::from_slice(&self.folder.read(NAME)?)?);
         self.stored = match read() {
             Err(error) if error.kind() == ErrorKind::NotFound => Evidence::default(),
             read => read.map_err(|error| {
                 ServeError::Join(format!(
                     "cannot read {self}: {error}. It names the members of this member's former \
-                     cluster; delete it if they run, or if their data is lost"
+                     cluster; if they run, or their data is lost, run `coracle utl forget-cluster`"
                 ))
             })?,
         };
@@ -50,7 +44,9 @@ impl EvidenceFile {
 
     /// True once after the operator has deleted the file.
     pub(super) fn was_deleted(&mut self) -> bool {
-        let is_missing = !self.stored.is_empty() && matches!(self.path().try_exists(), Ok(false));
+        let open = || self.folder.file(NAME, OFlags::RDONLY);
+        let is_missing =
+            !self.stored.is_empty() && open().is_err_and(|it| it.kind() == ErrorKind::NotFound);
         if is_missing {
             self.stored = Evidence::default();
         }
@@ -74,14 +70,9 @@ impl EvidenceFile {
 
     fn write(&self, evidence: &Evidence) -> io::Result<()> {
         if evidence.is_empty() {
-            fs::remove_file(self.path())?;
-        } else {
-            let mut file = NamedTempFile::new_in(&self.folder)?;
-            file.write_all(&serde_json::to_vec(evidence)?)?;
-            file.as_file().sync_all()?;
-            file.persist(self.path())?;
+            return self.folder.remove(NAME).and_then(|()| self.folder.sync());
         }
-        File::open(&self.folder)?.sync_all()
+        self.folder.replace(NAME, &serde_json::to_vec(evidence)?)
     }
 
     /// Notes the members of the former cluster, if that is why the start has failed with `error`.
@@ -102,13 +93,13 @@ impl EvidenceFile {
 
     /// The member has data now. If the file stays, it is still true after the next loss.
     pub(in crate::server) fn remove(self) {
-        _ = fs::remove_file(self.path());
+        _ = self.folder.remove(NAME);
     }
 }
 
 impl fmt::Display for EvidenceFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.path().display().fmt(f)
+        self.folder.path().join(NAME).display().fmt(f)
     }
 }
 
@@ -119,9 +110,10 @@ mod tests {
     #[test]
     fn a_file_of_format_1_is_read() {
         let directory = tempfile::tempdir().unwrap();
-        let folder = directory.path().to_owned();
+        let folder = Arc::new(Directory::open(directory.path()).unwrap());
         let mut file = EvidenceFile { folder, stored: Evidence::default(), has_failed: false };
-        fs::copy("../tests/data/released/former-cluster-format-1.json", file.path()).unwrap();
+        let released = "../tests/data/released/former-cluster-format-1.json";
+        std::fs::copy(released, directory.path().join(NAME)).unwrap();
         let witness = |id, number: u8| Witness {
             cluster_id: 0xf017_8196_6419_1323,
             own_id: 0x3760_a4ec_3b84_f7fa,

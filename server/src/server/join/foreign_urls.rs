@@ -1,17 +1,13 @@
 //! Reports the URLs of `--join` that lead to another cluster than that of this member's data.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use coracle_core::api::etcdserverpb::{MemberListRequest, StatusRequest};
 use coracle_core::auth::Caller;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::node::{Node, REFUSAL};
 use coracle_ctl::client::{Client, RpcError};
-use futures_util::FutureExt;
 use futures_util::future::join_all;
-use tokio::runtime::Builder;
 use tokio::time::sleep;
 
 use super::cluster_client::{ClusterClient, in_time, is_refusal};
@@ -25,35 +21,19 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 const UNCHECKED: &str = "cannot check to which cluster --join leads";
 
-struct Check {
-    member: Arc<Node>,
-    reporter: Arc<Reporter>,
+struct Check<'a> {
+    member: &'a Node,
+    reporter: &'a Reporter,
     cluster: ClusterClient,
 }
 
-/// Asks each URL until it has led to this member's cluster, or until the member stops. That needs a
-/// thread, because the client's calls cannot move to the node's.
-pub(in crate::server) fn keep_checking(
-    join: &JoinConfig,
-    member: Arc<Node>,
-    reporter: Arc<Reporter>,
-) -> io::Result<()> {
-    let urls = join.connection.endpoints.clone();
+/// Asks each URL until it has led to this member's cluster.
+pub(super) async fn check_all(join: &JoinConfig, member: &Node, reporter: &Reporter) {
     let check = Check { member, reporter, cluster: ClusterClient::new(&join.connection, &[]) };
-    let checked = async move || {
-        tokio::select! {
-            _ = join_all(urls.iter().map(|url| check.follow(url))) => {}
-            _ = check.member.stopped() => {}
-        }
-    };
-    let run = move || match Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(async move { checked().await }.boxed_local()),
-        Err(error) => tracing::warn!(%error, "{UNCHECKED}"),
-    };
-    thread::Builder::new().name("join-check".to_owned()).spawn(run).map(drop)
+    join_all(join.connection.endpoints.iter().map(|url| check.follow(url))).await;
 }
 
-impl Check {
+impl Check<'_> {
     async fn follow(&self, url: &str) {
         let began = Instant::now();
         loop {

@@ -1,32 +1,59 @@
-//! `--start-from-snapshot`, and the data of etcd that an empty member does not use.
+//! `--start-from-snapshot`, the handover of `coracle restore`, and the data of etcd that an empty
+//! member does not use.
 
 use std::path::PathBuf;
 
+use anyhow::Context;
 use coracle_backup::destination::Address;
 use coracle_core::snapshot::NewCluster;
+use coracle_native::disk::NativeDisk;
 use coracle_tools::utl::{
-    ReceivedSnapshot, StagedSnapshot, closed_folders, etcds_data_dirs, etcds_snapshots,
+    Announcement, ReceivedSnapshot, Receiver, StagedSnapshot, closed_folders, etcds_data_dirs,
+    etcds_snapshots,
 };
 
 use super::data_dir;
 use super::from_backup::on_thread;
-use crate::config::Config;
-use crate::trust::Flags;
+use crate::config::{Config, JoinConfig};
+use crate::trust::{Flags, Reason, Received};
+
+/// Lets `coracle restore` hand a state to this member, if it has a flag that allows a restore.
+pub(super) fn announce(
+    join: &JoinConfig,
+    flags: &Flags,
+    disk: &NativeDisk,
+) -> Option<Announcement> {
+    let first = flags.founders.first().filter(|_| accepts_handover(flags))?;
+    let receiver = Receiver {
+        name: flags.name.clone(),
+        first_member: first.name.clone(),
+        peer_urls: flags.founders.iter().flat_map(|it| it.peer_ur_ls.clone()).collect(),
+        backup_to: Some(flags.backup_to.clone()).filter(|address| !address.is_empty()),
+        backup_identity: join.backup_identity.clone(),
+    };
+    let announced = receiver.announce(disk.member_directory());
+    announced.inspect_err(|error| tracing::warn!(%error, "cannot accept `coracle restore`")).ok()
+}
+
+fn accepts_handover(flags: &Flags) -> bool {
+    flags.starts_from_backup || flags.starts_from_snapshot
+}
+
+pub(super) fn received(config: &Config, flags: &Flags) -> Received {
+    match ReceivedSnapshot::find(&data_dir(config)).filter(|_| accepts_handover(flags)) {
+        None => Received::Nothing,
+        Some(snapshot) if snapshot.is_handover() => Received::Handover,
+        Some(_) => Received::Snapshot,
+    }
+}
 
 /// Restores the received snapshot into a temporary folder, as the state of the founders' cluster.
-/// The error tells the operator what to do.
-pub(super) async fn stage(config: &Config, flags: &Flags) -> Result<StagedSnapshot, String> {
-    let Some(snapshot) = ReceivedSnapshot::find(&data_dir(config)) else {
-        return Err(format!(
-            "all members are empty, and --start-from-snapshot needs a snapshot. Send one to this \
-             member with `coracle utl snapshot receive --data-dir={} < snapshot.db`, or leave the \
-             flag out on all members to begin empty",
-            config.data_dir.display()
-        ));
-    };
+pub(super) async fn stage(config: &Config, flags: &Flags) -> Result<StagedSnapshot, Reason> {
+    let snapshot = ReceivedSnapshot::find(&data_dir(config));
     let own_id = flags.founder_id.expect("only the first founder restores");
     let cluster = NewCluster::of(flags.founders.clone(), own_id);
-    on_thread("snapshot", move || snapshot.stage(&cluster, rand::random())).await
+    let stage = move || snapshot.context("it has disappeared")?.stage(&cluster, rand::random());
+    on_thread(stage).await.map_err(|error| Reason::snapshot_unusable(flags, format!("{error:#}")))
 }
 
 /// For a member that has its place in a cluster.

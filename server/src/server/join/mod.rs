@@ -6,9 +6,11 @@
 //! simply begins again. Meanwhile it answers on its peer ports that it is empty.
 //!
 //! Once the node runs, a learner has itself [promoted](promotion), and each member checks
-//! [where `--join` leads](foreign_urls).
+//! [where `--join` leads](foreign_urls), and [what it would do without its data](dry_runs).
 
+mod checks;
 mod cluster_client;
+mod dry_runs;
 mod evidence_file;
 mod foreign_urls;
 mod from_backup;
@@ -26,11 +28,11 @@ use coracle_core::platform::Disk;
 use coracle_core::protocol;
 use coracle_native::disk::NativeDisk;
 use coracle_net::dial::are_same_urls;
-use coracle_tools::utl::{DataDir, etcds_data_dirs, finish_restore};
+use coracle_tools::utl::{DataDir, etcds_data_dirs};
 use futures_util::future::join_all;
 
+pub(super) use self::checks::keep_checking;
 pub(super) use self::evidence_file::EvidenceFile;
-pub(super) use self::foreign_urls::keep_checking;
 pub(super) use self::from_snapshot::name_etcds_data;
 use self::neighbours::Neighbours;
 pub(super) use self::promotion::promote;
@@ -60,16 +62,13 @@ pub(super) async fn find_place(
     disk: &Arc<NativeDisk>,
 ) -> Result<bool, ServeError> {
     from_backup::check_key(config, join);
-    let unusable = |cause| ServeError::DataDir { path: config.data_dir.clone(), cause };
-    finish_restore(&data_dir(config)).map_err(unusable)?;
-    let disk: Arc<dyn Disk> = disk.clone();
-    let stored = Stored::on(&disk, &config.node);
+    let stored = Stored::on(&(disk.clone() as Arc<dyn Disk>), &config.node);
     let place = match stored {
         Stored::Member => None,
         Stored::Nothing => {
             name_etcds_data(config);
-            stored.clear(&*disk).map_err(StartError::from)?;
-            Some(search(config, join, stored).await?)
+            stored.clear(&**disk).map_err(StartError::from)?;
+            Some(search(config, join, disk, stored).await?)
         }
         Stored::OnlyLog if join.connection.endpoints.is_empty() => {
             tracing::warn!(
@@ -85,8 +84,8 @@ pub(super) async fn find_place(
                 "this member has a log but no database, and waits for a majority of its cluster"
             );
             let joining = JoinConfig { is_founder: false, ..join.clone() };
-            let place = search(config, &joining, stored).await?;
-            stored.clear(&*disk).map_err(StartError::from)?;
+            let place = search(config, &joining, disk, stored).await?;
+            stored.clear(&**disk).map_err(StartError::from)?;
             Some(place)
         }
     };
@@ -103,7 +102,12 @@ pub(super) async fn find_place(
     Ok(true)
 }
 
-async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Place, ServeError> {
+async fn search(
+    config: &Config,
+    join: &JoinConfig,
+    disk: &NativeDisk,
+    stored: Stored,
+) -> Result<Place, ServeError> {
     if let Some(fault) = &config.initial_cluster_fault {
         return Err(ServeError::InitialCluster(fault.clone()));
     }
@@ -119,26 +123,31 @@ async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Pl
     let neighbours = Neighbours::new(config, &flags, stored, &ports);
     let responder = neighbours.own.clone();
     tracing::info!("the data directory is empty; looking for the cluster");
-    let found = Search::new(config, join, flags, &neighbours)?.run();
+    let _announcement = from_snapshot::announce(join, &flags, disk);
+    let found = Search::new(config, join, flags, disk, &neighbours, ports.status.clone())?.run();
     ports.serve_during(NO_IDS, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
 }
 
 /// For an empty member without `--join` that would form a cluster: waits while a member of its
 /// former one may still have the data, and fails if one answers that it has.
-pub(super) async fn outlast_former_cluster(config: &Config) -> Result<(), ServeError> {
+pub(super) async fn outlast_former_cluster(
+    config: &Config,
+    disk: &NativeDisk,
+) -> Result<(), ServeError> {
     if config.node.initial_cluster_state != InitialClusterState::New {
         return Ok(());
     }
-    let mut file = EvidenceFile::of(config);
+    let mut file = EvidenceFile::of(disk);
     let mut learned = Learned { evidence: file.load()?, ..Learned::default() };
     if learned.evidence.is_empty() {
         return Ok(());
     }
     let (flags, ports) = (member_flags(config), PeerPorts::bind(config)?);
     let neighbours = Neighbours::new(config, &flags, Stored::Nothing, &ports);
-    let mut waiting = Waiting::new(FOUNDING_WAIT);
+    let mut waiting = Waiting::new(ports.status.clone());
     let outlasted = async {
         while !file.was_deleted() {
+            super::check_in_place(config, disk)?;
             // Further members of the former cluster may call meanwhile.
             learned.callers = neighbours.callers.list();
             learned.peers.clear();
@@ -149,7 +158,9 @@ pub(super) async fn outlast_former_cluster(config: &Config) -> Result<(), ServeE
             let answers = join_all(urls.iter().map(|urls| neighbours.ask(urls))).await;
             learned.peers = urls.into_iter().cloned().zip(answers).collect();
             match trust::decide_without_join(&flags, &learned) {
-                Step::Wait(reasons) => reasons.iter().for_each(|it| waiting.report(it.to_string())),
+                Step::Wait(reason) => {
+                    reason.iter().for_each(|it| waiting.report(FOUNDING_WAIT, it))
+                }
                 Step::Exit(reason) => return Err(ServeError::FormerCluster(reason.to_string())),
                 _ => break,
             }
@@ -174,7 +185,12 @@ fn member_flags(config: &Config) -> Flags {
         may_begin_empty: node.initial_cluster_state == InitialClusterState::New,
         max_learners: node.max_learners,
         leader_calls_within: config.former_peers_wait,
-        evidence_file: EvidenceFile::of(config).to_string(),
+        data_dir: std::path::absolute(&config.data_dir).unwrap_or_default().display().to_string(),
+        backup_to: config
+            .backup_to
+            .as_ref()
+            .map(|it| it.canonical().to_string())
+            .unwrap_or_default(),
         ..Flags::default()
     }
 }

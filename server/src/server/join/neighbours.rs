@@ -12,12 +12,14 @@ use coracle_core::platform::{PeerTarget, Transport};
 use coracle_core::protocol;
 use coracle_core::sync::Mutex;
 use coracle_net::dial::are_same_urls;
+use coracle_net::urls::Url;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
 use crate::config::Config;
 use crate::platform::{RecentCallers, TcpTransport};
+use crate::server::own_host::is_served_under_loopback_name;
 use crate::server::peer_ports::{PeerPorts, Responder};
 use crate::trust::{Flags, PeerAnswer, Table};
 
@@ -26,6 +28,7 @@ pub(super) struct Neighbours {
     pub(super) own: Arc<Mutex<Newcomer>>,
     pub(super) callers: RecentCallers,
     peer_urls: Vec<String>,
+    listeners: Vec<Url>,
     transport: Arc<TcpTransport>,
     patience: Duration,
 }
@@ -52,6 +55,7 @@ impl Neighbours {
             })),
             callers: ports.callers.clone(),
             peer_urls: flags.peer_urls.clone(),
+            listeners: config.listen_peer_urls.clone(),
             transport: ports.transport.clone(),
             patience: node.bootstrap_patience + 2 * node.election_timeout,
         }
@@ -74,8 +78,21 @@ impl Neighbours {
             }
             Ok(Some(Response::Error(status))) => PeerAnswer::Silent(status.message),
             Ok(_) => PeerAnswer::Silent("an unexpected answer".to_owned()),
+            // Whether others reach this process then shows when they ask or call it.
+            Err(_) if urls == self.peer_urls && self.has_loopback_name().await => {
+                PeerAnswer::Itself(self.own.lock().clone())
+            }
             Err(error) => PeerAnswer::Silent(error.to_string()),
         }
+    }
+
+    async fn has_loopback_name(&self) -> bool {
+        for url in self.peer_urls.iter().filter_map(|url| Url::parse(url).ok()) {
+            if is_served_under_loopback_name(&url, &self.listeners).await {
+                return true;
+            }
+        }
+        false
     }
 }
 

@@ -13,14 +13,14 @@ use futures_util::{FutureExt, StreamExt};
 use super::cluster_client::{ClusterClient, in_time, is_refusal};
 use crate::config::JoinConfig;
 use crate::server::Server;
-use crate::server::waiting::Waiting;
-use crate::trust::{ClientAnswer, Reason, has_scheme_of};
+use crate::server::waiting::{WaitStatus, Waiting};
+use crate::trust::{ClientAnswer, Reason, ctl, has_scheme_of};
 
 /// Returns when the member is a voter. One that is a voter already makes no call.
 pub(in crate::server) async fn promote(server: &Server, join: &JoinConfig) {
     let id = server.member.member_id();
     let cluster = ClusterClient::new(&join.connection, &[]);
-    let mut waiting = Waiting::new("waiting to become a voter");
+    let mut waiting = Waiting::new(WaitStatus::default());
     loop {
         let known = members(server, false).await.unwrap_or_default();
         if known.iter().any(|member| member.id == id && !member.is_learner) {
@@ -28,7 +28,7 @@ pub(in crate::server) async fn promote(server: &Server, join: &JoinConfig) {
         }
         // The member stays useful as a learner, and an operator can promote it.
         if let Err(reason) = attempt(server, join, &cluster, &known).await {
-            waiting.report(reason);
+            waiting.report("waiting to become a voter", &reason);
         }
         waiting.pause().await;
     }
@@ -41,7 +41,12 @@ async fn attempt(
     known: &[pb::Member],
 ) -> Result<(), String> {
     let url = find_majority(server, join, cluster, known).await?;
-    expect_current(server, server.restart.config.node.election_timeout).await?;
+    if !is_current(server, server.restart.config.node.election_timeout).await {
+        let diagnose = ctl("diagnose", &url);
+        return Err(format!(
+            "it has not caught up with the leader. If that lasts, run `{diagnose}`"
+        ));
+    }
     if !server.member.reporter().is_learner() {
         return Ok(());
     }
@@ -50,7 +55,9 @@ async fn attempt(
     let promoted = async { in_time(cluster.client(&url).await?.member_promote(request)).await };
     promoted.await.map_err(|error| match format!("member promote: {error}") {
         text if is_refusal(&error) => Reason::Refused(text).to_string(),
-        text => format!("{text}; if that lasts, run `coracle ctl member promote {id:x}`"),
+        text => {
+            format!("{text}. If that lasts, run `{}`", ctl(&format!("member promote {id:x}"), &url))
+        }
     })?;
     tracing::info!("the cluster has promoted this member to a voter");
     Ok(())
@@ -71,7 +78,7 @@ async fn find_majority(
     {
         answers.push(async move { (url, cluster.ask(url).await) });
     }
-    let mut causes = Vec::new();
+    let (mut causes, mut refusal) = (Vec::new(), None);
     while let Some((url, answer)) = answers.next().await {
         causes.push(match answer {
             ClientAnswer::Majority { table, .. } => {
@@ -80,26 +87,26 @@ async fn find_majority(
                 }
                 format!("{url}: that cluster does not list this member")
             }
-            ClientAnswer::Refused(cause) => Reason::Refused(cause).to_string(),
+            ClientAnswer::Refused(cause) => {
+                refusal = Some(Reason::Refused(cause));
+                continue;
+            }
             ClientAnswer::Minority { cause, .. }
             | ClientAnswer::Unclear(cause)
             | ClientAnswer::Absent(cause) => cause,
         });
     }
-    causes.sort();
-    Err(Reason::NoMajority(causes.join("; ")).to_string())
+    let silence = || Reason::NoMember(causes.into_iter().min().unwrap_or_default());
+    Err(refusal.unwrap_or_else(silence).to_string())
 }
 
-/// Fails unless this member applies what is committed now within `limit`. The leader would accept
-/// a learner with 90 % of its log, and writes may then have to wait for the rest.
-async fn expect_current(server: &Server, limit: Duration) -> Result<(), String> {
+/// Whether this member applies what is committed now within `limit`. The leader would accept a
+/// learner with 90 % of its log, and writes may then have to wait for the rest.
+async fn is_current(server: &Server, limit: Duration) -> bool {
     let began = Instant::now();
-    match members(server, true).await {
-        Some(_) if began.elapsed() <= limit && server.member.refusal().is_none() => Ok(()),
-        _ => Err("this member has not caught up with the leader yet; if that lasts, run `coracle \
-                  ctl diagnose`"
-            .to_owned()),
-    }
+    members(server, true).await.is_some()
+        && began.elapsed() <= limit
+        && server.member.refusal().is_none()
 }
 
 async fn members(server: &Server, linearizable: bool) -> Option<Vec<pb::Member>> {

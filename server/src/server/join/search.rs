@@ -5,9 +5,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::MemberAddRequest;
 use coracle_core::error::Error;
 use coracle_ctl::client::Client;
+use coracle_native::disk::NativeDisk;
 use coracle_net::dial::are_same_urls;
 use coracle_tools::utl::{StagedRestore, StagedSnapshot};
 use futures_util::future::LocalBoxFuture;
@@ -21,21 +23,24 @@ use super::neighbours::Neighbours;
 use super::{FOUNDING_WAIT, Place, from_backup, from_snapshot};
 use crate::config::{Config, JoinConfig};
 use crate::server::ServeError;
-use crate::server::waiting::Waiting;
+use crate::server::waiting::{WaitStatus, Waiting};
 use crate::trust::{
-    self, BackupEnd, ClientAnswer, Evidence, Flags, Learned, PeerAnswer, Question, Reason, Staged,
-    Step,
+    self, BackupAnswer, ClientAnswer, Evidence, Flags, Learned, PeerAnswer, Question, Reason,
+    Staged, Step,
 };
 
 /// The least pause before the backup is read again. After a long read, it is as long as that was.
 const BACKUP_PAUSE: Duration = Duration::from_secs(3);
 /// How long the names of two URLs may take to resolve.
 const NAME_LIMIT: Duration = Duration::from_secs(5);
+const JOINING_WAIT: &str = "waiting to join the cluster";
+const BACKUP_WAIT: &str = "waiting for the backup's destination";
 
 pub(super) struct Search<'a> {
     config: &'a Config,
     join: &'a JoinConfig,
     flags: Flags,
+    disk: &'a NativeDisk,
     neighbours: &'a Neighbours,
     cluster: ClusterClient,
     learned: Learned,
@@ -48,20 +53,16 @@ pub(super) struct Search<'a> {
     answers: FuturesUnordered<LocalBoxFuture<'a, (Question, Duration, Answer)>>,
     /// Whether all answers have arrived after the last decision to begin a cluster.
     is_confirming: bool,
-    waits: Waits,
+    /// Whether the last staging has failed. Its reason then stays visible during the next one.
+    has_staging_failed: bool,
+    waiting: Waiting,
 }
 
 enum Answer {
     Peer(PeerAnswer),
     Client(ClientAnswer),
     Alias(bool),
-    Backup(Result<Option<BackupEnd>, String>),
-}
-
-struct Waits {
-    joining: Waiting,
-    founding: Waiting,
-    backup: Waiting,
+    Backup(BackupAnswer),
 }
 
 impl<'a> Search<'a> {
@@ -69,14 +70,17 @@ impl<'a> Search<'a> {
         config: &'a Config,
         join: &'a JoinConfig,
         flags: Flags,
+        disk: &'a NativeDisk,
         neighbours: &'a Neighbours,
+        status: WaitStatus,
     ) -> Result<Search<'a>, ServeError> {
-        let mut evidence_file = EvidenceFile::of(config);
+        let mut evidence_file = EvidenceFile::of(disk);
         let mut search = Search {
             config,
             join,
             cluster: ClusterClient::new(&join.connection, &flags.peer_urls),
             flags,
+            disk,
             neighbours,
             learned: Learned { evidence: evidence_file.load()?, ..Learned::default() },
             evidence_file,
@@ -86,11 +90,8 @@ impl<'a> Search<'a> {
             open: BTreeSet::new(),
             answers: FuturesUnordered::new(),
             is_confirming: false,
-            waits: Waits {
-                joining: Waiting::new("waiting to join the cluster"),
-                founding: Waiting::new(FOUNDING_WAIT),
-                backup: Waiting::new("waiting for the backup's destination"),
-            },
+            has_staging_failed: false,
+            waiting: Waiting::new(status),
         };
         // The very first answer to another member must name the witnesses.
         search.review();
@@ -99,6 +100,8 @@ impl<'a> Search<'a> {
 
     pub(super) async fn run(mut self) -> Result<Place, String> {
         loop {
+            // Staging and committing a restore use paths.
+            self.disk.check_in_place().map_err(|error| error.to_string())?;
             if let Some(place) = self.take(trust::decide(&self.flags, &self.learned)).await? {
                 return Ok(place);
             }
@@ -109,7 +112,7 @@ impl<'a> Search<'a> {
             self.open.remove(&question);
             let pause = match answer {
                 Answer::Backup(_) => took.max(BACKUP_PAUSE),
-                _ => self.waits.joining.interval(),
+                _ => self.waiting.interval(),
             };
             self.note(question.clone(), answer);
             if self.review().contains(&question) {
@@ -148,13 +151,13 @@ impl<'a> Search<'a> {
             (Question::Peer(urls), Answer::Peer(it)) => _ = self.learned.peers.insert(urls, it),
             (Question::Client(url), Answer::Client(it)) => _ = self.learned.clients.insert(url, it),
             (alias, Answer::Alias(is_same)) => _ = self.learned.aliases.insert(alias, is_same),
-            (_, Answer::Backup(end)) => {
-                let found = end.as_ref().map(|end| end.map(|it| it.found).unwrap_or_default());
-                self.neighbours.own.lock().backup = found.as_ref().ok().copied();
-                if let Err(cause) = found {
-                    self.waits.backup.report(cause.clone());
-                }
-                self.learned.backup = Some(end);
+            (_, Answer::Backup(answer)) => {
+                self.neighbours.own.lock().backup = match &answer {
+                    BackupAnswer::Missing => Some(FoundBackup::default()),
+                    BackupAnswer::End(end) => Some(end.found),
+                    BackupAnswer::Ambiguous { .. } | BackupAnswer::Unavailable(_) => None,
+                };
+                self.learned.backup = Some(answer);
             }
             _ => unreachable!("an answer is of its question's kind"),
         }
@@ -166,6 +169,7 @@ impl<'a> Search<'a> {
         let learned = &mut self.learned;
         learned.callers = self.neighbours.callers.list();
         learned.listened = self.began.elapsed();
+        learned.received = from_snapshot::received(self.config, &self.flags);
         if self.evidence_file.was_deleted() {
             learned.evidence = Evidence::default();
         }
@@ -180,7 +184,8 @@ impl<'a> Search<'a> {
     /// Returns the place if `step` has found one.
     async fn take(&mut self, step: Step) -> Result<Option<Place>, String> {
         match step {
-            Step::Wait(reasons) => self.wait(&reasons),
+            Step::Wait(None) => {}
+            Step::Wait(Some(reason)) => self.wait(&reason),
             Step::Exit(reason) => return Err(reason.to_string()),
             Step::Return(listing) => {
                 let local_member_id = format!("{:x}", listing.record.id);
@@ -219,20 +224,23 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    fn wait(&mut self, reasons: &[Reason]) {
-        if reasons.is_empty() {
-            return;
-        }
+    fn wait(&mut self, reason: &Reason) {
         self.is_confirming = false;
         // The operator may send another snapshot meanwhile.
         self.staged_snapshot = None;
+        self.report(reason);
+    }
+
+    fn report(&mut self, reason: &Reason) {
         let has_majority = |it: &ClientAnswer| matches!(it, ClientAnswer::Majority { .. });
-        let waiting = match self.flags.may_found && !self.learned.clients.values().any(has_majority)
-        {
-            true => &mut self.waits.founding,
-            false => &mut self.waits.joining,
+        let message = match reason {
+            Reason::BackupUnavailable(_) | Reason::BackupUnusable { .. } => BACKUP_WAIT,
+            _ if !self.flags.may_found || self.learned.clients.values().any(has_majority) => {
+                JOINING_WAIT
+            }
+            _ => FOUNDING_WAIT,
         };
-        waiting.report(Vec::from_iter(reasons.iter().map(Reason::to_string)).join(". "));
+        self.waiting.report(message, reason);
     }
 
     /// Asks all questions anew.
@@ -254,13 +262,10 @@ impl<'a> Search<'a> {
             Err(error) if is_refusal(&error) => {
                 return Err(Reason::Refused(format!("member add: {error}")).to_string());
             }
-            Err(error) if error.is(Error::Unhealthy) => self.waits.joining.report(format!(
-                "{error}: too few voters have been up for five seconds; if one is gone for good, \
-                 remove it with `coracle ctl member remove`"
-            )),
-            Err(error) => self.waits.joining.report(format!(
-                "member add: {error}; if that lasts, run `coracle ctl diagnose` at {url}"
-            )),
+            Err(error) => {
+                let is_unhealthy = error.is(Error::Unhealthy);
+                self.report(&trust::not_added(&self.learned, url, error.to_string(), is_unhealthy));
+            }
         }
         // The next lists have the record, as they do after a kill.
         self.learned.clients.retain(|_, answer| !matches!(answer, ClientAnswer::Majority { .. }));
@@ -268,32 +273,42 @@ impl<'a> Search<'a> {
     }
 
     async fn stage(&mut self) {
-        let began = Instant::now();
         // Two stagings would need twice the room.
         self.staged = None;
-        match from_backup::stage(self.config, self.join, &self.flags).await {
-            Ok(staged) => self.staged = Some(staged),
-            Err(cause) => {
-                self.waits.founding.report(cause);
-                sleep(began.elapsed().max(BACKUP_PAUSE)).await;
-            }
-        }
+        let (config, join, flags) = (self.config, self.join, self.flags.clone());
+        self.staged =
+            self.attempt("reading the backup", from_backup::stage(config, join, &flags)).await;
         let staged = self.staged.as_ref();
         self.learned.staged =
             staged.map(|it| Staged { found: it.found(), former_members: it.former_members() });
-        self.confirm();
     }
 
     async fn stage_snapshot(&mut self) {
+        (self.staged, self.learned.staged) = (None, None);
+        let (config, flags) = (self.config, self.flags.clone());
+        self.staged_snapshot =
+            self.attempt("reading the snapshot", from_snapshot::stage(config, &flags)).await;
+    }
+
+    /// Runs a staging. The answers are outdated afterwards.
+    async fn attempt<T>(
+        &mut self,
+        step: &str,
+        staging: impl Future<Output = Result<T, Reason>>,
+    ) -> Option<T> {
+        if !self.has_staging_failed {
+            self.waiting.proceed(step);
+        }
         let began = Instant::now();
-        match from_snapshot::stage(self.config, &self.flags).await {
-            Ok(staged) => self.staged_snapshot = Some(staged),
-            Err(cause) => {
-                self.waits.founding.report(cause);
-                sleep(began.elapsed().max(self.waits.founding.interval())).await;
-            }
+        let staged = staging.await;
+        self.has_staging_failed = staged.is_err();
+        if let Err(reason) = &staged {
+            self.report(reason);
+            sleep(began.elapsed().max(BACKUP_PAUSE)).await;
         }
         self.confirm();
+        self.review();
+        staged.ok()
     }
 }
 

@@ -2,7 +2,7 @@
 //! stray calls and a second cluster.
 //!
 //! Each step is checked against what the machine has been told. When the faults have ended, an
-//! operator takes the steps that the reasons name, and every start must end.
+//! operator takes the one step that each machine names, and every start must end.
 
 mod world;
 
@@ -24,6 +24,8 @@ enum Bug {
     TrustsRefusingMember,
     TimeoutIsEmpty,
     OpenConnectionIsMember,
+    JoinsAnyCluster,
+    SilenceIsLostMajority,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,6 +33,10 @@ enum Violation {
     SecondCluster,
     WrongCluster,
     ReliesOnRefusingMember,
+    /// An initial member joins a cluster that has none of the others, as in a rehearsal.
+    UnrelatedCluster,
+    /// The operator is told to force a cluster whose majority works.
+    ForcesWorkingCluster,
     /// All machines are empty and have the right flags, and still wait.
     NeedsOperator,
     NeverEnds,
@@ -82,6 +88,8 @@ fn the_model_finds_each_deliberate_bug() {
         (Bug::TrustsRefusingMember, Violation::ReliesOnRefusingMember),
         (Bug::TimeoutIsEmpty, Violation::SecondCluster),
         (Bug::OpenConnectionIsMember, Violation::NeedsOperator),
+        (Bug::JoinsAnyCluster, Violation::UnrelatedCluster),
+        (Bug::SilenceIsLostMajority, Violation::ForcesWorkingCluster),
     ] {
         let is_found = (0..1_000).any(|seed| Run::new(seed, Some(bug)).run() == Err(violation));
         assert!(is_found, "{bug:?}");
@@ -173,6 +181,7 @@ impl Run {
 
     fn wipe(&mut self, machine: usize) {
         self.world.machines[machine].data = None;
+        self.world.machines[machine].learned.received = Received::Nothing;
         self.delete_evidence(machine);
         self.restart(machine);
     }
@@ -186,7 +195,8 @@ impl Run {
         let machine = &mut self.world.machines[machine];
         let mut evidence = machine.learned.evidence.clone();
         evidence.witnesses.retain(|_| self.bug != Some(Bug::ForgetsEvidenceAtRestart));
-        machine.learned = Learned { evidence, ..Learned::default() };
+        machine.learned =
+            Learned { evidence, received: machine.learned.received, ..Learned::default() };
         machine.is_up = true;
         machine.is_undisturbed = true;
     }
@@ -229,16 +239,11 @@ impl Run {
         let serving = holders.iter().find(|(_, data)| world.has_majority(data.cluster));
         let lost = holders.first().filter(|_| serving.is_none());
         match (reason, lost) {
-            (
-                Reason::NoMajority(_)
-                | Reason::OnlyRefusing(_)
-                | Reason::HasData(_)
-                | Reason::HasWorked
-                | Reason::Called(_)
-                | Reason::FormerCluster { .. },
-                Some((holder, data)),
-            ) => world.force(*holder, *data),
-            (Reason::FormerCluster { .. }, None) => {
+            // For members that refuse clients, that is the advice of `diagnose`.
+            (Reason::LostMajority { .. } | Reason::OnlyRefusing { .. }, Some((holder, data))) => {
+                world.force(*holder, *data)
+            }
+            (Reason::FormerCluster { .. }, _) => {
                 world.stop_all_but(serving.map(|(_, data)| data.cluster));
                 self.delete_evidence(machine);
             }
@@ -248,22 +253,28 @@ impl Run {
                 world.machines[machine].flags.join_urls = urls.collect();
                 world.stop_all_but(right.map(|(_, data)| data.cluster));
             }
-            (Reason::NoMajority(_) | Reason::OnlyRefusing(_) | Reason::NoMember(_), _) => {
+            (
+                Reason::NoLeader { .. }
+                | Reason::OnlyRefusing { .. }
+                | Reason::NoMember(_)
+                | Reason::UrlHangs(_),
+                _,
+            ) => {
                 let urls = &mut world.machines[machine].flags.join_urls;
                 let before = std::mem::replace(urls, (0..OWN).map(client_url).collect());
                 return *urls != before;
             }
-            (Reason::Unrelated { .. }, _) => world.machines[machine].flags.may_found = false,
+            (Reason::Unrelated(_), _) => world.machines[machine].flags.may_found = false,
             (Reason::RestoredWithoutLeader, _) => holders.iter().for_each(|(it, _)| self.wipe(*it)),
-            (Reason::LearnerInTheWay { id, .. } | Reason::NameTaken { id, .. }, _) => {
+            (Reason::LearnerInTheWay { remove, .. } | Reason::NameTaken { remove, .. }, _) => {
                 for cluster in &mut world.clusters {
-                    cluster.table.members.retain(|member| member.id != *id);
+                    cluster.table.members.retain(|it| !remove.contains(&format!(" {:x} ", it.id)));
                 }
             }
-            // The copy or the other cluster has written the backup. The operator restores by hand.
-            (Reason::BackupLists(_), _) => {
-                let id = world.number();
-                world.begin(machine, None, vec![record(machine, id)]);
+            // The copy or the other cluster has written the backup.
+            (Reason::BackupInUse(_), _) => world.stop_all_but(None),
+            (Reason::BackupLists { .. }, _) => {
+                world.machines[machine].learned.received = Received::Handover;
             }
             _ => return false,
         }
@@ -271,24 +282,39 @@ impl Run {
     }
 
     /// An empty machine gets this share of its answers, and takes a step. Returns why it waits.
-    fn turn(&mut self, machine: usize, share: f64) -> Result<Vec<Reason>, Violation> {
+    fn turn(&mut self, machine: usize, share: f64) -> Result<Option<Reason>, Violation> {
         self.world.work();
         if self.world.machines[machine].data.is_some() || !self.world.machines[machine].is_up {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         self.world.machines[machine].learned.listened += Duration::from_secs(1);
         let mut step = self.hear(machine, share);
-        if matches!(step, Step::Begin | Step::Restore | Step::Follow(_)) {
+        if matches!(step, Step::Begin | Step::Restore | Step::Import | Step::Follow(_)) {
             self.world.machines[machine].learned.forget_answers();
             self.hear(machine, 1.0);
             step = self.hear(machine, 1.0);
         }
         match step {
-            Step::Wait(reasons) => return Ok(reasons),
+            Step::Wait(reason) => return self.check_advice(machine, reason),
             Step::Exit(_) => self.restart(machine),
             step => self.take(machine, step)?,
         }
-        Ok(Vec::new())
+        Ok(None)
+    }
+
+    fn check_advice(
+        &self,
+        machine: usize,
+        reason: Option<Reason>,
+    ) -> Result<Option<Reason>, Violation> {
+        let Some(Reason::LostMajority { chosen, .. }) = &reason else { return Ok(reason) };
+        let holder = (0..=STRAY).find(|it| *chosen == format!("n{it}"));
+        let data = holder.and_then(|holder| self.world.machines[holder].data);
+        let works = data.is_some_and(|data| self.world.has_majority(data.cluster));
+        match works && self.world.machines[machine].is_undisturbed {
+            true => Err(Violation::ForcesWorkingCluster),
+            false => Ok(reason),
+        }
     }
 
     fn hear(&mut self, machine: usize, share: f64) -> Step {
@@ -328,7 +354,19 @@ impl Run {
         }
         learned.evidence = Evidence::after(&flags, &learned);
         learned.keep_only(&questions(&flags, &learned));
-        let step = decide(&flags, &learned);
+        let step = match decide(&flags, &learned) {
+            Step::Wait(Some(Reason::Unrelated(_))) if self.bug == Some(Bug::JoinsAnyCluster) => {
+                decide(&Flags { may_found: false, ..flags }, &learned)
+            }
+            Step::Wait(Some(Reason::FormerCluster { witnesses, .. }))
+                if self.bug == Some(Bug::SilenceIsLostMajority) =>
+            {
+                let (survivors, missing) = (String::new(), String::new());
+                let chosen = witnesses[..2].to_owned();
+                Step::Wait(Some(Reason::LostMajority { survivors, missing, chosen }))
+            }
+            step => step,
+        };
         self.world.machines[machine].learned = learned;
         step
     }
@@ -373,7 +411,7 @@ impl Run {
                     join_url == client_url && self.bug != Some(Bug::OpenConnectionIsMember);
                 learned.aliases.insert(question, is_same);
             }
-            Question::Backup => learned.backup = Some(Ok(self.world.backup_end())),
+            Question::Backup => learned.backup = Some(self.world.backup_answer()),
         }
         if self.bug == Some(Bug::TrustsRefusingMember) {
             for answer in learned.peers.values_mut() {
@@ -394,7 +432,7 @@ impl Run {
         let flags = self.world.machines[machine].flags.clone();
         println!("n{machine}: {:.60}", format!("{step:?}"));
         match step {
-            Step::Begin | Step::Restore => {
+            Step::Begin | Step::Restore | Step::Import => {
                 let could_know = |founder: usize| {
                     self.world.machines[founder].data.is_some()
                         || self.known_data(founder).next().is_some()
@@ -404,6 +442,7 @@ impl Run {
                 }
                 let cluster_id = (step == Step::Begin).then_some(flags.cluster_id);
                 self.world.begin(machine, cluster_id, flags.founders);
+                self.world.machines[machine].learned.received = Received::Nothing;
             }
             Step::Stage => {
                 let staged = self.world.backup_end().zip(self.world.backed_up).map(|(end, it)| {
@@ -434,7 +473,6 @@ impl Run {
                 }
             }
             Step::Join(url) => self.add_learner(machine, machine_at(&url))?,
-            Step::Import => unreachable!("no machine has --start-from-snapshot"),
             Step::Wait(_) | Step::Exit(_) => unreachable!("these change nothing"),
         }
         self.disturb();
@@ -468,6 +506,18 @@ impl Run {
                 }))
         {
             return Err(Violation::WrongCluster);
+        }
+        let flags = &self.world.machines[machine].flags;
+        let table = &clusters[cluster].table;
+        let is_listed =
+            |it: &Member| table.members.iter().any(|own| own.peer_ur_ls == it.peer_ur_ls);
+        if is_undisturbed
+            && flags.may_found
+            && flags.founders.len() > 1
+            && table.cluster_id != flags.cluster_id
+            && !flags.other_founders().any(is_listed)
+        {
+            return Err(Violation::UnrelatedCluster);
         }
         let id = self.world.number();
         let peer_ur_ls = world::peer_urls(machine);

@@ -7,7 +7,7 @@ use coracle_core::api::coraclepb::{FoundBackup, Hello, MembersResponse, Newcomer
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::{bootstrap_members, cluster_id};
 
-use crate::trust::{BackupEnd, ClientAnswer, Flags, Learned, PeerAnswer, Table};
+use crate::trust::{BackupAnswer, BackupEnd, ClientAnswer, Flags, Learned, PeerAnswer, Table};
 
 /// The machines whose starts are tested come first.
 pub(super) const OWN: usize = 3;
@@ -98,7 +98,8 @@ pub(super) fn flags(setup: Setup, machine: usize) -> Flags {
         max_learners: 1,
         leader_calls_within: Duration::from_secs(1),
         peer_calls_within: Duration::from_secs(3),
-        evidence_file: "former-cluster".to_owned(),
+        data_dir: "data".to_owned(),
+        backup_to: "backup".to_owned(),
     }
 }
 
@@ -203,6 +204,10 @@ impl World {
         Some(BackupEnd { found, cluster_id: self.clusters[cluster].table.cluster_id })
     }
 
+    pub(super) fn backup_answer(&self) -> BackupAnswer {
+        self.backup_end().map_or(BackupAnswer::Missing, BackupAnswer::End)
+    }
+
     pub(super) fn is_reachable(&self, from: usize, to: usize) -> bool {
         from == to || !(self.machines[from].is_cut_off || self.machines[to].is_cut_off)
     }
@@ -243,7 +248,10 @@ impl World {
             Some((data, table)) if self.has_majority(data.cluster) => {
                 ClientAnswer::Majority { table, member_id: data.member_id }
             }
-            Some((_, table)) => ClientAnswer::Minority { table: Some(table), cause: String::new() },
+            Some((_, table)) => {
+                let has_no_leader = !table.response.refuses_clients;
+                ClientAnswer::Minority { table: Some(table), cause: String::new(), has_no_leader }
+            }
             None if self.setup.has_sidecars => ClientAnswer::Unclear("closed".to_owned()),
             None => ClientAnswer::Absent("refused".to_owned()),
         }

@@ -31,7 +31,7 @@ pub(super) fn put_and_back_up(machines: &Machines, key: &str) -> Result<f64> {
 }
 
 /// One member that has backed up the key `a`, and has then lost its disk.
-fn after_a_loss(flags: &str) -> Result<Machines> {
+pub(super) fn after_a_loss(flags: &str) -> Result<Machines> {
     let mut machines = Machines::new(1, 1, &format!("{BACKUP} {flags}"))?;
     machines.members[0].flags.retain(|flag| !flag.starts_with("--join"));
     mount(&machines)?;
@@ -43,13 +43,13 @@ fn after_a_loss(flags: &str) -> Result<Machines> {
     Ok(machines)
 }
 
-fn expect_restored(machines: &mut Machines) -> Result<()> {
+pub(super) fn expect_restored(machines: &mut Machines) -> Result<()> {
     machines.expect_voters(&[0])?;
     ensure!(machines.ctl("get a")? == "a\n1\n");
     Ok(())
 }
 
-fn histories(backup: &Path) -> Result<Vec<std::path::PathBuf>> {
+pub(super) fn histories(backup: &Path) -> Result<Vec<std::path::PathBuf>> {
     Ok(fs::read_dir(backup)?.flatten().map(|it| it.path()).filter(|it| it.is_dir()).collect())
 }
 
@@ -148,9 +148,8 @@ fn without_the_flag_a_cluster_warns_and_its_backup_does_not_replace_the_earlier_
     machines.members[0].flags.pop();
     machines.start(&[0])?;
     machines.expect_waiting(0, "none continues the others")?;
-    for history in histories(&machines.path("backup"))?.iter().filter(|it| !earlier.contains(it)) {
-        fs::rename(history, machines.path("wrong"))?;
-    }
+    let right = earlier[0].file_name().unwrap_or_default().to_string_lossy();
+    machines.follow(0, "--history=GENERATION", &[("GENERATION", &right)])?;
     expect_restored(&mut machines)
 }
 

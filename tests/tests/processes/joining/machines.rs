@@ -6,11 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Kind, http_get, initial_cluster};
-use coracle_tests::commands;
 use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
 use coracle_tests::running::free_address;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::wait::eventually;
+use coracle_tests::{commands, programs};
 
 use crate::snapshots::run;
 
@@ -91,6 +91,51 @@ impl Machines {
         ensure!(http_get(&member.health_address, "/livez")? == "ok\n");
         ensure!(http_get(&member.health_address, "/readyz")?.contains("the member waits"));
         Ok(())
+    }
+
+    /// Waits until the metrics port gives a reason with `text`, which must also be in the log.
+    pub(super) fn reason(&mut self, index: usize, text: &str) -> Result<String> {
+        let member = &mut self.members[index];
+        let found = eventually(text, || {
+            member.ensure_running()?;
+            let page = http_get(&member.health_address, "/readyz").unwrap_or_default();
+            let line = page.lines().find(|line| line.starts_with("waiting") && line.contains(text));
+            Ok(line.and_then(|line| line.split_once(": ")).map(|(_, reason)| reason.to_owned()))
+        });
+        let reason = found.with_context(|| self.members[index].log_tail())?;
+        self.wait_for_any(index, &[text])?;
+        Ok(reason)
+    }
+
+    /// Runs the command in the member's reason with `text`, after replacing its placeholders.
+    /// Returns its output; `diagnose` may exit with 1.
+    pub(super) fn follow(
+        &mut self,
+        index: usize,
+        text: &str,
+        placeholders: &[(&str, &str)],
+    ) -> Result<String> {
+        let reason = self.reason(index, text)?;
+        let line = reason.split('`').find(|it| it.starts_with("coracle ")).context("a command")?;
+        let line = placeholders.iter().fold(line.to_owned(), |it, (from, to)| it.replace(from, to));
+        let mut command = commands::isolated(programs::coracle()?);
+        command.args(line.split(' ').skip(1)).envs(commands::timeout_variables());
+        if line.starts_with("coracle ctl") {
+            command.args(self.pki.fill(ADMIN).split(' '));
+        }
+        if line.contains("diagnose") {
+            let output = command.output()?;
+            return Ok(String::from_utf8([output.stdout, output.stderr].concat())?);
+        }
+        // A cluster accepts a removal only after its members have been connected for five seconds.
+        eventually(&line, || Ok(run(&mut command)))
+    }
+
+    /// Restarts the member with a further flag, which overrides earlier ones.
+    pub(super) fn restart_with(&mut self, index: usize, flag: &str) -> Result<()> {
+        self.members[index].kill();
+        self.members[index].flags.push(flag.to_owned());
+        self.start(&[index])
     }
 
     /// Starts the member, which must stop and give `reason`.

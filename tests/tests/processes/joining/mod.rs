@@ -3,7 +3,9 @@
 mod from_backup;
 mod from_snapshot;
 mod kills;
+mod long;
 mod machines;
+mod restore;
 mod trust;
 
 use std::fs;
@@ -56,13 +58,20 @@ fn two_empty_members_begin_no_cluster_beside_the_third() -> Result<()> {
     machines.expect_waiting(0, "has not answered that it is empty")?;
     machines.start(&[2])?;
     machines.expect_waiting(0, "--force-new-cluster")?;
-    machines.expect_waiting(1, "--force-new-cluster")?;
+    machines.expect_waiting(1, "restart n2 once with --force-new-cluster")?;
 
     machines.members[2].kill();
     machines.members[2].flags.push("--force-new-cluster".to_owned());
     machines.start(&[2])?;
-    machines.expect_voters(&[0, 1, 2])?;
+    let list = machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("get a")? == "a\n1\n");
+
+    // The forgotten flag must not remove the others again, also after a power cut.
+    machines.members.iter_mut().for_each(Member::kill);
+    machines.start(&[2])?;
+    machines.wait_for_any(2, &["ignoring --force-new-cluster"])?;
+    machines.start(&[0, 1])?;
+    ensure!(machines.expect_voters(&[0, 1, 2])? == list);
     Ok(())
 }
 

@@ -72,10 +72,10 @@ fn the_wait_ends_when_the_survivor_is_wiped_too() -> Result<()> {
 }
 
 #[test]
-fn the_wait_ends_when_the_operator_deletes_the_file() -> Result<()> {
+fn the_wait_ends_when_the_operator_gives_the_former_cluster_up() -> Result<()> {
     let mut machines = with_stopped_survivor()?;
     machines.members[1].kill();
-    fs::remove_file(machines.members[0].data_dir.join(EVIDENCE))?;
+    machines.follow(0, "forget-cluster", &[])?;
     machines.expect_voters(&[0]).map(drop)
 }
 

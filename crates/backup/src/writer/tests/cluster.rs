@@ -230,7 +230,7 @@ impl Cluster {
             &mut self.members[number];
         let retention = OtherRetention::Millis(options.retention_millis());
         self.shared.lock().machines[number].retention = Some(retention);
-        let folder = folder.path().to_owned();
+        let folder = Arc::new(coracle_native::directory::Directory::open(folder.path()).unwrap());
         let writer =
             Arc::new(Writer::new(source, destination.clone(), *options, encoding.clone(), folder));
         let uploader = Uploader::new(writer.clone());

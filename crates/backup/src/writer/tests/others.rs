@@ -157,3 +157,24 @@ fn a_writer_that_is_cut_off_does_not_report_the_next_history_of_its_cluster() {
     cluster.write_for(2 * NOTICE_SECONDS);
     assert!(cluster.status(0).0.rivals.is_empty() && is_quiet(&cluster));
 }
+
+#[test]
+fn an_earlier_generation_is_reported_once_its_successor_is_moved_away() {
+    let (mut former, links) = start(1, OPTIONS);
+    former.kill(0);
+    let mut successor = restored(&links[0]);
+    successor.write_for(20);
+    successor.kill(0);
+    let mut empty = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
+    empty.write_for(20);
+    assert_eq!(empty.status(0).0.orphans, [name(&successor)]);
+
+    let history = History(successor.mark().history);
+    for folder in ["end", "snapshot", "log"] {
+        for (file, _) in links[0].list(&format!("{history}/{folder}")).unwrap() {
+            links[0].remove(&format!("{history}/{folder}/{file}")).unwrap();
+        }
+    }
+    empty.write_for(NOTICE_SECONDS);
+    assert_eq!(empty.status(0).0.orphans, [name(&former)]);
+}

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::{Address, Destination, Patient};
 use coracle_backup::encoding::Identity;
@@ -26,41 +26,113 @@ const MOUNTED: &str = "mounted";
 /// A backup, reduced to the one history that no other continues.
 pub struct BackupEnd(Backup);
 
+/// What a destination that responds has to restore.
+pub enum FoundEnd {
+    /// It certainly has no backup.
+    Missing,
+    End(BackupEnd),
+    /// The operator must choose what to restore.
+    Ambiguous {
+        cause: String,
+        /// The clusters that have written to the destination.
+        clusters: Vec<u64>,
+    },
+}
+
+/// The backup is encrypted, and the member has no key for it.
+#[derive(Debug, thiserror::Error)]
+#[error("the backup is encrypted to {0}; give that key with --backup-identity")]
+pub struct MissingKey(String);
+
+fn generations(destination: &dyn Destination) -> Result<Vec<Catalog>> {
+    let mut all = Catalog::every(destination)?;
+    all.retain(|catalog| catalog.has_data() || !catalog.damaged_ends.is_empty());
+    Ok(all)
+}
+
+/// The one generation that no other continues. The errors have one line.
+fn head(all: &[Catalog]) -> Result<&Catalog> {
+    match Vec::from_iter(heads(all))[..] {
+        [only] if only.unreadable.is_some() => bail!("{}", only.problems()[0]),
+        [only] if only.is_forked => bail!("{}: {}", only.history, list::FORKED),
+        [only] => Ok(only),
+        ref several => bail!(
+            "the destination has the generations {}, and none continues the others",
+            Vec::from_iter(several.iter().map(|it| it.history.to_string())).join(", ")
+        ),
+    }
+}
+
+/// Fails if the names of the files show that the last write cannot be restored.
+fn check_end(catalog: &Catalog) -> Result<()> {
+    if Target::End.period(catalog).is_some() {
+        return Ok(());
+    }
+    let problem = catalog.problems().last().map(|it| format!(": {it}")).unwrap_or_default();
+    bail!("cannot restore the end of the generation {}{problem}", catalog.history)
+}
+
+/// The key in the file `identity`, if `catalog` needs one.
+fn key_for(catalog: &Catalog, identity: &str) -> Result<Option<Identity>, MissingKey> {
+    if !catalog.layers.is_encrypted {
+        return Ok(None);
+    }
+    let public_keys = list::public_keys(catalog);
+    let fits = |key: &Identity| catalog.layers.check(Some(key), public_keys).is_ok();
+    let key = Identity::read(identity).ok().filter(fits);
+    key.map(Some).ok_or_else(|| MissingKey(public_keys.join(", ")))
+}
+
+/// Fails if `--start-from-backup` would not restore the running cluster `cluster_id`. It writes
+/// nothing, and reads only listings and end markers.
+pub fn dry_run_start(address: &Address, cluster_id: u64, identity: &str) -> Result<()> {
+    let all = generations(&*address.open(&[])?)?;
+    if all.is_empty() {
+        // The alerts on the backup itself report that nothing is uploaded.
+        return if let Address::Folder(folder) = address { check_mounted(folder) } else { Ok(()) };
+    }
+    let head = head(&all).map_err(|cause| anyhow!("{cause}; move the wrong ones away"))?;
+    check_end(head)?;
+    // Operators may keep the key off the machine until they need it.
+    if Path::new(identity).exists() {
+        key_for(head, identity)?;
+    }
+    ensure!(
+        head.end.as_ref().is_none_or(|end| end.cluster_id == cluster_id),
+        "it would restore the generation {}, which another cluster has written",
+        head.history
+    );
+    Ok(())
+}
+
 impl BackupEnd {
-    /// `None` only if the destination certainly has no backup.
-    pub fn find(address: &Address) -> Result<Option<BackupEnd>> {
+    pub fn find(address: &Address) -> Result<FoundEnd> {
         report_to_log();
         let direct = address.open(&[])?;
         let destination = Patient::new(direct.clone(), Arc::new(Terminal));
-        let read = || -> Result<Vec<Catalog>> {
-            let mut all = Catalog::every(&destination)?;
-            all.retain(|catalog| catalog.has_data() || !catalog.damaged_ends.is_empty());
-            Ok(all)
-        };
         let check = || match address {
             Address::Folder(folder) => check_mounted(folder),
             Address::S3 { .. } => check_listing(&*direct),
         };
-        let mut all = read()?;
+        let mut all = generations(&destination)?;
         if all.is_empty() {
             // The destination may come or go at any moment, so it is checked before and after.
-            all = check().and_then(|()| read())?;
+            all = check().and_then(|()| generations(&destination))?;
         }
         if all.is_empty() {
-            return check().map(|()| None);
+            return check().map(|()| FoundEnd::Missing);
         }
         destination.check()?;
-        match Vec::from_iter(heads(&all))[..] {
-            [only] if only.unreadable.is_some() => bail!("{}", only.problems()[0]),
-            [only] => ensure!(!only.is_forked, "{}; restore it by hand", list::FORKED),
-            _ => bail!(
-                "{destination} has several histories, and none continues the others; move the \
-                 folders of the wrong ones away:\n{}",
-                list::describe_all(&all)
-            ),
-        }
-        let selected = heads(&all).map(|catalog| catalog.history).collect();
-        Ok(Some(BackupEnd(Backup { destination, identity: None, catalogs: all, selected })))
+        Ok(match head(&all).map(|head| vec![head.history]) {
+            Ok(selected) => {
+                let backup = Backup { destination, identity: None, catalogs: all, selected };
+                FoundEnd::End(BackupEnd(backup))
+            }
+            Err(cause) => FoundEnd::Ambiguous {
+                cause: cause.to_string(),
+                clusters: all.iter().filter_map(|it| Some(it.end.as_ref()?.cluster_id)).collect(),
+            },
+        })
     }
 
     fn catalog(&self) -> &Catalog {
@@ -86,13 +158,8 @@ impl BackupEnd {
         dir: &DataDir,
         token: u64,
     ) -> Result<StagedRestore> {
-        if self.catalog().layers.is_encrypted {
-            let keys = list::public_keys(self.catalog()).join(", ");
-            let advice = format!("it is encrypted to {keys}; give that key with --backup-identity");
-            ensure!(!identity.is_empty(), advice);
-            self.0.identity = Some(Identity::read(identity).context(advice.clone())?);
-            ensure!(self.0.check_key(self.catalog()).is_ok(), advice);
-        }
+        self.0.identity = key_for(self.catalog(), identity)?;
+        check_end(self.catalog())?;
         let catalog = self.0.choose(Target::End)?;
         let history = catalog.history;
         tracing::info!(%history, "all members are empty; reading the backup");
@@ -153,8 +220,8 @@ fn check_listing(bucket: &dyn Destination) -> Result<()> {
 fn check_mounted(folder: &Path) -> Result<()> {
     ensure!(
         folder.join(MOUNTED).exists() || is_mount_point(folder),
-        "{0} has no backup, but may not be mounted. If this is the cluster's first start, create \
-         the folder and the empty file {0}/{MOUNTED}",
+        "{0} has no backup, but may not be mounted. Mount it; for a new cluster, create the file \
+         {0}/{MOUNTED}, or start once without --start-from-backup",
         folder.display()
     );
     Ok(())

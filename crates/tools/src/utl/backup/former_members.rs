@@ -10,10 +10,12 @@ use coracle_core::api::etcdserverpb::Member;
 use crate::utl::snapshot_file::Positioned;
 use crate::utl::takeover::members;
 
-pub(super) struct FormerMembers(BTreeMap<u64, Member>);
+pub(in crate::utl) struct FormerMembers(BTreeMap<u64, Member>);
 
 impl FormerMembers {
-    pub(super) fn of(snapshot: &coracle_bolt::Database<Positioned>) -> Result<FormerMembers> {
+    pub(in crate::utl) fn of(
+        snapshot: &coracle_bolt::Database<Positioned>,
+    ) -> Result<FormerMembers> {
         let mut all = BTreeMap::new();
         for bucket in snapshot.buckets().iter().filter(|bucket| bucket.name() == b"members") {
             let mut entries = snapshot.entries(bucket)?;
@@ -52,7 +54,7 @@ impl FormerMembers {
 
     /// The members that may have data. One without a name has never run, and its addition may even
     /// have been refused.
-    pub(super) fn started(&self) -> Vec<Member> {
+    pub(in crate::utl) fn started(&self) -> Vec<Member> {
         self.0.values().filter(|member| !member.name.is_empty()).cloned().collect()
     }
 }

@@ -21,13 +21,15 @@ use coracle_backup::format::History;
 use coracle_backup::succession::{continues, continues_own};
 use coracle_ctl::args::Parsed;
 
-pub use self::at_start::{BackupEnd, StagedRestore};
+pub use self::at_start::{BackupEnd, FoundEnd, MissingKey, StagedRestore, dry_run_start};
+pub(super) use self::former_members::FormerMembers;
 pub(super) use self::list::list;
 pub(crate) use self::progress::Progress;
 use self::progress::Terminal;
+pub(super) use self::progress::catch_signals;
 pub(crate) use self::restoration::Restoration;
-use self::restoration::Restorer;
-pub(super) use self::restore::restore;
+pub(super) use self::restoration::Restorer;
+pub(super) use self::restore::{restore, write_snapshot};
 pub(crate) use self::target::Target;
 pub(super) use self::verify::verify;
 use super::{Failure, only_argument};
@@ -66,7 +68,7 @@ impl Backup {
         self.catalogs.iter().filter(|catalog| self.selected.contains(&catalog.history))
     }
 
-    fn highest_revision(&self) -> i64 {
+    pub(super) fn highest_revision(&self) -> i64 {
         self.catalogs.iter().filter_map(Catalog::newest).map(|it| it.revision).max().unwrap_or(0)
     }
 
@@ -98,7 +100,7 @@ impl Backup {
     /// The newest history that has `target`, if one cluster has written all the selected ones. The
     /// target never selects among clusters: the intended one may lack it, and the data of another
     /// cluster must not be restored in its place.
-    fn choose(&self, target: Target) -> Result<&Catalog> {
+    pub(super) fn choose(&self, target: Target) -> Result<&Catalog> {
         let listed = list::describe_all(&self.catalogs);
         let is_last = |earlier: &&Catalog| !self.selected().any(|it| continues_own(it, earlier));
         let [last] = Vec::from_iter(self.selected().filter(is_last))[..] else {

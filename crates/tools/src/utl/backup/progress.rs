@@ -29,7 +29,7 @@ pub(super) fn warn(text: &str) {
 
 /// Makes the first Ctrl-C or SIGTERM fail the next report, so that the temporary files, which are
 /// large and contain secrets, are removed. A second signal ends the process.
-pub(super) fn catch_signals() {
+pub(in crate::utl) fn catch_signals() {
     extern "C" fn note(signal: libc::c_int) {
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
         // SAFETY: this call is allowed in a handler, and takes plain numbers.
@@ -87,7 +87,7 @@ impl Progress {
     }
 
     /// Counts `bytes` more of about `total`.
-    pub(super) fn add(&mut self, action: &str, bytes: usize, total: u64) -> Result<()> {
+    pub(in crate::utl) fn add(&mut self, action: &str, bytes: usize, total: u64) -> Result<()> {
         self.bytes += bytes as u64;
         let done = self.bytes;
         self.report(|| format!("{action}: {} of {}", humanize_bytes(done), humanize_bytes(total)))

@@ -39,15 +39,15 @@ pub(crate) struct Restoration {
     pub(crate) position: Position,
     /// Whether the last command had a time.
     is_timed: bool,
-    pub(super) members: FormerMembers,
+    pub(in crate::utl) members: FormerMembers,
     /// A data directory. It is the last field, so that its files are closed before it is removed.
-    pub(super) folder: TempDir,
+    pub(in crate::utl) folder: TempDir,
 }
 
 /// Called after each command.
 pub(super) type Inspect<'a> = &'a mut dyn FnMut(&Restoration) -> Result<()>;
 
-pub(super) struct Restorer<'a> {
+pub(in crate::utl) struct Restorer<'a> {
     backup: &'a Backup,
     catalog: &'a Catalog,
     cluster: &'a NewCluster,
@@ -59,7 +59,7 @@ pub(super) struct Restorer<'a> {
 }
 
 impl<'a> Restorer<'a> {
-    pub(super) fn new(
+    pub(in crate::utl) fn new(
         backup: &'a Backup,
         catalog: &'a Catalog,
         cluster: &'a NewCluster,
@@ -94,7 +94,7 @@ impl<'a> Restorer<'a> {
         BadFile(Problem::of_file(name, &format!("{fault} ({cause:#})"))).into()
     }
 
-    pub(super) fn restore(&mut self, target: Target) -> Result<Restoration> {
+    pub(in crate::utl) fn restore(&mut self, target: Target) -> Result<Restoration> {
         let catalog = self.catalog;
         self.backup.check_key(catalog)?;
         let period = target.period(catalog).context("the backup does not have that moment")?;

@@ -33,6 +33,7 @@ pub(in crate::utl) fn restore(parsed: &Parsed) -> Result<String, Failure> {
 }
 
 fn to_data_dir(parsed: &Parsed, backup: &Backup, target: Target) -> Result<String> {
+    DataDir::new(Path::new(parsed.text("data-dir")), None).remove_if_unused();
     let (cluster, (data_dir, wal_dir)) = (cluster(parsed, None)?, new_folders(parsed)?);
     // Nothing else distinguishes two restores of one moment.
     ensure!(
@@ -71,25 +72,30 @@ fn to_snapshot(parsed: &Parsed, backup: &Backup, target: Target) -> Result<Strin
         .filter(|it| it.is_dir())
         .context("the folder of --snapshot does not exist")?;
     let export = |backend: &Backend, folder: &Path| {
-        let (mut export, mut progress) = (Export::new(backend.view()?)?, Progress::new());
-        let mut fill = |file: &mut fs::File| -> Result<()> {
-            let mut total = None;
-            loop {
-                match export.step()? {
-                    Piece::Measuring => {}
-                    Piece::Bytes { bytes, remaining } => {
-                        let total = *total.get_or_insert(remaining + bytes.len() as u64);
-                        progress.add("writing the snapshot", bytes.len(), total)?;
-                        file.write_all(&bytes)?;
-                    }
-                    Piece::Checksum(checksum) => return Ok(file.write_all(&checksum)?),
-                }
-            }
-        };
-        write_file(&folder.join("db"), |file| fill(file).map_err(std::io::Error::other))?;
+        write_snapshot(backend, &folder.join("db"))?;
         Ok(rename(&folder.join("db"), &path)?)
     };
     Ok(restore_in(parsed, backup, target, (&any_cluster()?, parent), export)?.0)
+}
+
+/// Saves the state in etcd's format.
+pub(in crate::utl) fn write_snapshot(backend: &Backend, path: &Path) -> Result<()> {
+    let (mut export, mut progress) = (Export::new(backend.view()?)?, Progress::new());
+    let mut fill = |file: &mut fs::File| -> Result<()> {
+        let mut total = None;
+        loop {
+            match export.step()? {
+                Piece::Measuring => {}
+                Piece::Bytes { bytes, remaining } => {
+                    let total = *total.get_or_insert(remaining + bytes.len() as u64);
+                    progress.add("writing the snapshot", bytes.len(), total)?;
+                    file.write_all(&bytes)?;
+                }
+                Piece::Checksum(checksum) => return Ok(file.write_all(&checksum)?),
+            }
+        }
+    };
+    Ok(write_file(path, |file| fill(file).map_err(std::io::Error::other))?)
 }
 
 /// Restores `target` in a temporary data directory within `scratch`, and passes that to `keep`.

@@ -1,0 +1,28 @@
+//! `forget-cluster`: the operator's decision that the data of an empty member's former cluster is
+//! lost. The member notices the deletion while it waits.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use coracle_ctl::args::Parsed;
+
+use super::Failure;
+use super::data_dir::sync_parent;
+
+/// The file in the directory `member` that lists the members of the former cluster.
+pub const FORMER_CLUSTER_FILE: &str = "former-cluster";
+
+pub(super) fn forget_cluster(parsed: &Parsed) -> Result<String, Failure> {
+    let root = parsed.text("data-dir");
+    let path = Path::new(root).join("member").join(FORMER_CLUSTER_FILE);
+    match fs::remove_file(&path).and_then(|()| sync_parent(&path)) {
+        Ok(()) => Ok("The member no longer waits for its former cluster, unless a member of that \
+                      cluster is still running.\n"
+            .to_owned()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(Failure::error(format!(
+            "{root} has no record of a former cluster; give the --data-dir of the waiting member"
+        ))),
+        Err(error) => Err(Failure::error(format!("cannot remove {}: {error}", path.display()))),
+    }
+}

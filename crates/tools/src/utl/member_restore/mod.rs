@@ -1,0 +1,57 @@
+//! `coracle restore`: gives one member the state of a backup or a snapshot.
+//!
+//! A stopped member gets its data [replaced](replace). A member that waits for a state gets a
+//! [handover](handover). The caller finds the member's settings.
+
+mod handover;
+mod owner;
+mod replace;
+mod state;
+
+use std::io::Write;
+
+use coracle_backup::destination::Address;
+use coracle_ctl::args::{Flag, Kind};
+
+pub use self::handover::hand_over;
+pub use self::owner::Owner;
+pub use self::replace::restore_member;
+use super::DataDir;
+
+/// The flags that are not those of `serve`.
+pub static RESTORE_FLAGS: [Flag; 11] = [
+    Flag::new("time", Kind::Text, "", "Restore this time of a backup, such as 14:05 or 10m ago"),
+    Flag::new("rev", Kind::Int64, "0", "Restore this revision of a backup"),
+    Flag::new("index", Kind::Uint64, "0", "Restore a backup up to this log entry"),
+    Flag::new("history", Kind::Text, "", "The generation to use, as `utl backup list` shows it"),
+    Flag::new("identity", Kind::Text, "", "The private key file of an encrypted backup"),
+    Flag::new("new-revision", Kind::Int64, "0", "Raise the revision to this one"),
+    Flag::switch("keep-revisions", "Neither raise the revision nor compact"),
+    Flag::new("restore-id", Kind::Text, "", "Equal on all members, and new for each restore"),
+    Flag::switch("skip-hash-check", "Accept a copy of etcd's database, which has no checksum"),
+    Flag::new("unit", Kind::Text, "coracle", "The systemd unit that has the member's settings"),
+    Flag::switch("dry-run", "Restore in $TMPDIR, and change nothing"),
+];
+
+/// What the member's next start will use.
+pub struct MemberSettings {
+    /// Where the settings are from, such as `coracle.service`.
+    pub origin: String,
+    pub dir: DataDir,
+    pub name: String,
+    pub peer_urls: Vec<String>,
+    /// Names with peer URLs; `None` if the settings do not list the members.
+    pub initial_cluster: Option<Vec<(String, String)>>,
+    pub token: String,
+    pub has_join: bool,
+    pub backup_to: Option<Address>,
+    pub backup_identity: String,
+    /// The service's user. Without one, the owner of the present data counts.
+    pub owner: Option<Owner>,
+}
+
+/// Prints a line at once, because a restore may take minutes.
+fn say(line: &str) {
+    // The restore must finish even if the terminal has gone.
+    _ = writeln!(std::io::stdout(), "{}", coracle_api::hidden::visible(line));
+}

@@ -1,0 +1,53 @@
+//! Gives restored files to the member's user. Operators restore as root.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown, lchown};
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+#[derive(Clone, Copy)]
+pub struct Owner {
+    pub user: u32,
+    pub group: u32,
+}
+
+impl Owner {
+    pub(super) fn of(path: &Path) -> Option<Owner> {
+        fs::metadata(path).ok().map(|it| Owner { user: it.uid(), group: it.gid() })
+    }
+
+    /// Fails if this process would create files that the owner cannot read.
+    pub(super) fn check_permitted(self) -> Result<()> {
+        let own = rustix::process::geteuid();
+        ensure!(
+            own.is_root() || own.as_raw() == self.user,
+            "the member runs as the user {}; run this command as that user or as root",
+            self.user
+        );
+        Ok(())
+    }
+
+    /// Changes one of the member's directories, which may be a symbolic link to another disk.
+    pub(super) fn take(self, directory: &Path) -> Result<()> {
+        if !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        chown(directory, Some(self.user), Some(self.group))
+            .with_context(|| format!("cannot change the owner of {}", directory.display()))
+    }
+
+    /// Changes `path` and all below it. Each directory comes after its content, so the new owner
+    /// cannot replace an entry meanwhile.
+    pub(super) fn take_all(self, path: &Path) -> Result<()> {
+        if !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        if fs::symlink_metadata(path)?.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| self.take_all(&entry?.path()))?;
+        }
+        lchown(path, Some(self.user), Some(self.group))
+            .with_context(|| format!("cannot change the owner of {}", path.display()))?;
+        Ok(fs::File::open(path)?.sync_all()?)
+    }
+}

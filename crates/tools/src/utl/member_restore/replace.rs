@@ -1,0 +1,252 @@
+//! Replaces the data of a stopped member.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use coracle_backup::succession::raised_revision;
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
+use coracle_ctl::args::Parsed;
+use coracle_native::disk::{NativeDisk, belongs_to_log};
+
+use super::state::{Finished, Source};
+use super::{MemberSettings, Owner, say};
+use crate::utl::data_dir::{files, restore_folder};
+use crate::utl::source::{StoppedMember, overlay};
+use crate::utl::staging::{Staged, finish_restore, staging_folder};
+use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
+
+/// What is in the member's directories before the restore.
+#[derive(Default)]
+struct OldData {
+    description: String,
+    cluster_id: Option<u64>,
+    /// The lowest revision that is safely above all that its clients have seen.
+    revision_floor: i64,
+    members: Vec<Member>,
+}
+
+pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> {
+    let MemberSettings { dir, name, origin, .. } = settings;
+    let is_dry_run = parsed.is_on("dry-run");
+    let members = settings.members()?;
+    let cluster =
+        restore::cluster_of(&members, &settings.token, name, settings.own_urls(&members))?;
+    let source = Source::open(parsed, &settings.backup_identity)?;
+    settings.owner.map_or(Ok(()), Owner::check_permitted)?;
+    let old = match OldData::read(dir) {
+        Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => {
+            OldData::described("the data of a running member")
+        }
+        read => read.map_err(|error| unusable(dir, error))?,
+    };
+    let names = BTreeSet::from_iter(members.iter().map(|(name, _)| name.as_str()));
+    say(&format!("Member:     {name}, with the settings of {origin}"));
+    say(&format!("Cluster:    {}", Vec::from_iter(names.iter().copied()).join(", ")));
+    say(&format!("Replaces:   {} in {}", old.description, dir.root.display()));
+
+    let locked = (!is_dry_run).then(|| Locked::open(settings)).transpose()?;
+    let scratch = if is_dry_run { std::env::temp_dir() } else { staging_folder(dir)? };
+    let state = source.read(&cluster, &scratch)?;
+    settings.check_alone(&state.members)?;
+    let peer_urls = Vec::from_iter(members.iter().map(|(_, url)| url.clone()));
+    source.check_destination(&state, &peer_urls, settings.backup_to.as_ref())?;
+    // Members that still have their data agree on this ID without being told.
+    let restore_id = match parsed.text("restore-id") {
+        "" => format!("{:x}", old.cluster_id.unwrap_or_else(|| RandomState::new().hash_one(()))),
+        given => given.to_owned(),
+    };
+    let mut arguments = state.arguments.clone();
+    let finished = source.finish(state, &restore_id, old.revision_floor)?;
+    say(&finished.describe_revision());
+    let Finished { backend, new_revision, folder } = finished;
+    backend.close()?;
+    drop(backend);
+    let Some(locked) = locked else {
+        say("Dry run: nothing was changed.");
+        return Ok(());
+    };
+    locked.commit(Staged { dir: dir.clone(), folder })?;
+
+    arguments
+        .push(new_revision.map_or("--keep-revisions".into(), |it| format!("--new-revision={it}")));
+    arguments.push(format!("--restore-id={restore_id}"));
+    let listed = Vec::from_iter(members.iter().map(|(name, url)| format!("{name}={url}")));
+    arguments.push(format!("--initial-cluster={}", listed.join(",")));
+    arguments.push(format!("--initial-cluster-token={}", settings.token));
+    arguments.extend(parsed.is_set("unit").then(|| format!("--unit={}", parsed.text("unit"))));
+    for left in old.members.iter().filter(|it| !it.name.is_empty() && !names.contains(&*it.name)) {
+        say(&format!(
+            "{} is not in the restored cluster. To add it again, empty its data directory.",
+            left.name
+        ));
+    }
+    let others = Vec::from_iter(names.into_iter().filter(|other| other != name));
+    print_next_steps(settings, &others, source.is_file(), &arguments);
+    Ok(())
+}
+
+fn print_next_steps(
+    settings: &MemberSettings,
+    others: &[&str],
+    is_file: bool,
+    arguments: &[String],
+) {
+    if others.is_empty() {
+        return say("Now start the member.");
+    }
+    let copy = if is_file { " copy the file to the same path, and" } else { "" };
+    let own = match settings.owner {
+        Some(_) => "",
+        None => " with that member's --name and --data-dir",
+    };
+    say(&format!("On {},{copy} run this{own}:", others.join(", ")));
+    let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
+    say(&format!("  coracle restore {}", words.join(" ")));
+    say("Start the members when all are restored.");
+}
+
+impl MemberSettings {
+    fn members(&self) -> Result<Vec<(String, String)>> {
+        let MemberSettings { name, origin, .. } = self;
+        let Some(members) = self.initial_cluster.clone() else {
+            ensure!(
+                !self.has_join,
+                "the settings of {origin} have --join, but do not list the members; add \
+                 --initial-cluster=NAME=PEER-URL,… with all members of the restored cluster"
+            );
+            return Ok(self.peer_urls.iter().map(|url| (name.clone(), url.clone())).collect());
+        };
+        ensure!(
+            members.iter().any(|(listed, _)| listed == name),
+            "this member's --name is {name:?}, which is not in --initial-cluster; give its name, \
+             or an --initial-cluster with all members of the restored cluster"
+        );
+        Ok(members)
+    }
+
+    /// A member that has data needs no `--initial-advertise-peer-urls`, so the list may supply it.
+    fn own_urls(&self, members: &[(String, String)]) -> Vec<String> {
+        if self.peer_urls != [DEFAULT_PEER_URL] {
+            return self.peer_urls.clone();
+        }
+        members.iter().filter(|(name, _)| *name == self.name).map(|(_, url)| url.clone()).collect()
+    }
+
+    /// Without `--initial-cluster`, the result is a cluster of one. Fails unless the `saved`
+    /// members agree with that.
+    fn check_alone(&self, saved: &[Member]) -> Result<()> {
+        let is_same = |only: &Member| {
+            (self.name != DEFAULT_NAME || only.name == DEFAULT_NAME)
+                && (self.peer_urls != [DEFAULT_PEER_URL] || only.peer_ur_ls == [DEFAULT_PEER_URL])
+        };
+        if self.initial_cluster.is_some() || (saved.len() <= 1 && saved.iter().all(is_same)) {
+            return Ok(());
+        }
+        let urls = |it: &Member| {
+            Vec::from_iter(it.peer_ur_ls.iter().map(|url| format!("{}={url}", it.name)))
+        };
+        bail!(
+            "the settings of {} do not list the members, and the source has {}; add \
+             --initial-cluster with the members of the restored cluster",
+            self.origin,
+            Vec::from_iter(saved.iter().flat_map(urls)).join(",")
+        )
+    }
+}
+
+impl OldData {
+    fn described(description: &str) -> OldData {
+        OldData { description: description.to_owned(), ..OldData::default() }
+    }
+
+    /// Fails with [`ErrorKind::WouldBlock`] while a member is running.
+    fn read(dir: &DataDir) -> io::Result<OldData> {
+        let disk = overlay(dir)?;
+        let has_log = !files(&dir.wal, belongs_to_log)?.is_empty();
+        if dir.has_etcds_database() {
+            let database = std::fs::File::open(dir.database())?;
+            // A running etcd holds this lock.
+            database.try_lock_shared()?;
+            return Ok(OldData::described("the data of etcd"));
+        }
+        if !has_log && dir.own_files()?.is_empty() {
+            return Ok(OldData::described("nothing"));
+        }
+        // Corrupt data is a common reason for a restore.
+        let Ok(StoppedMember { own, replayed, .. }) = StoppedMember::read(dir, disk) else {
+            return Ok(OldData::described("data that cannot be read"));
+        };
+        let store = &replayed.applier.store;
+        let (revision, keys) = (store.current_revision(), store.key_count());
+        Ok(OldData {
+            description: format!(
+                "revision {revision} of cluster {:x} (keys: {keys})",
+                own.cluster_id
+            ),
+            cluster_id: Some(own.cluster_id),
+            // Without a log, it is a restored state that no client has seen.
+            revision_floor: if has_log { raised_revision(revision) } else { revision },
+            members: replayed.raft.members.clone(),
+        })
+    }
+}
+
+fn unusable(dir: &DataDir, error: io::Error) -> anyhow::Error {
+    let root = dir.root.display();
+    match error.kind() {
+        ErrorKind::WouldBlock => anyhow!("a member is running in {root}; stop all members first"),
+        _ => anyhow!("cannot use the data directory {root}: {error}"),
+    }
+}
+
+/// The member's directories, in which no member can start.
+struct Locked {
+    owner: Option<Owner>,
+    /// If the process is killed, this keeps an empty member from bootstrapping a cluster.
+    _marker: tempfile::TempDir,
+    _disk: NativeDisk,
+}
+
+impl Locked {
+    fn open(settings: &MemberSettings) -> Result<Locked> {
+        let dir = &settings.dir;
+        let member = dir.root.join("member");
+        let owner = settings.owner.or_else(|| Owner::of(&member)).or_else(|| Owner::of(&dir.root));
+        let is_new = |path: &&Path| !path.exists();
+        let mut own =
+            Vec::from_iter(dir.root.ancestors().chain(dir.wal.ancestors()).filter(is_new));
+        let entries = std::fs::read_dir(&dir.root).into_iter().flatten().flatten();
+        if !{ entries }.any(|entry| entry.file_name() != "lost+found") {
+            own.push(&dir.root);
+        }
+        own.extend([&*member, &dir.snap, &dir.wal]);
+        let disk = NativeDisk::open_with_wal(&dir.root, &dir.wal, true);
+        let disk = disk.map_err(|error| unusable(dir, error))?;
+        if let Some(owner) = owner {
+            own.into_iter().try_for_each(|directory| owner.take(directory))?;
+            for directory in [&dir.snap, &dir.wal] {
+                let locks = files(directory, |name| name == coracle_native::disk::LOCK_FILE)?;
+                locks.iter().try_for_each(|lock| owner.take_all(lock))?;
+            }
+        }
+        finish_restore(dir)?;
+        Ok(Locked { owner, _marker: restore_folder(&dir.root)?, _disk: disk })
+    }
+
+    fn commit(self, staged: Staged) -> Result<()> {
+        let dir = staged.dir.clone();
+        self.owner.map_or(Ok(()), |owner| owner.take_all(staged.folder.path()))?;
+        let kept = swap::commit(staged)?;
+        ReceivedSnapshot::remove_all(&dir)?;
+        let kept = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
+        match kept.is_empty() {
+            true => say("Restored."),
+            false => say(&format!("Restored. The old files are in {}.", kept.join(" and "))),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,250 @@
+//! Reads one point in time of a backup or a snapshot into a temporary data directory.
+
+use std::path::{self, Path};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use coracle_backup::destination::Address;
+use coracle_backup::succession::raised_revision;
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::backend::Backend;
+use coracle_core::snapshot::{NewCluster, Replay, Sha256};
+use coracle_ctl::args::Parsed;
+use coracle_native::disk::NativeDisk;
+use coracle_net::dial::Resolved;
+use coracle_net::urls::Url;
+use futures_util::future::join_all;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+use super::say;
+use crate::utl::backup::{Backup, FormerMembers, Progress, Restorer, Target, catch_signals};
+use crate::utl::data_dir::restore_folder;
+use crate::utl::{restore, snapshot_file};
+
+const PROBE_LIMIT: Duration = Duration::from_secs(2);
+
+/// The command's argument, with the flags that select a point in time.
+pub(super) struct Source<'a> {
+    parsed: &'a Parsed,
+    address: Address,
+    target: Target,
+    /// `None` for a snapshot file.
+    backup: Option<Backup>,
+}
+
+/// A state that has no cluster ID yet.
+pub(super) struct State {
+    replay: Replay,
+    /// The members of the cluster that it was saved from.
+    pub(super) members: Vec<Member>,
+    /// The arguments that select this state again, at any later time.
+    pub(super) arguments: Vec<String>,
+    /// Differs between points in time.
+    fingerprint: u64,
+    /// The highest revision and term of which the source knows.
+    highest_revision: i64,
+    term: u64,
+    /// The last field, so that the files are closed before it is removed.
+    folder: TempDir,
+}
+
+pub(super) struct Finished {
+    pub(super) backend: Arc<Backend>,
+    /// `None` with `--keep-revisions`.
+    pub(super) new_revision: Option<i64>,
+    pub(super) folder: TempDir,
+}
+
+impl<'a> Source<'a> {
+    /// `own_identity` is the member's `--backup-identity`.
+    pub(super) fn open(parsed: &'a Parsed, own_identity: &str) -> Result<Source<'a>> {
+        let [argument] = &parsed.arguments[..] else {
+            bail!("give one source: a snapshot file, a backup directory, or s3://BUCKET/PREFIX");
+        };
+        ensure!(
+            !(parsed.is_on("keep-revisions") && parsed.is_set("new-revision")),
+            "give only one of --keep-revisions and --new-revision"
+        );
+        let address = Address::parse(&String::from_utf8_lossy(argument))?;
+        let target = Target::of(parsed)?;
+        let backup = match &address {
+            Address::Folder(path) if !path.is_dir() => {
+                snapshot_file::open_file(&path.to_string_lossy())?;
+                let is_given = |flag: &&str| parsed.is_set(flag);
+                if let Some(flag) = ["time", "index", "history"].into_iter().find(is_given) {
+                    bail!("--{flag} needs a backup; a snapshot file has only one point in time");
+                }
+                None
+            }
+            _ => {
+                let identity = match parsed.text("identity") {
+                    "" if Path::new(own_identity).is_file() => own_identity,
+                    given => given,
+                };
+                Some(Backup::open(&address.to_string(), parsed.text("history"), identity)?)
+            }
+        };
+        Ok(Source { parsed, address, target, backup })
+    }
+
+    pub(super) fn is_file(&self) -> bool {
+        self.backup.is_none()
+    }
+
+    /// Restores into a new directory within `scratch`, and prints what it has read.
+    pub(super) fn read(&self, cluster: &NewCluster, scratch: &Path) -> Result<State> {
+        catch_signals();
+        let mut state = match &self.backup {
+            Some(backup) => self.read_backup(backup, cluster, scratch)?,
+            None => self.read_snapshot(cluster, scratch)?,
+        };
+        let source = match &self.address {
+            Address::Folder(given) => path::absolute(given)?.display().to_string(),
+            bucket => bucket.to_string(),
+        };
+        state.arguments.insert(0, source);
+        Ok(state)
+    }
+
+    fn read_backup(&self, backup: &Backup, cluster: &NewCluster, scratch: &Path) -> Result<State> {
+        let catalog = backup.choose(self.target)?;
+        let restored = Restorer::new(backup, catalog, cluster, scratch).restore(self.target)?;
+        let (history, position) = (catalog.history, restored.position);
+        let keys = restored.replay.store().key_count();
+        say(&format!("Source:     {position} of generation {history} (keys: {keys})"));
+        let mut arguments =
+            vec![format!("--history={history}"), format!("--index={}", position.index)];
+        if self.parsed.is_set("identity") {
+            let identity = path::absolute(self.parsed.text("identity"))?;
+            arguments.push(format!("--identity={}", identity.display()));
+        }
+        Ok(State {
+            members: restored.members.started(),
+            replay: restored.replay,
+            arguments,
+            fingerprint: position.command,
+            highest_revision: backup.highest_revision(),
+            term: catalog.end.as_ref().map_or(0, |end| end.term),
+            folder: restored.folder,
+        })
+    }
+
+    fn read_snapshot(&self, cluster: &NewCluster, scratch: &Path) -> Result<State> {
+        let path = self.address.to_string();
+        let skips_hash = self.parsed.is_on("skip-hash-check");
+        let unreadable = || format!("{path} is not an intact snapshot");
+        let database =
+            snapshot_file::open(&path).map_err(anyhow::Error::from).with_context(unreadable)?;
+        if !skips_hash {
+            snapshot_file::check_hash(&path)
+                .map_err(anyhow::Error::from)
+                .with_context(unreadable)?;
+        }
+        let folder = restore_folder(scratch)?;
+        let disk = Arc::new(NativeDisk::open(folder.path(), true)?);
+        let (mut progress, mut checksum) = (Progress::new(), 0);
+        restore::import(&database, disk.clone(), cluster, &mut |_, entry| {
+            checksum = crc32c::crc32c_append(checksum, &entry.key);
+            checksum = crc32c::crc32c_append(checksum, &entry.value);
+            let bytes = entry.key.len() + entry.value.len();
+            progress.add("importing the snapshot", bytes, database.size())
+        })?;
+        let replay = Replay::open(disk)?;
+        let (revision, keys) = (replay.store().current_revision(), replay.store().key_count());
+        // With `--rev`, the other members notice a different file of the same name.
+        ensure!(
+            self.target == Target::End || self.target == Target::Revision(revision),
+            "{path} is a snapshot of revision {revision}, not of {}; use the same file on all \
+             members, or a backup for other revisions",
+            self.target
+        );
+        say(&format!("Source:     revision {revision} in {path} (keys: {keys})"));
+        let mut arguments = vec![format!("--rev={revision}")];
+        arguments.extend(skips_hash.then(|| "--skip-hash-check".to_owned()));
+        let members = FormerMembers::of(&database)?.started();
+        let fingerprint = checksum.into();
+        Ok(State {
+            replay,
+            members,
+            arguments,
+            fingerprint,
+            highest_revision: revision,
+            term: 0,
+            folder,
+        })
+    }
+
+    /// Fails if the restored cluster would take over the backup of a cluster that still runs, as a
+    /// rehearsal with production's `--backup-to` would. `peer_urls` are the restored cluster's.
+    pub(super) fn check_destination(
+        &self,
+        state: &State,
+        peer_urls: &[String],
+        backup_to: Option<&Address>,
+    ) -> Result<()> {
+        let is_outside = |it: &&Member| !it.peer_ur_ls.iter().any(|url| peer_urls.contains(url));
+        let outside = Vec::from_iter(state.members.iter().filter(is_outside));
+        let Some(backup_to) = backup_to.filter(|_| !outside.is_empty()) else { return Ok(()) };
+        if backup_to.canonical() == self.address.canonical()
+            && let Some(running) = first_running(&outside)?
+        {
+            bail!(
+                "{} ({}) of the backed-up cluster is still running, and the restored cluster would \
+                 write to the same backup. Stop that member, or remove --backup-to for a rehearsal",
+                running.name,
+                running.peer_ur_ls.join(",")
+            );
+        }
+        say(&format!("Backs up to {backup_to}, which no other running cluster may use."));
+        Ok(())
+    }
+
+    /// Gives `state` its cluster ID and its revision. Clients may have seen revisions below `floor`.
+    pub(super) fn finish(&self, state: State, restore_id: &str, floor: i64) -> Result<Finished> {
+        let restored = state.replay.store().current_revision();
+        let new_revision = match self.parsed.int64("new-revision") {
+            _ if self.parsed.is_on("keep-revisions") => None,
+            0 => Some(raised_revision(state.highest_revision).max(floor)),
+            given if (restored + 1..i64::MAX / 2).contains(&given) => Some(given),
+            _ => bail!("--new-revision must be above {restored} and below 2^62"),
+        };
+        // Every release must compute the same, because members may be restored by different ones.
+        let mut hash = Sha256::default();
+        hash.update(&state.fingerprint.to_be_bytes());
+        hash.update(restore_id.as_bytes());
+        let origin = u64::from_be_bytes(hash.finish()[..8].try_into()?);
+        let backend = state.replay.finish(origin, new_revision, state.term)?;
+        Ok(Finished { backend, new_revision, folder: state.folder })
+    }
+}
+
+impl Finished {
+    pub(super) fn describe_revision(&self) -> String {
+        match self.new_revision {
+            Some(revision) => {
+                format!("Revision:   raised to {revision}; earlier ones are compacted")
+            }
+            None => "Revision:   unchanged".to_owned(),
+        }
+    }
+}
+
+/// The first of `members` that accepts a connection at a peer URL.
+fn first_running<'a>(members: &[&'a Member]) -> Result<Option<&'a Member>> {
+    let accepts = async |url: &String| {
+        let address = Url::parse(url).ok()?.address;
+        Resolved::of(&address).await.ok()?.connect(None).await.ok()
+    };
+    let probes = members.iter().flat_map(|member| {
+        let accepts = &accepts;
+        member.peer_ur_ls.iter().map(move |url| async move {
+            timeout(PROBE_LIMIT, accepts(url)).await.ok().flatten().map(|_| *member)
+        })
+    });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let found = runtime.block_on(join_all(probes));
+    runtime.shutdown_background();
+    Ok(found.into_iter().flatten().next())
+}

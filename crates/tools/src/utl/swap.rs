@@ -1,0 +1,125 @@
+//! Replaces a member's data by a staged state, and keeps the old data.
+//!
+//! The directories stay where they are, because each may be a mount point. One rename to
+//! [`COMMITTED`] decides the swap. Then the old files are moved aside, and a second rename turns
+//! the swap into the restore of an empty member. After a crash in between, the member's next start
+//! continues, so it never sees an empty or a mixed directory.
+
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use coracle_native::disk::{LOCK_FILE, belongs_to_log};
+
+use super::data_dir::{DataDir, files, inherit_owner, rename, sync_parent, write_file};
+use super::staging::{READY, Staged, finish_restore};
+
+const COMMITTED: &str = "restore.ready";
+/// A file in the staged state, with the name of the directory that gets the old data.
+const OLD_NAME: &str = "old-name";
+
+/// The caller must hold the member's locks. Returns the directories that have the old data.
+pub(super) fn commit(Staged { dir, folder }: Staged) -> io::Result<Vec<PathBuf>> {
+    let places = |name: &str| {
+        [&dir.root, &dir.root.join("member"), &dir.snap, &dir.wal].map(|place| place.join(name))
+    };
+    let names = (coracle_backup::time::now() / 1_000..u64::MAX).map(|time| format!("old-{time}"));
+    let name = { names }.find(|name| !places(name).iter().any(|place| place.exists()));
+    let name = name.ok_or(ErrorKind::AlreadyExists)?;
+    write_file(&folder.path().join(OLD_NAME), |file| file.write_all(name.as_bytes()))?;
+    rename(folder.path(), &dir.snap.join(COMMITTED))?;
+    finish_restore(&dir).and_then(|()| dir.claim()).map_err(|error| {
+        let text = format!("{error}; the restore is committed, and the next start completes it");
+        io::Error::new(error.kind(), text)
+    })?;
+    let mut kept = Vec::from_iter(places(&name).into_iter().filter(|place| place.exists()));
+    kept.dedup();
+    Ok(kept)
+}
+
+/// Moves the old files aside, if a swap is committed.
+pub(super) fn resume(dir: &DataDir) -> io::Result<()> {
+    let committed = dir.snap.join(COMMITTED);
+    let name = match fs::read_to_string(committed.join(OLD_NAME)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        name => name?,
+    };
+    let member = dir.root.join("member");
+    let keep = |from: &Path, to: &str, is_old: fn(&str) -> bool| {
+        for path in files(from, is_old)? {
+            match move_into(&path, &dir.root.join(&name).join(to)) {
+                Err(error) if is_unusable_place(&error) => move_into(&path, &from.join(&name))?,
+                moved => moved?,
+            }
+        }
+        Ok::<_, io::Error>(())
+    };
+    // `--wal-dir` may also contain other programs' files.
+    keep(&dir.wal, "member/wal", |name| belongs_to_log(name) || name.ends_with(".wal"))?;
+    keep(&dir.snap, "member/snap", |name| name != LOCK_FILE)?;
+    keep(&member, "member", |name| name != LOCK_FILE)?;
+    dir.remove_staging()?;
+    dir.remove_restore_markers();
+    rename(&committed, &dir.snap.join(READY))
+}
+
+fn is_unusable_place(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::CrossesDevices | ErrorKind::PermissionDenied)
+}
+
+fn move_into(path: &Path, directory: &Path) -> io::Result<()> {
+    create(directory)?;
+    let moved = rename(path, &directory.join(path.file_name().unwrap_or_default()));
+    // An empty directory would be reported as a place of old data.
+    moved.inspect_err(|_| _ = fs::remove_dir(directory))?;
+    sync_parent(path)
+}
+
+fn create(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+    directory.parent().map_or(Ok(()), create)?;
+    DirBuilder::new().mode(0o700).create(directory)?;
+    inherit_owner(directory)?;
+    sync_parent(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put(path: PathBuf, text: &str) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    /// Each case has one more of the old files moved when the process is killed.
+    #[test]
+    fn a_start_completes_a_swap_that_was_interrupted_at_any_file() {
+        let old = ["wal/wal-1", "wal/log-end", "snap/db-1", "snap/db-1.complete", "history"];
+        for moved in 0..=old.len() {
+            let top = tempfile::tempdir().unwrap();
+            let dir = DataDir::new(&top.path().join("data"), Some(&top.path().join("wal")));
+            let kept = dir.root.join("old-7/member");
+            let place = |name: &str| match name.starts_with("wal/") {
+                true => top.path().join(name),
+                false => dir.root.join("member").join(name),
+            };
+            old[..moved].iter().for_each(|name| put(kept.join(name), "old"));
+            old[moved..].iter().for_each(|name| put(place(name), "old"));
+            put(dir.wal.join("unrelated"), "");
+            put(dir.snap.join(COMMITTED).join(OLD_NAME), "old-7");
+            for name in ["db-1", "db-1.complete"] {
+                put(dir.snap.join(COMMITTED).join("member/snap").join(name), "new");
+            }
+
+            finish_restore(&dir).unwrap();
+            let read = |path: PathBuf| fs::read_to_string(path).unwrap();
+            assert!(old.iter().all(|name| read(kept.join(name)) == "old"));
+            assert_eq!(Vec::from_iter(dir.own_files().unwrap().into_iter().map(read)), ["new"; 2]);
+            assert_eq!(files(&dir.wal, |_| true).unwrap(), [dir.wal.join("unrelated")]);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! `coracle restore`: finds the settings of this machine's member, and restores it.
+//!
+//! The data directory and the members always come from the settings that the member will start
+//! with. A default would restore into a directory that no member reads.
+
+mod environment_file;
+mod service;
+
+use std::env;
+use std::path::{self, Path};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use coracle_ctl::args::{FlagError, Parsed};
+use coracle_ctl::{FlagOutline, Outline, describe_flag};
+use coracle_net::urls::parse_initial_cluster;
+use coracle_tools::utl::{self, DataDir, MemberSettings, RESTORE_FLAGS, Receiver};
+
+use self::service::Service;
+use crate::config::{self, Config};
+
+/// Where the image and the chart keep a member's data.
+const CONTAINER_DATA_DIR: &str = "/var/lib/coracle";
+
+const ABOUT: &str = "\
+Restores this member from SOURCE: a snapshot file, a backup directory, or s3://BUCKET/PREFIX.
+
+Stop all members, run this on one of them, run the command that it prints on the others, and start
+all members. The old data is kept in the data directory.
+
+The member's settings come from systemd. Otherwise give the flags of `coracle serve`: at least
+--data-dir, --name and --initial-cluster, or --config-file.
+
+Beside an empty member that waits with --start-from-snapshot or --start-from-backup, as in a pod,
+the command hands the state to that member, and the others get it from there.";
+
+pub fn outline() -> Outline {
+    let is_needed = |flag: &FlagOutline| {
+        ["data-dir", "wal-dir", "name", "initial-cluster"].contains(&flag.name)
+    };
+    let of_member = config::outline().flags.into_iter().filter(is_needed);
+    Outline {
+        name: "restore",
+        usage: "SOURCE",
+        short: "Restores this member from a backup or a snapshot",
+        long: ABOUT,
+        flags: RESTORE_FLAGS.iter().map(describe_flag).chain(of_member).collect(),
+        ..Outline::default()
+    }
+}
+
+/// Prints as it goes. Returns the help if `arguments` ask for it.
+pub fn run(arguments: &[String]) -> Result<String> {
+    let (own, given) = split(arguments)?;
+    let parsed = match Parsed::parse(&[&RESTORE_FLAGS], &own) {
+        Ok(parsed) => parsed,
+        Err(FlagError::Bad(message)) => bail!("{message}; see `coracle restore --help`"),
+        Err(FlagError::Help) => {
+            let flags = utl::describe_flags(&RESTORE_FLAGS);
+            return Ok(format!("Usage: coracle restore SOURCE [flags]\n\n{ABOUT}\n\n{flags}"));
+        }
+    };
+    let (config, service) = find_member(&parsed, &given)?;
+    service.iter().for_each(Service::export_s3_settings);
+    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+    if let Some(receiver) = Receiver::waiting_in(&dir) {
+        return utl::hand_over(&parsed, &dir, &receiver).map(|()| String::new());
+    }
+    if let Some(service) = service.as_ref().filter(|_| !parsed.is_on("dry-run")) {
+        service.check_stopped()?;
+    }
+    utl::restore_member(&parsed, &settings(config, service.as_ref(), &given)?)?;
+    Ok(String::new())
+}
+
+/// The flags of `serve` on the command line, in their order.
+#[derive(Clone, Default)]
+struct Given(Vec<MemberFlag>);
+
+#[derive(Clone)]
+struct MemberFlag {
+    name: String,
+    value: String,
+}
+
+impl Given {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().rfind(|flag| flag.name == name).map(|flag| flag.value.as_str())
+    }
+
+    /// The configuration after these flags have overridden `arguments` and `environment`.
+    fn apply(&self, arguments: &[String], environment: &[(String, String)]) -> Result<Config> {
+        // `settings` applies these two, because they must also override a configuration file.
+        let is_late = |name: &str| matches!(name, "initial-cluster" | "initial-cluster-token");
+        let flags = Vec::from_iter(self.0.iter().filter(|flag| !is_late(&flag.name)));
+        let mut arguments = arguments.to_vec();
+        arguments.extend(flags.iter().map(|flag| format!("--{}={}", flag.name, flag.value)));
+        let variable = |flag: &&MemberFlag| format!("ETCD_{}", flag.name.replace('-', "_"));
+        let overridden = Vec::from_iter(flags.iter().map(|it| variable(it).to_uppercase()));
+        let mut environment = environment.to_vec();
+        environment.retain(|(name, _)| !overridden.contains(name));
+        let config::Parsed::Serve(mut config) = config::parse(&arguments, &environment)? else {
+            bail!("these arguments start no member");
+        };
+        let is_ignored = self.get("name").is_some_and(|name| name != config.node.name)
+            || self.get("data-dir").is_some_and(|path| Path::new(path) != config.data_dir);
+        ensure!(!is_ignored, "the configuration file has another --name or --data-dir");
+        config.data_dir = path::absolute(&config.data_dir)?;
+        config.wal_dir = config.wal_dir.as_deref().map(path::absolute).transpose()?;
+        config.backup_to = config.backup_to.as_ref().map(|address| address.canonical());
+        Ok(*config)
+    }
+}
+
+/// Separates this command's own arguments from the flags of `serve`.
+fn split(arguments: &[String]) -> Result<(Vec<Vec<u8>>, Given)> {
+    let (mut own, mut given) = (Vec::new(), Given::default());
+    let mut words = arguments.iter();
+    while let Some(word) = words.next() {
+        let flag = word.strip_prefix("--").unwrap_or_default();
+        let (name, value) = flag.split_once('=').map_or((flag, None), |it| (it.0, Some(it.1)));
+        let value = match (config::takes_value(name), value) {
+            (None, _) => {
+                own.push(word.clone().into_bytes());
+                continue;
+            }
+            (Some(_), Some(value)) => value,
+            (Some(false), None) => "true",
+            (Some(true), None) => words.next().map_or("", String::as_str),
+        };
+        // In a script, an empty value is usually a variable that is not set.
+        let decides = ["data-dir", "config-file", "name", "initial-cluster"].contains(&name);
+        ensure!(!(decides && value.is_empty()), "--{name} is empty; give its value");
+        given.0.push(MemberFlag { name: name.to_owned(), value: value.to_owned() });
+    }
+    Ok((own, given))
+}
+
+/// The member's configuration, and the service if that runs the member.
+fn find_member(parsed: &Parsed, given: &Given) -> Result<(Config, Option<Service>)> {
+    let text = |word: std::ffi::OsString| word.into_string().ok();
+    let shell = env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?)));
+    let shell = Vec::from_iter(shell);
+    let is_set = |name| shell.iter().any(|(it, value)| it == name && !value.is_empty());
+    let names_directory = given.get("data-dir").or(given.get("config-file")).is_some()
+        || is_set("ETCD_DATA_DIR")
+        || is_set("ETCD_CONFIG_FILE");
+    let unit = parsed.text("unit");
+    let service = Service::find(unit);
+    if parsed.is_set("unit") && matches!(service, Ok(None)) {
+        bail!("systemd has no unit {unit} that it could start");
+    }
+    if names_directory {
+        let config = given.apply(&[], &shell)?;
+        // The service's other settings are still needed if the flag only repeats its directory.
+        let mut others = given.clone();
+        others.0.retain(|flag| flag.name != "data-dir");
+        let same_place = |it: &Config| is_same_directory(&it.data_dir, &config.data_dir);
+        if let Ok(Some(service)) = service
+            && service.config(&Given::default()).is_ok_and(|it| same_place(&it))
+        {
+            return Ok((service.config(&others)?, Some(service)));
+        }
+        return Ok((config, None));
+    }
+    if let Some(service) = service? {
+        return Ok((service.config(given)?, Some(service)));
+    }
+    let usual = DataDir::new(Path::new(CONTAINER_DATA_DIR), None);
+    ensure!(
+        Receiver::waiting_in(&usual).is_some(),
+        "no systemd unit {unit} has the member's settings, and no empty member is waiting in \
+         {CONTAINER_DATA_DIR}; give --data-dir, --name and --initial-cluster, or --unit"
+    );
+    Ok((Given::default().apply(&[format!("--data-dir={CONTAINER_DATA_DIR}")], &[])?, None))
+}
+
+fn is_same_directory(one: &Path, other: &Path) -> bool {
+    one == other
+        || one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|it| it == one))
+}
+
+fn settings(config: Config, service: Option<&Service>, given: &Given) -> Result<MemberSettings> {
+    let origin = service.map_or("the command line".to_owned(), |service| service.unit.clone());
+    ensure!(
+        !config.node.force_new_cluster,
+        "with --force-new-cluster, each restored member would form a cluster of its own; remove it \
+         from the settings of {origin}"
+    );
+    let initial_cluster = match (given.get("initial-cluster"), config.initial_cluster_fault) {
+        (Some(text), _) => Some(parse_initial_cluster(text).map_err(|it| anyhow!("{it}"))),
+        (None, Some(fault)) => Some(Err(anyhow!(fault))),
+        (None, None) => config.has_initial_cluster.then_some(Ok(config.node.initial_cluster)),
+    };
+    let token = given.get("initial-cluster-token").unwrap_or(&config.node.initial_cluster_token);
+    Ok(MemberSettings {
+        dir: DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
+        initial_cluster: initial_cluster.transpose().context("invalid --initial-cluster")?,
+        token: token.to_owned(),
+        name: config.node.name,
+        peer_urls: config.node.advertise_peer_urls,
+        has_join: config.join.as_ref().is_some_and(|it| !it.connection.endpoints.is_empty()),
+        backup_to: config.backup_to,
+        backup_identity: config.join.map(|join| join.backup_identity).unwrap_or_default(),
+        owner: service.map(Service::owner).transpose()?,
+        origin,
+    })
+}

@@ -1,0 +1,128 @@
+//! `coracle restore` on clusters: stopped members, and handovers to waiting ones.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::initial_cluster;
+
+use crate::backup::refused;
+use crate::joining::from_backup::{BACKUP, histories, mount, put_and_back_up};
+use crate::joining::machines::Machines;
+use crate::joining::restore::{printed_arguments, restore};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+/// The flags that differ between the members.
+fn own_flags(machines: &Machines, index: usize) -> String {
+    let member = &machines.members[index];
+    let wal_dir = member.flags.iter().find(|flag| flag.starts_with("--wal-dir"));
+    let wal_dir = wal_dir.map_or("", String::as_str);
+    format!("--name={} --data-dir={} {wal_dir}", member.name, member.data_dir.display())
+}
+
+/// A running cluster whose backup has the keys `a` and `b`, and the revision of `a`.
+fn production(size: usize) -> Result<(Machines, f64)> {
+    let mut machines = Machines::new(size, size, &format!("{BACKUP} --former-peers-wait=0s"))?;
+    let wal_dir = format!("--wal-dir={}", machines.path("log").display());
+    machines.members[0].flags.push(wal_dir);
+    mount(&machines)?;
+    machines.start(&ALL[..size])?;
+    machines.expect_voters(&ALL[..size])?;
+    let revision = put_and_back_up(&machines, "a")?;
+    put_and_back_up(&machines, "b")?;
+    Ok((machines, revision))
+}
+
+#[test]
+fn the_printed_command_gives_all_members_the_same_point_in_time() -> Result<()> {
+    let (mut machines, revision) = production(3)?;
+    machines.members.iter_mut().try_for_each(|member| member.stop().map(drop))?;
+    machines.destroy(&[1])?;
+    fs::write(machines.members[2].data_dir.join("member/snap/db-0000000000000001"), "corrupt")?;
+    let (backup, list) = (machines.path("backup"), initial_cluster(&machines.members));
+    let first = format!("{} --rev={revision} --initial-cluster={list}", backup.display());
+    let output = restore(&format!("{first} {}", own_flags(&machines, 0)))?;
+    for index in [1, 2] {
+        restore(&format!("{} {}", printed_arguments(&output)?, own_flags(&machines, index)))?;
+    }
+    machines.start(&ALL)?;
+    machines.expect_voters(&ALL)?;
+    ensure!(machines.ctl("get a c")? == "a\n1\n");
+
+    // The restored cluster continues the backup.
+    put_and_back_up(&machines, "c")?;
+    machines.destroy(&ALL)?;
+    fs::remove_dir_all(machines.path("log"))?;
+    machines.start(&ALL)?;
+    machines.expect_voters(&ALL)?;
+    ensure!(machines.ctl("get a d")? == "a\n1\nc\n1\n");
+    Ok(())
+}
+
+#[test]
+fn a_rehearsal_neither_joins_production_nor_writes_to_its_backup() -> Result<()> {
+    let (production, revision) = production(1)?;
+    let (backup, members) = (production.path("backup"), production.ctl("member list")?);
+    let mut trial = Machines::new(2, 2, "--start-from-snapshot --former-peers-wait=0s")?;
+    trial
+        .members
+        .iter_mut()
+        .for_each(|it| it.flags.push(format!("--backup-to={}", backup.display())));
+    trial.start(&[0, 1])?;
+    trial.reason(0, "needs a snapshot")?;
+    let source = format!("{} --rev={revision}", backup.display());
+    let beside =
+        |trial: &Machines, index| restore(&format!("{source} {}", own_flags(trial, index)));
+    refused(beside(&trial, 0), "remove --backup-to for a rehearsal")?;
+    for index in [0, 1] {
+        trial.restart_with(index, "--backup-to=")?;
+    }
+    trial.reason(1, "n0 (")?;
+    refused(beside(&trial, 1), "on n0 only")?;
+    trial.follow(0, "needs a snapshot", &[("SOURCE", &source)])?;
+    trial.expect_voters(&[0, 1])?;
+    ensure!(trial.ctl("get a c")? == "a\n1\n");
+    ensure!(histories(&backup)?.len() == 1 && production.ctl("member list")? == members);
+
+    // The handover is used once.
+    trial.members.iter_mut().for_each(|member| member.kill());
+    ensure!(!trial.members[0].data_dir.join("member/handover.db").exists());
+    Ok(())
+}
+
+#[test]
+fn a_lost_site_is_restored_under_other_names_by_the_step_in_the_log() -> Result<()> {
+    let (mut lost, _) = production(1)?;
+    let backup = lost.path("backup");
+    let flags = format!("{BACKUP} --former-peers-wait=0s --backup-to={}", backup.display());
+    let mut new = Machines::new(3, 3, &flags)?;
+    lost.destroy(&[0])?;
+    new.start(&ALL)?;
+    new.reason(0, "may have newer data")?;
+    let (generation, aside) = (histories(&backup)?.remove(0), lost.path("aside"));
+    fs::rename(&generation, &aside)?;
+    new.reason(0, "the backup has disappeared")?;
+    fs::rename(&aside, &generation)?;
+    new.follow(0, "may have newer data", &[])?;
+    new.expect_voters(&ALL)?;
+    ensure!(new.ctl("get a c")? == "a\n1\nb\n1\n");
+    Ok(())
+}
+
+#[test]
+fn a_member_that_was_left_out_of_a_restore_names_the_command() -> Result<()> {
+    let (mut machines, _) = production(2)?;
+    machines.destroy(&[0, 1])?;
+    fs::remove_dir_all(machines.path("log"))?;
+    let (backup, list) = (machines.path("backup"), initial_cluster(&machines.members));
+    let second = format!("{} --initial-cluster={list}", backup.display());
+    let output = restore(&format!("{second} {}", own_flags(&machines, 1)))?;
+    machines.start(&[0, 1])?;
+    machines.reason(0, "run the same `coracle restore`")?;
+    machines.members[0].kill();
+    restore(&format!("{} {}", printed_arguments(&output)?, own_flags(&machines, 0)))?;
+    machines.start(&[0])?;
+    machines.expect_voters(&[0, 1])?;
+    ensure!(machines.ctl("get a c")? == "a\n1\nb\n1\n");
+    Ok(())
+}
