@@ -14,7 +14,7 @@ use crate::runner::{Format, Load, Test};
 use crate::{paths, setup};
 
 /// The tests under systemd, and their names for `unittest`.
-const UNDER_SYSTEMD: [(&str, &str); 9] = [
+const UNDER_SYSTEMD: [(&str, &str); 11] = [
     ("machines::manual", "test_manual"),
     ("machines::service", "test_service"),
     ("machines::move_from_debians_etcd", "test_move.DebianTest"),
@@ -23,6 +23,8 @@ const UNDER_SYSTEMD: [(&str, &str); 9] = [
     ("machines::long::surroundings_of_the_switch", "test_switch.SurroundingsTest"),
     ("machines::long::way_back", "test_switch.WayBackTest"),
     ("machines::long::reboots", "test_reboots"),
+    ("machines::long::recovery", "test_recovery"),
+    ("machines::long::certificates_and_addresses", "test_maintenance"),
     (UPGRADE, "test_upgrade"),
 ];
 /// The test that needs the binary of [`RELEASED`].

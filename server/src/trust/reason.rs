@@ -133,7 +133,7 @@ pub(crate) enum Reason {
     EtcdsData(String),
     #[error(
         "all members are empty, and --start-from-snapshot needs a snapshot. Run `coracle restore \
-         SOURCE --data-dir={data_dir}` beside this member"
+         SOURCE --data-dir={data_dir}` beside this member; - reads a snapshot from standard input"
     )]
     NeedsSnapshot { data_dir: String },
     #[error("the backup has disappeared. Bring it back, or restart this member to start empty")]

@@ -46,7 +46,9 @@ use coracle_native::logging::{LogConfig, LogOutput};
 pub use data_dir::DataDir;
 pub use forget_cluster::FORMER_CLUSTER_FILE;
 pub use former::from_etcdctl_arguments;
-pub use member_restore::{MemberSettings, Owner, RESTORE_FLAGS, hand_over, restore_member};
+pub use member_restore::{
+    MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
+};
 pub use nearby::{closed_folders, etcds_data_dirs, etcds_snapshots};
 pub use received::{Announcement, ReceivedSnapshot, Receiver, StagedSnapshot};
 pub use salvage::recovery_advice;

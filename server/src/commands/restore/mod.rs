@@ -22,7 +22,8 @@ use crate::config::{self, Config};
 const CONTAINER_DATA_DIR: &str = "/var/lib/coracle";
 
 const ABOUT: &str = "\
-Restores this member from SOURCE: a snapshot file, a backup directory, or s3://BUCKET/PREFIX.
+Restores this member from SOURCE: a snapshot file (- for standard input), a backup directory, or
+s3://BUCKET/PREFIX.
 
 Stop all members, run this on one of them, run the command that it prints on the others, and start
 all members. The old data is kept in the data directory.
@@ -59,7 +60,15 @@ pub fn run(arguments: &[String]) -> Result<String> {
             return Ok(format!("Usage: coracle restore SOURCE [flags]\n\n{ABOUT}\n\n{flags}"));
         }
     };
-    let (config, service) = find_member(&parsed, &given)?;
+    let Some((config, service)) = find_member(&parsed, &given)? else {
+        ensure!(
+            parsed.is_on("dry-run"),
+            "no systemd unit {} has the member's settings, and no empty member is waiting in \
+             {CONTAINER_DATA_DIR}; give --data-dir, --name and --initial-cluster, or --unit",
+            parsed.text("unit")
+        );
+        return utl::check_source(&parsed).map(|()| String::new());
+    };
     service.iter().for_each(Service::export_s3_settings);
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
     if let Some(receiver) = Receiver::waiting_in(&dir) {
@@ -136,7 +145,7 @@ fn split(arguments: &[String]) -> Result<(Vec<Vec<u8>>, Given)> {
 }
 
 /// The member's configuration, and the service if that runs the member.
-fn find_member(parsed: &Parsed, given: &Given) -> Result<(Config, Option<Service>)> {
+fn find_member(parsed: &Parsed, given: &Given) -> Result<Option<(Config, Option<Service>)>> {
     let text = |word: std::ffi::OsString| word.into_string().ok();
     let shell = env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?)));
     let shell = Vec::from_iter(shell);
@@ -158,20 +167,16 @@ fn find_member(parsed: &Parsed, given: &Given) -> Result<(Config, Option<Service
         if let Ok(Some(service)) = service
             && service.config(&Given::default()).is_ok_and(|it| same_place(&it))
         {
-            return Ok((service.config(&others)?, Some(service)));
+            return Ok(Some((service.config(&others)?, Some(service))));
         }
-        return Ok((config, None));
+        return Ok(Some((config, None)));
     }
     if let Some(service) = service? {
-        return Ok((service.config(given)?, Some(service)));
+        return Ok(Some((service.config(given)?, Some(service))));
     }
     let usual = DataDir::new(Path::new(CONTAINER_DATA_DIR), None);
-    ensure!(
-        Receiver::waiting_in(&usual).is_some(),
-        "no systemd unit {unit} has the member's settings, and no empty member is waiting in \
-         {CONTAINER_DATA_DIR}; give --data-dir, --name and --initial-cluster, or --unit"
-    );
-    Ok((Given::default().apply(&[format!("--data-dir={CONTAINER_DATA_DIR}")], &[])?, None))
+    let config = || Given::default().apply(&[format!("--data-dir={CONTAINER_DATA_DIR}")], &[]);
+    Receiver::waiting_in(&usual).map(|_| Ok((config()?, None))).transpose()
 }
 
 fn is_same_directory(one: &Path, other: &Path) -> bool {

@@ -43,7 +43,10 @@ fn three_members_wait_for_a_whole_snapshot_and_use_it_only_once() -> Result<()> 
     for (length, error) in [(0, "is empty"), (whole.len() - 512, "not a whole file")] {
         refused(receive(&machines, &whole[..length]), error)?;
     }
-    receive(&machines, &snapshot()?)?;
+    let mut restore = Command::new(programs::coracle()?);
+    restore.args(["restore", "-", "--data-dir"]).arg(&machines.members[0].data_dir);
+    fs::write(machines.path("sent.db"), &whole)?;
+    run(restore.stdin(File::open(machines.path("sent.db"))?))?;
     machines.expect_voters(&all)?;
     refused(receive(&machines, &whole), "has data")?;
 

@@ -35,7 +35,9 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     let source = format!("{} --data-dir={}", file.display(), data_dir.display());
     let own = format!("{source} --name=n1 --initial-cluster={}", cluster.initial_cluster());
     refused(restore(&own), "a member is running")?;
-    ensure!(restore(&format!("{own} --dry-run"))?.contains("nothing was changed"));
+    for arguments in [&own, &file.display().to_string()] {
+        ensure!(restore(&format!("{arguments} --dry-run"))?.contains("nothing was changed"));
+    }
     cluster.stop(0)?;
     for (arguments, error) in [
         (file.display().to_string(), "give --data-dir"),

@@ -22,7 +22,6 @@ pub fn hand_over(parsed: &Parsed, dir: &DataDir, receiver: &Receiver) -> Result<
         name == first_member,
         "{name} gets its data from {first_member}; run this command on {first_member} only"
     );
-    let source = Source::open(parsed, &receiver.backup_identity)?;
     let owner = Owner::of(&dir.snap);
     owner.map_or(Ok(()), Owner::check_permitted)?;
     say(&format!("Member:     {name}, which is waiting in {}", dir.root.display()));
@@ -30,6 +29,7 @@ pub fn hand_over(parsed: &Parsed, dir: &DataDir, receiver: &Receiver) -> Result<
 
     let is_dry_run = parsed.is_on("dry-run");
     let scratch = if is_dry_run { std::env::temp_dir() } else { staging_folder(dir)? };
+    let source = Source::open(parsed, &receiver.backup_identity, &scratch)?;
     let state = source.read(&any_cluster()?, &scratch)?;
     let backup_to = receiver.backup_to.as_deref().map(Address::parse).transpose()?;
     source.check_destination(&state, &receiver.peer_urls, backup_to.as_ref())?;

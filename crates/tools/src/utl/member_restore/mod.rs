@@ -10,13 +10,16 @@ mod state;
 
 use std::io::Write;
 
+use anyhow::Result;
 use coracle_backup::destination::Address;
-use coracle_ctl::args::{Flag, Kind};
+use coracle_ctl::args::{Flag, Kind, Parsed};
 
 pub use self::handover::hand_over;
 pub use self::owner::Owner;
 pub use self::replace::restore_member;
+use self::state::Source;
 use super::DataDir;
+use super::restore::any_cluster;
 
 /// The flags that are not those of `serve`.
 pub static RESTORE_FLAGS: [Flag; 11] = [
@@ -48,6 +51,15 @@ pub struct MemberSettings {
     pub backup_identity: String,
     /// The service's user. Without one, the owner of the present data counts.
     pub owner: Option<Owner>,
+}
+
+/// `--dry-run` without a member's settings: only reads the source.
+pub fn check_source(parsed: &Parsed) -> Result<()> {
+    let scratch = std::env::temp_dir();
+    let source = Source::open(parsed, "", &scratch)?;
+    source.finish(source.read(&any_cluster()?, &scratch)?, "", 0)?;
+    say("Dry run: nothing was changed. No member's settings were found, so none were checked.");
+    Ok(())
 }
 
 /// Prints a line at once, because a restore may take minutes.

@@ -35,7 +35,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     let members = settings.members()?;
     let cluster =
         restore::cluster_of(&members, &settings.token, name, settings.own_urls(&members))?;
-    let source = Source::open(parsed, &settings.backup_identity)?;
+    let source = Source::open(parsed, &settings.backup_identity, &std::env::temp_dir())?;
     settings.owner.map_or(Ok(()), Owner::check_permitted)?;
     let old = match OldData::read(dir) {
         Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => {

@@ -1,5 +1,6 @@
 //! Reads one point in time of a backup or a snapshot into a temporary data directory.
 
+use std::io::{self, IsTerminal};
 use std::path::{self, Path};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use coracle_native::disk::NativeDisk;
 use coracle_net::dial::Resolved;
 use coracle_net::urls::Url;
 use futures_util::future::join_all;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::time::timeout;
 
 use super::say;
@@ -32,6 +33,8 @@ pub(super) struct Source<'a> {
     target: Target,
     /// `None` for a snapshot file.
     backup: Option<Backup>,
+    /// The copy of standard input, if that is the source.
+    input: Option<NamedTempFile>,
 }
 
 /// A state that has no cluster ID yet.
@@ -58,16 +61,26 @@ pub(super) struct Finished {
 }
 
 impl<'a> Source<'a> {
-    /// `own_identity` is the member's `--backup-identity`.
-    pub(super) fn open(parsed: &'a Parsed, own_identity: &str) -> Result<Source<'a>> {
+    /// `own_identity` is the member's `--backup-identity`. Standard input is copied to `scratch`.
+    pub(super) fn open(
+        parsed: &'a Parsed,
+        own_identity: &str,
+        scratch: &Path,
+    ) -> Result<Source<'a>> {
         let [argument] = &parsed.arguments[..] else {
-            bail!("give one source: a snapshot file, a backup directory, or s3://BUCKET/PREFIX");
+            bail!(
+                "give one source: a snapshot file or -, a backup directory, or s3://BUCKET/PREFIX"
+            );
         };
         ensure!(
             !(parsed.is_on("keep-revisions") && parsed.is_set("new-revision")),
             "give only one of --keep-revisions and --new-revision"
         );
-        let address = Address::parse(&String::from_utf8_lossy(argument))?;
+        let input = (argument == b"-").then(|| copy_input(scratch)).transpose()?;
+        let address = match &input {
+            Some(copy) => Address::Folder(copy.path().to_owned()),
+            None => Address::parse(&String::from_utf8_lossy(argument))?,
+        };
         let target = Target::of(parsed)?;
         let backup = match &address {
             Address::Folder(path) if !path.is_dir() => {
@@ -86,7 +99,7 @@ impl<'a> Source<'a> {
                 Some(Backup::open(&address.to_string(), parsed.text("history"), identity)?)
             }
         };
-        Ok(Source { parsed, address, target, backup })
+        Ok(Source { parsed, address, target, backup, input })
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -101,6 +114,7 @@ impl<'a> Source<'a> {
             None => self.read_snapshot(cluster, scratch)?,
         };
         let source = match &self.address {
+            _ if self.input.is_some() => "-".to_owned(),
             Address::Folder(given) => path::absolute(given)?.display().to_string(),
             bucket => bucket.to_string(),
         };
@@ -134,7 +148,8 @@ impl<'a> Source<'a> {
     fn read_snapshot(&self, cluster: &NewCluster, scratch: &Path) -> Result<State> {
         let path = self.address.to_string();
         let skips_hash = self.parsed.is_on("skip-hash-check");
-        let unreadable = || format!("{path} is not an intact snapshot");
+        let name = if self.input.is_some() { "standard input" } else { &path };
+        let unreadable = || format!("{name} is not an intact snapshot");
         let database =
             snapshot_file::open(&path).map_err(anyhow::Error::from).with_context(unreadable)?;
         if !skips_hash {
@@ -156,11 +171,11 @@ impl<'a> Source<'a> {
         // With `--rev`, the other members notice a different file of the same name.
         ensure!(
             self.target == Target::End || self.target == Target::Revision(revision),
-            "{path} is a snapshot of revision {revision}, not of {}; use the same file on all \
+            "{name} is a snapshot of revision {revision}, not of {}; use the same file on all \
              members, or a backup for other revisions",
             self.target
         );
-        say(&format!("Source:     revision {revision} in {path} (keys: {keys})"));
+        say(&format!("Source:     revision {revision} in {name} (keys: {keys})"));
         let mut arguments = vec![format!("--rev={revision}")];
         arguments.extend(skips_hash.then(|| "--skip-hash-check".to_owned()));
         let members = FormerMembers::of(&database)?.started();
@@ -229,6 +244,17 @@ impl Finished {
             None => "Revision:   unchanged".to_owned(),
         }
     }
+}
+
+/// A container may have no other program that could copy a file into its volume.
+fn copy_input(scratch: &Path) -> Result<NamedTempFile> {
+    const HINT: &str = "give a snapshot on standard input; kubectl exec needs -i, and no -t";
+    ensure!(!io::stdin().is_terminal(), HINT);
+    let mut copy = NamedTempFile::new_in(scratch)?;
+    let bytes =
+        io::copy(&mut io::stdin().lock(), &mut copy).context("cannot store the snapshot")?;
+    ensure!(bytes > 0, HINT);
+    Ok(copy)
 }
 
 /// The first of `members` that accepts a connection at a peer URL.
