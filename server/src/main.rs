@@ -56,6 +56,11 @@ fn main() -> ExitCode {
         "etcd" | "etcdctl" | "etcdutl" => Invocation::Etcd,
         _ => Invocation::Coracle,
     };
+    if invocation == Invocation::Coracle
+        && let Some(script) = outline::completion(&arguments)
+    {
+        return print(&script);
+    }
     match (name, arguments.first().map(String::as_str)) {
         ("etcdctl", _) => ctl(invocation, &arguments, given),
         ("etcdutl", _) => utl::run(invocation, &arguments),

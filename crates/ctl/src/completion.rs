@@ -28,9 +28,9 @@ fn commands(program: &Outline) -> Vec<(String, &Outline)> {
     all
 }
 
-/// The flags that all commands have.
-fn global(program: &Outline) -> impl Iterator<Item = &FlagOutline> {
-    program.flags.iter().filter(|flag| flag.is_global)
+/// The flags that `command` shares with all commands below it.
+fn global(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
+    command.flags.iter().filter(|flag| flag.is_global)
 }
 
 /// The flags that only this command has.
@@ -38,17 +38,20 @@ fn own(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
     command.flags.iter().filter(|flag| !flag.is_global)
 }
 
-/// The words that may follow a command: its subcommands, its flags, and the global flags.
-fn words(program: &Outline, command: &Outline) -> String {
+/// The words that may follow the command at `path`: its subcommands, its flags, and the global
+/// flags. In `coracle`, those belong to the tool that begins the path, such as `ctl`.
+fn words(program: &Outline, path: &str, command: &Outline) -> String {
     let subcommands = command.commands.iter().map(|command| command.name.to_owned());
-    let flags = own(command).chain(global(program)).map(|flag| format!("--{}", flag.name));
+    let tool = program.commands.iter().find(|tool| path.split(' ').next() == Some(tool.name));
+    let inherited = global(program).chain(tool.into_iter().flat_map(global));
+    let flags = own(command).chain(inherited).map(|flag| format!("--{}", flag.name));
     subcommands.chain(flags).chain(["--help".to_owned()]).collect::<Vec<_>>().join(" ")
 }
 
 fn bash(program: &Outline) -> String {
     let name = program.name;
     let cases = commands(program).into_iter().map(|(path, command)| {
-        format!("        \"{path}\") words=\"{}\" ;;\n", words(program, command))
+        format!("        \"{path}\") words=\"{}\" ;;\n", words(program, &path, command))
     });
     let cases: String = cases.collect();
     // Removes the flags from what was typed, then words from its end until it names a command.
@@ -74,7 +77,7 @@ fn bash(program: &Outline) -> String {
 fn zsh(program: &Outline) -> String {
     let name = program.name;
     let cases = commands(program).into_iter().map(|(path, command)| {
-        let words = words(program, command);
+        let words = words(program, &path, command);
         format!("        \"{path}\") compadd -- {words} || _files; return ;;\n")
     });
     let cases: String = cases.collect();
@@ -118,7 +121,8 @@ fn fish(program: &Outline) -> String {
                 subcommand.short.replace('\'', "\\'")
             );
         }
-        for flag in own(command) {
+        // The root's global flags need no condition, and follow below.
+        for flag in command.flags.iter().filter(|flag| !(flag.is_global && path.is_empty())) {
             script += &format!(
                 "complete -c {name} -n '{condition}' -l {} -d '{}'\n",
                 flag.name,
@@ -136,7 +140,7 @@ fn fish(program: &Outline) -> String {
 fn powershell(program: &Outline) -> String {
     let name = program.name;
     let cases = commands(program).into_iter().map(|(path, command)| {
-        let words = words(program, command).replace(' ', "', '");
+        let words = words(program, &path, command).replace(' ', "', '");
         format!("        '{path}' {{ @('{words}') }}\n")
     });
     let cases: String = cases.collect();

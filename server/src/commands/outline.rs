@@ -8,8 +8,31 @@ use serde_json::{Value, json};
 
 use crate::{config, proxy};
 
-/// All programs: `coracle` itself, and etcd's names for it.
+/// All programs as JSON.
 pub fn programs() -> String {
+    let all = outlines();
+    let programs = all.iter().map(|program| {
+        let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
+        let mut described = json!(program);
+        described["completions"] = scripts.into_iter().collect();
+        described
+    });
+    Value::from_iter(programs).to_string()
+}
+
+/// The script that completes `coracle`, if `arguments` are `ctl completion SHELL` or the same for
+/// `utl`. It covers the whole program, because a shell keeps only one script for each name.
+pub fn completion(arguments: &[String]) -> Option<String> {
+    let [tool, name, shell] = arguments else { return None };
+    if !matches!((tool.as_str(), name.as_str()), ("ctl" | "utl", "completion")) {
+        return None;
+    }
+    let [program, ..] = outlines();
+    completion_script(&program, shell)
+}
+
+/// `coracle` itself, and etcd's names for it.
+fn outlines() -> [Outline; 4] {
     let version = switch("version", "Print the version and exit.");
     let server = Outline {
         flags: [vec![version.clone()], config::outline().flags].concat(),
@@ -67,14 +90,7 @@ pub fn programs() -> String {
         ..command("coracle", "A key-value store that speaks etcd's API")
     };
     let server = Outline { name: "etcd", commands: vec![gateway, proxy], ..server };
-    let all = [program, server, coracle_ctl::outline(), coracle_tools::utl::outline()];
-    let programs = all.iter().map(|program| {
-        let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
-        let mut described = json!(program);
-        described["completions"] = scripts.into_iter().collect();
-        described
-    });
-    Value::from_iter(programs).to_string()
+    [program, server, coracle_ctl::outline(), coracle_tools::utl::outline()]
 }
 
 /// The shells for which packages contain completions.
@@ -90,4 +106,37 @@ fn start(short: &'static str, flags: &[Flag]) -> Outline {
 
 fn switch(name: &'static str, help: &'static str) -> FlagOutline {
     FlagOutline { name, help, ..FlagOutline::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn script(line: &str) -> Option<String> {
+        completion(&Vec::from_iter(line.split(' ').map(str::to_owned)))
+    }
+
+    #[test]
+    fn ctl_11_coracle_completes_its_own_name_with_each_tools_global_flags() {
+        let bash = script("ctl completion bash").expect("a script");
+        assert!(bash.ends_with("-F _coracle coracle\n"));
+        for (typed, completed) in [
+            ("ser", "serve\n"),
+            ("ctl member li", "list\n"),
+            ("ctl member list --endp", "--endpoints\n"),
+            ("utl snapshot status --write", "--write-out\n"),
+            ("utl --endp", "\n"),
+        ] {
+            let last = typed.split(' ').count();
+            let words = format!("COMP_WORDS=(coracle {typed}); COMP_CWORD={last}");
+            let program = format!("{bash}{words}; _coracle; echo ${{COMPREPLY[*]}}");
+            let output = std::process::Command::new("bash").args(["-c", &program]).output();
+            assert_eq!(output.expect("bash runs").stdout, completed.as_bytes(), "{typed}");
+        }
+        let fish = script("utl completion fish").expect("a script");
+        assert!(fish.contains("-n '__fish_seen_subcommand_from ctl' -l endpoints "));
+        for line in ["ctl completion tcsh", "ctl get bash", "serve completion bash"] {
+            assert_eq!(script(line), None, "{line}");
+        }
+    }
 }
