@@ -9,7 +9,7 @@ use coracle_ctl::findings::observation::{Observation, Observer};
 
 use super::picture::picture;
 use crate::overview::figures::{self, Figure};
-use crate::overview::findings::{Group, sorted};
+use crate::overview::findings::{Group, all_findings, sorted};
 use crate::words::health::health;
 use crate::words::warnings::{Layout, Warning, warnings};
 
@@ -200,6 +200,7 @@ fn a_full_quota_comes_with_the_commands_that_free_it() {
     cluster.members[0].client_urls = vec!["http://m1/$(id)".into()];
     let commands = ["compact --physical 90", "defrag --cluster", "alarm disarm"];
     assert_eq!(only_warning(&cluster).commands, commands.map(|it| format!("etcdctl {it}")));
+    assert_eq!(all_findings(&observe(&cluster))[0].commands[2], "coracle ctl alarm disarm");
     assert!(caption(&cluster).starts_with("Puts are rejected."));
 }
 

@@ -1,5 +1,7 @@
 //! The sentence about the cluster's health, and the findings in groups of one kind.
 
+use coracle_ctl::Invocation;
+use coracle_ctl::findings::observation::Observation;
 use coracle_web::components::icon::{Icon, icon};
 use coracle_web::dom;
 use coracle_web::hooks::{Visitor, use_visitor};
@@ -9,8 +11,17 @@ use yew::prelude::*;
 use crate::parts;
 use crate::place::{Place, Show, Tab, View};
 use crate::words::health::Health;
-use crate::words::warnings::{Details, Layout, Severity, Warning};
+use crate::words::warnings::{Details, Layout, Severity, Warning, warnings};
 use crate::words::{overview as text, rights};
+
+/// All findings. Their commands name `coracle`, because etcd's names may not be installed.
+pub(crate) fn all_findings(seen: &Observation) -> Vec<Warning> {
+    let mut all = warnings(seen);
+    for line in all.iter_mut().flat_map(|finding| &mut finding.commands) {
+        *line = Invocation::Coracle.in_command(line);
+    }
+    all
+}
 
 /// The findings of one kind.
 pub(crate) struct Group<'a> {

@@ -38,7 +38,6 @@ use crate::parts;
 use crate::past::DeletedKeys;
 use crate::poll::use_poll;
 use crate::words::health::Health;
-use crate::words::warnings::warnings;
 use crate::words::{self, overview as text};
 
 /// The pauses between two requests for the last hour, and for the last day.
@@ -70,7 +69,7 @@ pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &
     html! {
         <div class="overview">
             <div class="first-screen" data-testid="first-screen">
-                <Findings health={health.clone()} all={warnings(seen)} {is_old}
+                <Findings health={health.clone()} all={findings::all_findings(seen)} {is_old}
                     is_restricted={seen.cluster.is_restricted} />
                 { trends::cards(seen, &recorded.past, lags) }
                 <div class="present">
