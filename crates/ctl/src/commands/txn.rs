@@ -299,11 +299,8 @@ fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
 /// Whether `text` has at most a `;` and a comment.
 fn is_trailer(text: &[u8]) -> bool {
     let text = text.trim_ascii_start();
-    match text.strip_prefix(b";").unwrap_or(text).trim_ascii_start() {
-        [] | [b'#', ..] | [b'/', b'/'] => true,
-        [b'/', b'/', next, ..] => next.is_ascii_whitespace(),
-        _ => false,
-    }
+    let comment = text.strip_prefix(b";").unwrap_or(text).trim_ascii_start();
+    matches!(comment, [] | [b'#', ..] | [b'/', b'/', ..])
 }
 
 #[cfg(test)]

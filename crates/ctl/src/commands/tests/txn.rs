@@ -40,7 +40,8 @@ fn assert_same_request(input: &str, plain: &str) {
 
 #[test]
 fn ctl_07_trailing_comments_and_semicolons_are_ignored() {
-    for trailer in [" # it's \"free\\q --prefix", "\t#free", " // free", ";", "; # free"] {
+    for trailer in [" # it's \"free\\q --prefix", "\t#free", " // free", " //free", ";", "; # free"]
+    {
         let compare = "c(\"a\") = \"0\"";
         assert_same_request(&format!("{compare}{trailer}\n\n\n"), &format!("{compare}\n\n\n"));
         for operation in [
@@ -65,6 +66,8 @@ fn ctl_07_keys_and_values_may_look_like_comments() {
         ("put #1 # # a comment", "put '#1' '#'"),
         ("put a b#c;", "put a 'b#c;'"),
         ("put a //", "put a '//'"),
+        ("put a //host/b //comment", "put a '//host/b'"),
+        ("get //a //z", "get '//a' '//z'"),
         ("del #a #z", "del '#a' '#z'"),
         ("del /a ;", "del '/a'"),
     ] {
