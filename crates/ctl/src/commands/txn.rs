@@ -109,7 +109,12 @@ struct Input<'a> {
 impl Input<'_> {
     fn numbered(&mut self, text: &[u8]) -> Line {
         self.lines_read += 1;
-        Line { number: self.lines_read, text: text.trim_ascii().to_vec() }
+        // etcdctl also trims Unicode spaces, such as a no-break space from a web page.
+        let text = match std::str::from_utf8(text) {
+            Ok(line) => line.trim().as_bytes(),
+            Err(_) => text.trim_ascii(),
+        };
+        Line { number: self.lines_read, text: text.to_vec() }
     }
 
     /// The next line; `None` at the end of the input.

@@ -76,6 +76,11 @@ fn ctl_07_keys_and_values_may_look_like_comments() {
 }
 
 #[test]
+fn ctl_07_unicode_spaces_around_a_line_are_trimmed() {
+    assert_same_request("\n\u{a0}put a 1\u{a0}\n\u{3000}\nget a\n", "\nput a 1\n\nget a\n");
+}
+
+#[test]
 fn ctl_07_a_transaction_does_not_wait_for_the_end_of_its_input() {
     let ran = run("txn", Script { stdin: typed("\nput a 1\n\n\n..."), ..Script::default() });
     assert!(ran.code == 0 && ran.took.is_zero(), "{ran:?}");
