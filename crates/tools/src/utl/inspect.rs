@@ -10,7 +10,7 @@ use coracle_core::node::Difference;
 use coracle_ctl::args::Parsed;
 use serde::Serialize;
 
-use super::source::StoppedMember;
+use super::source::{StoppedMember, count_keys};
 use super::{DataDir, Failure, only_argument, wants_json};
 
 /// The member with all entries that it knows to be committed. IDs are hexadecimal, as in logs.
@@ -96,7 +96,7 @@ impl Description {
             uncommitted_entries: replayed.uncommitted(),
             revision,
             compact_revision: store.compact_revision().max(0),
-            keys: store.key_count(),
+            keys: count_keys(store),
             last_write: replayed.applier.timeline.time_of(revision)?.ok().map(time::show),
         })
     }

@@ -18,6 +18,7 @@ use coracle_native::disk::NativeDisk;
 use serde::{Deserialize, Serialize};
 
 use super::data_dir::{files, inherit_owner, rename, restore_folder};
+use super::source::count_keys;
 use super::staging::{Staged, staging_folder};
 use super::{DataDir, Failure, restore, snapshot_file};
 
@@ -135,7 +136,7 @@ impl ReceivedSnapshot {
         restore::import(&snapshot_file::open(&path)?, disk.clone(), cluster, &mut |_, _| Ok(()))?;
         let replay = Replay::open(disk)?;
         let revision = replay.store().current_revision();
-        let keys = replay.store().key_count().to_string();
+        let keys = count_keys(replay.store()).to_string();
         replay.finish(token, None, 0)?.close()?;
         Ok(StagedSnapshot { state: Staged { dir: self.dir.clone(), folder }, revision, keys })
     }

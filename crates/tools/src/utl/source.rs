@@ -6,10 +6,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::apply::Applier;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::{MemberIdentity, Members};
 use coracle_core::error::Fatal;
+use coracle_core::mvcc::Store;
 use coracle_core::node::{Difference, Ledger};
 use coracle_core::platform::{DAMAGED_PREFIX, Disk};
 use coracle_core::quota::Quota;
@@ -67,6 +70,15 @@ impl Source {
             Failure::error(format!("cannot read {path} as a snapshot: {}", failure.message))
         })
     }
+}
+
+/// The number of keys that clients see. The store's own count includes the empty key with which a
+/// restore raises the revision, as in etcd.
+pub(super) fn count_keys(store: &Store) -> u64 {
+    let (key, range_end) = (Bytes::from_static(&[0]), Bytes::from_static(&[0]));
+    let all = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
+    let counted = store.view().range(&all).ok().and_then(Result::ok);
+    counted.map_or_else(|| store.key_count(), |response| response.count as u64)
 }
 
 /// The data directory with Coracle's database that is at `path`, or has its placeholder there.

@@ -16,6 +16,7 @@ use super::restoration::{Restoration, Restorer};
 use super::{Backup, Progress, Target};
 use crate::utl::data_dir::{rename, write_file};
 use crate::utl::restore::{any_cluster, cluster, new_folders};
+use crate::utl::source::count_keys;
 use crate::utl::{DataDir, Failure};
 
 pub(in crate::utl) fn restore(parsed: &Parsed) -> Result<String, Failure> {
@@ -116,7 +117,7 @@ fn restore_in(
         given if (position.revision + 1..i64::MAX / 2).contains(&given) => Some(given),
         _ => bail!("--new-revision must be above {} and below 2^62", position.revision),
     };
-    let (history, keys) = (catalog.history, replay.store().key_count());
+    let (history, keys) = (catalog.history, count_keys(replay.store()));
     let term = catalog.end.as_ref().map_or(0, |end| end.term);
     keep(&*replay.finish(position.command, revision, term)?, folder.path())?;
     let (effect, flag) = match revision {

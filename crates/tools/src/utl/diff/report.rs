@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::items::{Content, Field, Item, Subject};
 use super::{FAILED, Pair};
 use crate::utl::Failure;
-use crate::utl::source::{Kind, Source};
+use crate::utl::source::{Kind, Source, count_keys};
 
 pub(super) struct Report<W> {
     out: W,
@@ -41,7 +41,7 @@ impl<W: Write> Report<W> {
         source: &Source,
     ) -> Result<(), Failure> {
         let revision = source.state.store.current_revision();
-        let keys = source.state.store.key_count();
+        let keys = count_keys(&source.state.store);
         let kind = match source.kind {
             Kind::Directory { .. } => "data directory",
             Kind::Database => "database without its log",

@@ -15,7 +15,7 @@ use coracle_native::disk::{NativeDisk, belongs_to_log};
 use super::state::{Finished, Source};
 use super::{MemberSettings, Owner, say};
 use crate::utl::data_dir::{files, restore_folder};
-use crate::utl::source::{StoppedMember, overlay};
+use crate::utl::source::{StoppedMember, count_keys, overlay};
 use crate::utl::staging::{Staged, finish_restore, staging_folder};
 use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
 
@@ -181,7 +181,7 @@ impl OldData {
             return Ok(OldData::described("data that cannot be read"));
         };
         let store = &replayed.applier.store;
-        let (revision, keys) = (store.current_revision(), store.key_count());
+        let (revision, keys) = (store.current_revision(), count_keys(store));
         Ok(OldData {
             description: format!(
                 "revision {revision} of cluster {:x} (keys: {keys})",

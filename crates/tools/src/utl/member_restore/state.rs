@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use super::say;
 use crate::utl::backup::{Backup, FormerMembers, Progress, Restorer, Target, catch_signals};
 use crate::utl::data_dir::restore_folder;
+use crate::utl::source::count_keys;
 use crate::utl::{restore, snapshot_file};
 
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
@@ -126,7 +127,7 @@ impl<'a> Source<'a> {
         let catalog = backup.choose(self.target)?;
         let restored = Restorer::new(backup, catalog, cluster, scratch).restore(self.target)?;
         let (history, position) = (catalog.history, restored.position);
-        let keys = restored.replay.store().key_count();
+        let keys = count_keys(restored.replay.store());
         say(&format!("Source:     {position} of generation {history} (keys: {keys})"));
         let mut arguments =
             vec![format!("--history={history}"), format!("--index={}", position.index)];
@@ -167,7 +168,7 @@ impl<'a> Source<'a> {
             progress.add("importing the snapshot", bytes, database.size())
         })?;
         let replay = Replay::open(disk)?;
-        let (revision, keys) = (replay.store().current_revision(), replay.store().key_count());
+        let (revision, keys) = (replay.store().current_revision(), count_keys(replay.store()));
         // With `--rev`, the other members notice a different file of the same name.
         ensure!(
             self.target == Target::End || self.target == Target::Revision(revision),
