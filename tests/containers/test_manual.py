@@ -43,6 +43,29 @@ class KubernetesTest(MembersTest):
         with self.assertRaises(Failed):
             version("app", 2380)
 
+    def test_point_in_time_recovery(self):
+        self.create_backup_claim()
+        self.helm("--set backup.claim=backups")
+        former = self.settled(3)
+        self.put("good")
+        variables = f"source=/var/backups/coracle before={self.shell('date -Ins')}\n"
+        self.ctl("put mistake value")
+        self.wait_for_backup()
+
+        check, empty, restore = blocks("chart.md", "Restore a point in time")
+        self.shell(variables + check)
+        self.shell(empty)
+        self.expect_waiting(0, "needs a snapshot")
+        self.shell(variables + restore)
+        self.assertNotEqual(self.settled(3)["cluster"], former["cluster"])
+        self.assertEqual(self.ctl("get mistake"), "")
+
+        # The handover was used once: the next loss restores the new cluster's own backup.
+        self.put("later")
+        self.wait_for_backup()
+        self.lose_volumes(0, 1, 2)
+        self.settled(3)
+
     def issue_certificate(self) -> str:
         """Does what cert-manager's CA issuer would do for the Certificate; returns the new one."""
         spec = json.loads(self.shell("kubectl get certificate coracle -o json"))["spec"]
@@ -80,6 +103,54 @@ class KubernetesTest(MembersTest):
         with self.writer("https"):
             self.lose_volumes(2)
             self.assertEqual(self.settled(3), members)
+
+
+class RestoreTest(unittest.TestCase):
+    """The image has no shell, so every step is a command of Coracle."""
+
+    def start(self, names: list[str], flag: str, backups: Mount) -> list[Container]:
+        members = []
+        for name in names:
+            command = f"""etcd --container {flag} --name={name}
+                --advertise-client-urls=http://{name}:2379 --listen-peer-urls=http://0.0.0.0:2380
+                --initial-advertise-peer-urls=http://{name}:2380
+                --initial-cluster={",".join(f"{it}=http://{it}:2380" for it in names)}
+                --join={",".join(f"http://{it}:2379" for it in names)}"""
+            volumes = [Mount(new_folder(), "/var/lib/coracle"), backups]
+            members.append(Container(load_image(), command.split(), {}, volumes))
+            self.addCleanup(members[-1].remove)
+            self.hosts.append(f"{members[-1].address} {name}")
+        network().publish(self.hosts)
+        for member in members:
+            member.start()
+        return members
+
+    def test_a_backup_is_restored_under_other_names_while_its_cluster_runs(self):
+        self.hosts = []
+        backups = new_folder()
+        (original,) = self.start(["original"], "--backup-to=/backups", Mount(backups, "/backups"))
+        eventually("the member", lambda: original.run("etcdctl put colour blue"))
+        eventually("the backup", lambda: original.run("coracle utl backup list /backups"))
+        before = shell("date -Ins")
+        original.run("etcdctl put colour red")
+
+        read_only = Mount(backups, "/backups", read_only=True)
+        copies = self.start(["a", "b", "c"], "--start-from-snapshot", read_only)
+        eventually("the reason", lambda: "coracle restore" in copies[0].log.read_text())
+        restore = f"coracle restore /backups --time={before}"
+        with self.assertRaisesRegex(Failed, "run this command on a only"):
+            copies[1].run(restore)
+        check = f"coracle utl backup restore /backups --time={before} --data-dir=/var/lib/coracle/x"
+        eventually("the time in the backup", lambda: original.run(check) or True)
+        self.assertIn("Handed the state to a", copies[0].run(restore))
+
+        for copy in copies:
+            read = functools.partial(copy.run, "etcdctl get colour")
+            self.assertEqual(eventually("the restored member", read), "colour\nblue")
+        members = json.loads(copies[0].run("etcdctl member list -w json"))["members"]
+        self.assertCountEqual([member["name"] for member in members], "abc")
+        self.assertEqual(original.run("etcdctl get colour"), "colour\nred")
+        self.assertEqual(len(original.run("etcdctl member list").splitlines()), 1)
 
 
 class ComposeTest(unittest.TestCase):

@@ -5,7 +5,8 @@ import json
 from release import SECURE, MembersTest
 from support import Failed, blocks, eventually
 
-IS_SILENT = "[^;]* has not answered that it is empty"
+# A member reports only the first silent one.
+IS_SILENT = r" \(\S+\) has not answered that it is empty"
 
 
 class ChartTest(MembersTest):
@@ -48,7 +49,7 @@ class ChartTest(MembersTest):
         self.node.held.update(["coracle-1", "coracle-2"])
         self.shell("kubectl delete pod coracle-1 coracle-2")
         self.lose_volumes(0)
-        self.expect_waiting(0, f"coracle-2{IS_SILENT}")
+        self.expect_waiting(0, f"coracle-1{IS_SILENT}")
         self.node.held.clear()
         self.assertEqual(self.settled(3), three)
 
@@ -81,7 +82,7 @@ class ChartTest(MembersTest):
         self.node.held.update(["coracle-3", "coracle-4"])
         self.shell("kubectl delete pod coracle-3 coracle-4")
         self.lose_volumes(0, 1, 2)
-        self.expect_waiting(0, f"coracle-4{IS_SILENT}")
+        self.expect_waiting(0, f"coracle-3{IS_SILENT}")
         self.node.held.clear()
         for number in range(3):
             self.expect_waiting(number, "has data")

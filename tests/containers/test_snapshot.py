@@ -60,7 +60,7 @@ class SnapshotTest(MembersTest):
         self.lose_volumes(0)
         self.assertEqual(self.settled(3), three)
         self.lose_volumes(0, 1, 2)
-        self.expect_waiting(0, "snapshot receive")
+        self.expect_waiting(0, "needs a snapshot")
 
     def test_a_backup_comes_before_a_snapshot(self):
         self.run_etcd("etcd")
@@ -68,7 +68,7 @@ class SnapshotTest(MembersTest):
         self.create_backup_claim()
         values = "startFromSnapshot=true,rootPassword.secret=coracle-root,backup.claim=backups"
         self.helm(f"--set {values},replicas=1")
-        self.expect_waiting(0, "snapshot receive")
+        self.expect_waiting(0, "needs a snapshot")
         with self.assertRaises(Failed):
             self.shell(f"head -c 10000 snapshot.db | {RECEIVE}")
         self.shell(f"{RECEIVE} < snapshot.db")
@@ -82,7 +82,7 @@ class SnapshotTest(MembersTest):
         self.run_etcd("coracle")
         self.shell(self.save)
         self.helm("--reset-values --set startFromSnapshot=true")
-        self.expect_waiting(0, "snapshot receive")
+        self.expect_waiting(0, "needs a snapshot")
         self.shell(f"{RECEIVE} < snapshot.db")
         three = self.settled(3)
         log = self.pod(0).container.log

@@ -4,6 +4,7 @@ import base64
 import http.client
 import itertools
 import json
+import re
 import ssl
 import threading
 import time
@@ -15,6 +16,8 @@ from support import LIMIT_SECONDS, Failed, eventually
 
 # The manual tells the operator to wait for these commands, or to repeat them.
 AWAITED = ["endpoint health", "ctl member ", "backup list"]
+# What `coracle restore` prints for the other members.
+PRINTED = r"On (?P<names>.*) run this:\n +(?P<command>coracle restore .*)"
 # Carries the variables of the operator's shell from one block to the next.
 SESSION = """[ ! -e ~/variables ] || . ~/variables
 trap 'declare -p HOME ${!key@} ${!ETCDCTL_@} >~/variables' EXIT
@@ -76,7 +79,7 @@ class ClusterTest(MachinesTest):
 
     @classmethod
     def paste(cls, block: manual.Block) -> str:
-        """Runs the block on each of its machines in turn."""
+        """Runs the block on each of its machines in turn, and then the restore that it prints."""
 
         def once():
             if not block.machines:
@@ -85,7 +88,15 @@ class ClusterTest(MachinesTest):
 
         if any(command in block.text for command in AWAITED):
             return eventually("success of the block", once)
-        return once()
+        output = once()
+        if printed := re.search(PRINTED, output):
+            for name in re.findall(r"n\d", printed["names"]):
+                output += cls.machines[name].run(printed["command"])
+        return output
+
+    @classmethod
+    def paste_section(cls, page: str, section: str) -> str:
+        return "".join(cls.paste(block) for block in manual.blocks(page, section))
 
     @classmethod
     def each(cls, commands: str):
@@ -98,9 +109,9 @@ class ClusterTest(MachinesTest):
             cls.paste(block)
 
     @classmethod
-    def start_members(cls):
+    def start_members(cls, more_settings: str = ""):
         for member in cls.members:
-            member.write("/etc/coracle/coracle.env", manual.settings(member.name))
+            member.write("/etc/coracle/coracle.env", manual.settings(member.name) + more_settings)
         cls.paste(manual.blocks("deploy.md", "Start the members")[1])
         cls.connect()
 
@@ -108,6 +119,23 @@ class ClusterTest(MachinesTest):
     def connect(cls):
         (block,) = manual.blocks("deploy.md", "Connect")
         cls.paste(block)
+
+    def wipe(self):
+        self.each("systemctl stop coracle && systemctl reset-failed && rm -rf /var/lib/coracle")
+        self.operate("rm -rf *.db *.data /mnt/backups/*")
+
+    def form_cluster(self, more_settings: str = ""):
+        """Makes a new cluster that has the key `greeting`."""
+        self.wipe()
+        self.start_members(more_settings)
+
+    def voters(self) -> dict[str, str]:
+        """Their names, and their rows in the member list."""
+        rows = self.operate("coracle ctl member list").splitlines()
+        return {row.split(", ")[2]: row for row in rows if row.endswith(", false")}
+
+    def assert_voters(self, *names: str):
+        self.assertCountEqual(self.voters(), names)
 
     def await_health(self):
         eventually("health", lambda: self.operate("coracle ctl endpoint health --cluster"))
@@ -126,6 +154,7 @@ class Load:
         self.members = members
         # For each member, the keys whose put it has acknowledged, with their revisions.
         self.acknowledged = {member.name: {} for member in members}
+        self.failures = []
         self.ending = threading.Event()
         self.threads = [threading.Thread(target=self._write, args=[it]) for it in members]
 
@@ -150,7 +179,8 @@ class Load:
                 header = call(connection, "kv/put", {"key": key, "value": key})["header"]
                 self.acknowledged[member.name][key] = header["revision"]
                 time.sleep(0.1)
-            except (OSError, http.client.HTTPException):
+            except (OSError, http.client.HTTPException) as error:
+                self.failures.append(f"{member.name}: {error}")
                 connection.close()
                 time.sleep(0.5)
             if self.ending.is_set():

@@ -1,9 +1,12 @@
 """Reads the blocks of the manual."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from support import REPOSITORY
+
+# The manual's example times, which the tests replace with real ones.
+TIMES = r"'10 minutes ago'|'2027-01-31 14:05'"
 
 
 @dataclass
@@ -17,6 +20,9 @@ class Block:
         """Those that its first line names. Without any, it is for the operator's machine."""
         first = self.text.splitlines()[0]
         return re.findall(r"n\d", first) if first.startswith("# On ") else []
+
+    def at(self, time: str) -> "Block":
+        return replace(self, text=re.sub(TIMES, time, self.text))
 
 
 def blocks(page: str, section: str | None = None) -> list[Block]:

@@ -6,7 +6,7 @@ import re
 
 import manual
 from cluster import ClusterTest
-from support import REPOSITORY, Failed, eventually
+from support import REPOSITORY, eventually
 
 # These exit with 1 when they report a finding.
 REPORTING = ["utl diff", "ctl diagnose"]
@@ -29,12 +29,6 @@ class ManualTest(ClusterTest):
         # The one text that is replaced: no test waits for ten minutes.
         self.moment = "'10 minutes ago'"
 
-    def form_cluster(self):
-        """Makes a new cluster that has the key `greeting`."""
-        self.each("systemctl stop coracle && systemctl reset-failed && rm -rf /var/lib/coracle")
-        self.operate("rm -rf *.db *.data /mnt/backups/*")
-        self.start_members()
-
     def follow(self, page: str, before=None, after=None, left_out: str = "") -> str:
         """Pastes a page. `before` and `after` have functions for some of its sections' titles."""
         before, after = dict(before or {}), dict(after or {})
@@ -45,7 +39,7 @@ class ManualTest(ClusterTest):
                 continue
             before.pop(title, lambda: None)()
             for block in blocks:
-                text = block.text.replace("'10 minutes ago'", self.moment)
+                text = block.at(self.moment).text
                 if any(command in text for command in REPORTING):
                     text += "[ $? -le 1 ]"
                 output += self.paste(dataclasses.replace(block, text=text))
@@ -59,10 +53,6 @@ class ManualTest(ClusterTest):
         self.await_health()
         self.assertEqual(self.value("greeting"), "hello")
         self.operate("coracle ctl put again hello")
-
-    def assert_voters(self, *names: str):
-        rows = [line.split(", ") for line in self.operate("coracle ctl member list").splitlines()]
-        self.assertCountEqual([row[2] for row in rows if row[-1] == "false"], names)
 
     def spoil_greeting(self):
         self.operate("coracle ctl put greeting wrong")
@@ -85,6 +75,9 @@ class ManualTest(ClusterTest):
     def test_members(self):
         def lose_n3():
             self.n3.run("systemctl stop coracle && rm -r /var/lib/coracle")
+            # The block that moves data aside must not succeed if the data is elsewhere.
+            move = manual.blocks("operations/members.md", "At the same address")[0]
+            self.fails(self.n3, move.text, "No such file")
 
         def prepare_n4():
             n4 = self.boot(4, self.addCleanup)
@@ -94,7 +87,6 @@ class ManualTest(ClusterTest):
         self.follow(
             "operations/members.md",
             before={
-                "At the same address": lose_n3,
                 "At another address": lose_n3,
                 "Add a member": prepare_n4,
             },
@@ -105,9 +97,9 @@ class ManualTest(ClusterTest):
         )
 
     def test_snapshots(self):
-        # Without the snapshot, the blocks of a restore fail before they stop a member.
-        for block in manual.blocks("operations/snapshots.md", "Restore a snapshot")[:2]:
-            self.assertRaises(Failed, self.paste, block)
+        check, _, restore, _ = manual.blocks("operations/snapshots.md", "Restore a snapshot")
+        self.fails(self.n1, check.text, "backup.db")
+        self.fails(self.n1, restore.text, "a member is running")
         self.each("systemctl is-active coracle")
         self.follow("operations/snapshots.md", before={"Restore a snapshot": self.spoil_greeting})
 
