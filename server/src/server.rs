@@ -101,6 +101,8 @@ pub enum ServeError {
     InitialCluster(String),
     #[error("cannot join the cluster: {0}")]
     Join(String),
+    #[error("{0}")]
+    Forced(String),
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),
     #[error("{0}")]
@@ -182,7 +184,7 @@ impl Server {
         let limits = config.limits_file.as_deref().map(|path| LimitsFile::open(path, &config));
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
-        forced::limit_to_once(&mut config.node, &disk.member_directory());
+        forced::limit_to_once(&mut config, &disk.member_directory())?;
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = match config.join.clone() {
             Some(join) => Box::pin(join::find_place(&mut config, &join, &disk)).await?,

@@ -5,12 +5,16 @@
 //! the flag has acted.
 
 use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use coracle_core::node::{Node, NodeConfig};
 use coracle_native::directory::Directory;
 
-/// Has the member's peer URLs, because a copy of the directory at another address must be forced.
+use super::ServeError;
+use crate::config::Config;
+
+/// Has the peer URLs at which the flag has acted.
 const MARKER: &str = "forced";
 
 fn content(node: &NodeConfig) -> Vec<u8> {
@@ -18,7 +22,9 @@ fn content(node: &NodeConfig) -> Vec<u8> {
 }
 
 /// Clears the flag in `node` if it has acted before. Without the flag, removes the marker.
-pub(super) fn limit_to_once(node: &mut NodeConfig, directory: &Directory) {
+pub(super) fn limit_to_once(config: &mut Config, directory: &Directory) -> Result<(), ServeError> {
+    let path = marker_path(config);
+    let node = &mut config.node;
     if !node.force_new_cluster {
         match directory.remove(MARKER).and_then(|()| directory.sync()) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -26,13 +32,33 @@ pub(super) fn limit_to_once(node: &mut NodeConfig, directory: &Directory) {
             }
             _ => {}
         }
-    } else if directory.read(MARKER).is_ok_and(|marker| marker == content(node)) {
+    } else if let Ok(marker) = directory.read(MARKER) {
+        // The member may have moved, and must not be forced. Or this is a copy of its directory,
+        // which must not start in its place.
+        if marker != content(node) {
+            return Err(ServeError::Forced(format!(
+                "--force-new-cluster has already acted on this data, at {}; remove the flag, or \
+                 delete {} to force a copy of the data",
+                String::from_utf8_lossy(&marker).trim(),
+                path.display()
+            )));
+        }
         node.force_new_cluster = false;
         tracing::warn!(
             remedy = "remove the flag; to force a new cluster again, first start once without it",
             "ignoring --force-new-cluster, because it has already acted"
         );
     }
+    Ok(())
+}
+
+fn marker_path(config: &Config) -> PathBuf {
+    config.data_dir.join("member").join(MARKER)
+}
+
+/// Whether a running member was started with the flag.
+pub(super) fn is_still_set(config: &Config) -> bool {
+    marker_path(config).exists()
 }
 
 /// Waits until the member has told the cluster about itself, and has removed the lost members if it

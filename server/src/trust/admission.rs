@@ -221,11 +221,7 @@ fn expect_no_other_cluster(flags: &Flags, learned: &Learned, cluster: Reached) -
             || learned.table_at(&founder.peer_ur_ls).is_some_and(|table| !is_other(table))
     };
     let is_named = cluster_id == flags.cluster_id || flags.other_founders().any(is_in_cluster);
-    // A sole initial member may have grown into any cluster, unless it has a source to restore.
-    let expects_own_cluster = flags.other_founders().next().is_some()
-        || flags.starts_from_backup
-        || flags.starts_from_snapshot;
-    if flags.may_found && expects_own_cluster && !is_named {
+    if flags.may_found && !is_named {
         return Err(wait(Reason::Unrelated(cluster.describe())));
     }
     Ok(())

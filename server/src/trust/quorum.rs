@@ -11,6 +11,8 @@ enum Presence {
     Running,
     /// The process at its URL answers that it does not have that data.
     Lost,
+    /// It runs with the data of another cluster, which may be the one to keep.
+    Replaced,
     Silent,
     NotAsked,
 }
@@ -22,10 +24,11 @@ fn presence(learned: &Learned, table: &Table, member: &Member) -> Presence {
     match learned.peers.get(&member.peer_ur_ls) {
         None => Presence::NotAsked,
         Some(PeerAnswer::Silent(_)) => Presence::Silent,
-        Some(PeerAnswer::Running(its))
-            if its.is_of_same_cluster(table) && !its.response.refuses_clients =>
-        {
-            Presence::Running
+        Some(PeerAnswer::Running(its)) if !its.response.refuses_clients => {
+            match its.is_of_same_cluster(table) {
+                true => Presence::Running,
+                false => Presence::Replaced,
+            }
         }
         Some(_) => Presence::Lost,
     }
@@ -53,6 +56,9 @@ pub(super) fn lost_majority(flags: &Flags, learned: &Learned) -> Option<Reason> 
         missing.retain(|member| !member.is_learner);
         let is_lost = 2 * voters(if is_confirmed { &missing } else { &lost }) >= all;
         let survivors = with(&[Presence::Running]);
+        if let ([one, ..], [other, ..]) = (&survivors[..], &with(&[Presence::Replaced])[..]) {
+            return Some(Reason::PartlyRestored { one: name(one), other: name(other) });
+        }
         let names = |members: &[&Member]| Vec::from_iter(members.iter().copied().map(name));
         let chosen = match survivors[..] {
             [] => return None,

@@ -22,9 +22,14 @@ pub(crate) enum Reason {
     /// The only reason that names `--force-new-cluster`.
     #[error(
         "{survivors} has data, but no majority without {missing}. If that data is lost for good, \
-         restart {chosen} once with --force-new-cluster"
+         restart {chosen} once with --force-new-cluster (if it still has that flag, first without)"
     )]
     LostMajority { survivors: String, missing: String, chosen: String },
+    #[error(
+        "{one} and {other} have the data of different clusters, as after an incomplete restore. \
+         Stop this member and the outdated one, and run the same `coracle restore` on both"
+    )]
+    PartlyRestored { one: String, other: String },
     #[error("only members that refuse clients answer. Run `{diagnose}`")]
     OnlyRefusing { diagnose: String },
     #[error(

@@ -191,6 +191,7 @@ fn started() -> Vec<Member> {
 fn only_evidence_of_a_lost_majority_leads_to_the_advice_to_force() {
     let own = table(flags().cluster_id, &started());
     let (running, empty) = (PeerAnswer::Running(own.clone()), PeerAnswer::Empty(newcomer("b")));
+    let restored = PeerAnswer::Running(table(9, &started()));
     let silent = PeerAnswer::Silent("timeout".to_owned());
     let hangs = Some(ClientAnswer::Unclear("timeout".to_owned()));
     let leaderless = Some(minority(own.clone(), true));
@@ -199,6 +200,7 @@ fn only_evidence_of_a_lost_majority_leads_to_the_advice_to_force() {
         ("the first says that it has no leader", &silent, &leaderless, true),
         ("only this member may be isolated", &silent, &hangs, false),
         ("the first rejects calls for another reason", &silent, &Some(minority(own, false)), false),
+        ("the second has been restored", &restored, &leaderless, false),
         ("an election is under way", &running, &leaderless, false),
         ("an answer is outstanding", &empty, &None, false),
     ] {
@@ -228,8 +230,8 @@ fn an_initial_member_joins_no_cluster_without_another_one() {
     for (case, flags, joins) in [
         ("all initial members are empty", flags(), false),
         ("it is no initial member", Flags { may_found: false, ..flags() }, true),
-        ("it lists only itself", alone.clone(), true),
-        ("it would restore alone", Flags { starts_from_snapshot: true, ..alone }, false),
+        ("it lists only itself", alone.clone(), false),
+        ("it has begun that cluster alone", Flags { cluster_id: 9, ..alone }, true),
     ] {
         let flags = Flags { join_urls: vec!["x".into()], max_learners: 1, ..flags };
         let mut learned = Learned::default();

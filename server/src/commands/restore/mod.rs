@@ -29,7 +29,7 @@ Stop all members, run this on one of them, run the command that it prints on the
 all members. The old data is kept in the data directory.
 
 The member's settings come from systemd. Otherwise give the flags of `coracle serve`: at least
---data-dir, --name and --initial-cluster, or --config-file.
+--data-dir, --name, --initial-cluster and any --wal-dir, or --config-file.
 
 Beside an empty member that waits with --start-from-snapshot or --start-from-backup, as in a pod,
 the command hands the state to that member, and the others get it from there.";
@@ -139,7 +139,12 @@ fn split(arguments: &[String]) -> Result<(Vec<Vec<u8>>, Given)> {
         // In a script, an empty value is usually a variable that is not set.
         let decides = ["data-dir", "config-file", "name", "initial-cluster"].contains(&name);
         ensure!(!(decides && value.is_empty()), "--{name} is empty; give its value");
-        given.0.push(MemberFlag { name: name.to_owned(), value: value.to_owned() });
+        // The service has another working directory.
+        let value = match name {
+            "config-file" => path::absolute(value)?.display().to_string(),
+            _ => value.to_owned(),
+        };
+        given.0.push(MemberFlag { name: name.to_owned(), value });
     }
     Ok((own, given))
 }
@@ -163,11 +168,14 @@ fn find_member(parsed: &Parsed, given: &Given) -> Result<Option<(Config, Option<
         // The service's other settings are still needed if the flag only repeats its directory.
         let mut others = given.clone();
         others.0.retain(|flag| flag.name != "data-dir");
-        let same_place = |it: &Config| is_same_directory(&it.data_dir, &config.data_dir);
         if let Ok(Some(service)) = service
-            && service.config(&Given::default()).is_ok_and(|it| same_place(&it))
+            && let Ok(its) = service.config(&Given::default())
         {
-            return Ok(Some((service.config(&others)?, Some(service))));
+            if is_same_directory(&its.data_dir, &config.data_dir) {
+                return Ok(Some((service.config(&others)?, Some(service))));
+            }
+            let (unit, its) = (&service.unit, its.data_dir.display());
+            eprintln!("Warning: {unit} will not use this restore; its data directory is {its}");
         }
         return Ok(Some((config, None)));
     }
@@ -199,6 +207,7 @@ fn settings(config: Config, service: Option<&Service>, given: &Given) -> Result<
     let token = given.get("initial-cluster-token").unwrap_or(&config.node.initial_cluster_token);
     Ok(MemberSettings {
         dir: DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
+        knows_wal_dir: service.is_some() || config.wal_dir.is_some(),
         initial_cluster: initial_cluster.transpose().context("invalid --initial-cluster")?,
         token: token.to_owned(),
         name: config.node.name,

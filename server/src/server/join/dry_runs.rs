@@ -17,6 +17,7 @@ use super::join_flags;
 use super::neighbours::find_own;
 use crate::config::{Config, JoinConfig};
 use crate::console::Reporter;
+use crate::server::forced;
 use crate::trust::{ClientAnswer, DryRun, Flags};
 
 /// A dry run is repeated after a tenth of the time since the start, within these limits. That of
@@ -117,6 +118,9 @@ impl Context<'_> {
         let mut run = DryRun::new(&flags, self.member.member_id(), table, listed);
         match check {
             Check::Join if is_alone => Ok(()),
+            Check::Join if forced::is_still_set(self.config) => {
+                Err("it would exit because of --force-new-cluster; restart it without".to_owned())
+            }
             Check::Join => {
                 // A new client also tests today's certificates and password.
                 let cluster = ClusterClient::new(&self.join.connection, &flags.peer_urls);

@@ -72,7 +72,12 @@ fn two_empty_members_begin_no_cluster_beside_the_third() -> Result<()> {
     machines.wait_for_any(2, &["ignoring --force-new-cluster"])?;
     machines.start(&[0, 1])?;
     ensure!(machines.expect_voters(&[0, 1, 2])? == list);
-    Ok(())
+
+    // Nor after a change of address.
+    let moved = "--initial-advertise-peer-urls=https://127.0.0.1:1";
+    machines.members[2].kill();
+    machines.members[2].flags.push(moved.to_owned());
+    machines.expect_refusal(2, "has already acted on this data")
 }
 
 #[test]

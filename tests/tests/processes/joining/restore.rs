@@ -56,7 +56,8 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
 
     let mut headers = Vec::new();
     for revision in ["2000000000", "4000000000"] {
-        ensure!(restore(&own)?.contains(&format!("raised to {revision}")));
+        let id = format!("--restore-id={revision}");
+        ensure!(restore(&format!("{own} {id}"))?.contains(&format!("raised to {revision}")));
         ensure!(old_data(&data_dir)?.contains("keys:             1"));
         cluster.restart(0)?;
         cluster.wait_healthy()?;
@@ -64,7 +65,12 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
         let fields = ctl(&cluster, "put a bad -w=fields")?;
         headers.extend(fields.lines().find(|line| line.contains("ClusterID")).map(str::to_owned));
         cluster.stop(0)?;
+        refused(restore(&format!("{own} {id}")), "has run since it was restored")?;
+        refused(restore(&format!("{own} --new-revision={revision}")), "this member has served")?;
     }
     ensure!(headers[0] != headers[1], "both restores have {}", headers[0]);
+
+    fs::rename(data_dir.join("member/wal"), cluster.folder().join("log"))?;
+    refused(restore(&own), "give the member's --wal-dir")?;
     Ok(())
 }

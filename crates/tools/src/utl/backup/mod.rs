@@ -18,7 +18,7 @@ use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::{Address, Patient};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::History;
-use coracle_backup::succession::{continues, continues_own};
+use coracle_backup::succession::{continues, continues_own, heads};
 use coracle_ctl::args::Parsed;
 
 pub use self::at_start::{BackupEnd, FoundEnd, MissingKey, StagedRestore, dry_run_start};
@@ -66,6 +66,19 @@ impl Backup {
 
     fn selected(&self) -> impl DoubleEndedIterator<Item = &Catalog> {
         self.catalogs.iter().filter(|catalog| self.selected.contains(&catalog.history))
+    }
+
+    /// Leaves out the histories from before a restore, if only one cluster has gone on since.
+    pub(super) fn keep_last_cluster(&mut self) {
+        let [head] = Vec::from_iter(heads(&self.catalogs))[..] else { return };
+        let mut kept = vec![head];
+        while let Some(earlier) = self.catalogs.iter().find(|earlier| {
+            kept.iter().all(|it| it.history != earlier.history)
+                && kept.iter().any(|later| continues_own(later, earlier))
+        }) {
+            kept.push(earlier);
+        }
+        self.selected = Vec::from_iter(kept.iter().map(|catalog| catalog.history));
     }
 
     pub(super) fn highest_revision(&self) -> i64 {

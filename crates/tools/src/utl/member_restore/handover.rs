@@ -56,5 +56,11 @@ pub fn hand_over(parsed: &Parsed, dir: &DataDir, receiver: &Receiver) -> Result<
         "Handed the state to {name}. It bootstraps the cluster once all members are running and \
          empty, and then logs \"restored the received snapshot\"."
     ));
+    if let Some(backup_to) = backup_to {
+        say(&format!(
+            "With --start-from-backup, the other members wait until they can read {backup_to}. If \
+             it is lost, give them another --backup-to."
+        ));
+    }
     Ok(())
 }

@@ -41,6 +41,8 @@ pub struct MemberSettings {
     /// Where the settings are from, such as `coracle.service`.
     pub origin: String,
     pub dir: DataDir,
+    /// False if a separate `--wal-dir` may have been forgotten.
+    pub knows_wal_dir: bool,
     pub name: String,
     pub peer_urls: Vec<String>,
     /// Names with peer URLs; `None` if the settings do not list the members.

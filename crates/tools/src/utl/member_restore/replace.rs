@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use coracle_backup::succession::raised_revision;
 use coracle_core::api::etcdserverpb::Member;
+use coracle_core::cluster::MemberIdentity;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
 use coracle_ctl::args::Parsed;
 use coracle_native::disk::{NativeDisk, belongs_to_log};
@@ -24,6 +25,10 @@ use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
 struct OldData {
     description: String,
     cluster_id: Option<u64>,
+    /// Its revision, if clients may have seen it.
+    served_revision: Option<i64>,
+    /// A member has run on it, but its log is not in the log's directory.
+    lacks_log: bool,
     /// The lowest revision that is safely above all that its clients have seen.
     revision_floor: i64,
     members: Vec<Member>,
@@ -43,6 +48,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
         }
         read => read.map_err(|error| unusable(dir, error))?,
     };
+    settings.check_directories(&old, &source, members.len())?;
     let names = BTreeSet::from_iter(members.iter().map(|(name, _)| name.as_str()));
     say(&format!("Member:     {name}, with the settings of {origin}"));
     say(&format!("Cluster:    {}", Vec::from_iter(names.iter().copied()).join(", ")));
@@ -61,6 +67,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     };
     let mut arguments = state.arguments.clone();
     let finished = source.finish(state, &restore_id, old.revision_floor)?;
+    old.check_superseded(&finished)?;
     say(&finished.describe_revision());
     let Finished { backend, new_revision, folder } = finished;
     backend.close()?;
@@ -101,7 +108,7 @@ fn print_next_steps(
     let copy = if is_file { " copy the file to the same path, and" } else { "" };
     let own = match settings.owner {
         Some(_) => "",
-        None => " with that member's --name and --data-dir",
+        None => " with that member's --name, --data-dir and any --wal-dir",
     };
     say(&format!("On {},{copy} run this{own}:", others.join(", ")));
     let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
@@ -134,6 +141,24 @@ impl MemberSettings {
             return self.peer_urls.clone();
         }
         members.iter().filter(|(name, _)| *name == self.name).map(|(_, url)| url.clone()).collect()
+    }
+
+    fn check_directories(&self, old: &OldData, source: &Source, members: usize) -> Result<()> {
+        let DataDir { root, snap, wal } = &self.dir;
+        ensure!(
+            self.knows_wal_dir || !old.lacks_log,
+            "{} has a database, but no log; give the member's --wal-dir, or --wal-dir={} if the \
+             log is lost",
+            root.display(),
+            wal.display()
+        );
+        // The other members need the file at the same path.
+        ensure!(
+            members == 1 || !source.is_within(snap),
+            "the source is in {}, which the restore replaces; copy it elsewhere first",
+            snap.display()
+        );
+        Ok(())
     }
 
     /// Without `--initial-cluster`, the result is a cluster of one. Fails unless the `saved`
@@ -171,14 +196,16 @@ impl OldData {
             let database = std::fs::File::open(dir.database())?;
             // A running etcd holds this lock.
             database.try_lock_shared()?;
-            return Ok(OldData::described("the data of etcd"));
+            let lacks_log = !dir.wal.exists();
+            return Ok(OldData { lacks_log, ..OldData::described("the data of etcd") });
         }
         if !has_log && dir.own_files()?.is_empty() {
             return Ok(OldData::described("nothing"));
         }
         // Corrupt data is a common reason for a restore.
         let Ok(StoppedMember { own, replayed, .. }) = StoppedMember::read(dir, disk) else {
-            return Ok(OldData::described("data that cannot be read"));
+            let unreadable = OldData::described("data that cannot be read");
+            return Ok(OldData { lacks_log: !has_log, ..unreadable });
         };
         let store = &replayed.applier.store;
         let (revision, keys) = (store.current_revision(), count_keys(store));
@@ -189,9 +216,29 @@ impl OldData {
             ),
             cluster_id: Some(own.cluster_id),
             // Without a log, it is a restored state that no client has seen.
+            served_revision: has_log.then_some(revision),
+            lacks_log: false,
             revision_floor: if has_log { raised_revision(revision) } else { revision },
             members: replayed.raft.members.clone(),
         })
+    }
+
+    /// Fails if a printed command is used again after the cluster has run. With the same cluster
+    /// ID, a member that was left out would undo the restore.
+    fn check_superseded(&self, new: &Finished) -> Result<()> {
+        const FIX: &str = "run the command here without --restore-id and --new-revision, and then \
+                           the one that it prints on all other members";
+        let Some(served) = self.served_revision else { return Ok(()) };
+        let cluster_id = MemberIdentity::load(&new.backend)?.map(|own| own.cluster_id);
+        ensure!(
+            cluster_id != self.cluster_id,
+            "this member has run since it was restored by this command; to restore again, {FIX}"
+        );
+        ensure!(
+            new.new_revision.is_none_or(|revision| revision > served),
+            "--new-revision is not above {served}, which this member has served; {FIX}"
+        );
+        Ok(())
     }
 }
 
@@ -206,6 +253,8 @@ fn unusable(dir: &DataDir, error: io::Error) -> anyhow::Error {
 /// The member's directories, in which no member can start.
 struct Locked {
     owner: Option<Owner>,
+    /// The directories that get the owner. A failed restore leaves them to their present one.
+    own: Vec<PathBuf>,
     /// If the process is killed, this keeps an empty member from bootstrapping a cluster.
     _marker: tempfile::TempDir,
     _disk: NativeDisk,
@@ -217,29 +266,32 @@ impl Locked {
         let member = dir.root.join("member");
         let owner = settings.owner.or_else(|| Owner::of(&member)).or_else(|| Owner::of(&dir.root));
         let is_new = |path: &&Path| !path.exists();
-        let mut own =
-            Vec::from_iter(dir.root.ancestors().chain(dir.wal.ancestors()).filter(is_new));
-        let entries = std::fs::read_dir(&dir.root).into_iter().flatten().flatten();
-        if !{ entries }.any(|entry| entry.file_name() != "lost+found") {
-            own.push(&dir.root);
+        let new = Vec::from_iter(dir.snap.ancestors().chain(dir.wal.ancestors()).filter(is_new));
+        let mut own = vec![member.clone(), dir.snap.clone(), dir.wal.clone()];
+        // A directory with only other files may be shared, as /srv is.
+        let mut entries = std::fs::read_dir(&dir.root).into_iter().flatten().flatten();
+        if member.exists() || entries.all(|entry| entry.file_name() == "lost+found") {
+            own.push(dir.root.clone());
         }
-        own.extend([&*member, &dir.snap, &dir.wal]);
         let disk = NativeDisk::open_with_wal(&dir.root, &dir.wal, true);
         let disk = disk.map_err(|error| unusable(dir, error))?;
         if let Some(owner) = owner {
-            own.into_iter().try_for_each(|directory| owner.take(directory))?;
+            new.into_iter().try_for_each(|directory| owner.take(directory))?;
             for directory in [&dir.snap, &dir.wal] {
                 let locks = files(directory, |name| name == coracle_native::disk::LOCK_FILE)?;
                 locks.iter().try_for_each(|lock| owner.take_all(lock))?;
             }
         }
         finish_restore(dir)?;
-        Ok(Locked { owner, _marker: restore_folder(&dir.root)?, _disk: disk })
+        Ok(Locked { owner, own, _marker: restore_folder(&dir.root)?, _disk: disk })
     }
 
     fn commit(self, staged: Staged) -> Result<()> {
         let dir = staged.dir.clone();
-        self.owner.map_or(Ok(()), |owner| owner.take_all(staged.folder.path()))?;
+        if let Some(owner) = self.owner {
+            owner.take_all(staged.folder.path())?;
+            self.own.iter().try_for_each(|directory| owner.take(directory))?;
+        }
         let kept = swap::commit(staged)?;
         ReceivedSnapshot::remove_all(&dir)?;
         let kept = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));

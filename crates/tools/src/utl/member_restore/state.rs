@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::Address;
 use coracle_backup::succession::raised_revision;
 use coracle_core::api::etcdserverpb::Member;
@@ -97,7 +98,12 @@ impl<'a> Source<'a> {
                     "" if Path::new(own_identity).is_file() => own_identity,
                     given => given,
                 };
-                Some(Backup::open(&address.to_string(), parsed.text("history"), identity)?)
+                let history = parsed.text("history");
+                let mut backup = Backup::open(&address.to_string(), history, identity)?;
+                if history.is_empty() {
+                    backup.keep_last_cluster();
+                }
+                Some(backup)
             }
         };
         Ok(Source { parsed, address, target, backup, input })
@@ -105,6 +111,12 @@ impl<'a> Source<'a> {
 
     pub(super) fn is_file(&self) -> bool {
         self.backup.is_none()
+    }
+
+    pub(super) fn is_within(&self, directory: &Path) -> bool {
+        let Address::Folder(path) = &self.address else { return false };
+        let starts_with = |root| path.canonicalize().is_ok_and(|path| path.starts_with(root));
+        directory.canonicalize().is_ok_and(starts_with)
     }
 
     /// Restores into a new directory within `scratch`, and prints what it has read.
@@ -203,12 +215,14 @@ impl<'a> Source<'a> {
         let is_outside = |it: &&Member| !it.peer_ur_ls.iter().any(|url| peer_urls.contains(url));
         let outside = Vec::from_iter(state.members.iter().filter(is_outside));
         let Some(backup_to) = backup_to.filter(|_| !outside.is_empty()) else { return Ok(()) };
-        if backup_to.canonical() == self.address.canonical()
-            && let Some(running) = first_running(&outside)?
+        // The source may be a snapshot or a copy, so any backup there may be the running cluster's.
+        let is_empty = || Catalog::every(&*backup_to.open(&[])?).map(|all| all.is_empty());
+        if let Some(running) = first_running(&outside)?
+            && !is_empty().unwrap_or(false)
         {
             bail!(
-                "{} ({}) of the backed-up cluster is still running, and the restored cluster would \
-                 write to the same backup. Stop that member, or remove --backup-to for a rehearsal",
+                "{} ({}) of the saved cluster is still running, and {backup_to} may be its backup. \
+                 Stop that member, or remove --backup-to for a rehearsal",
                 running.name,
                 running.peer_ur_ls.join(",")
             );

@@ -51,3 +51,15 @@ fn unequal_flags_and_a_second_generation_are_reported() -> Result<()> {
     fs::remove_dir_all(copy)?;
     expect_finding(&machines, "none continues the others", false)
 }
+
+#[test]
+fn a_forgotten_force_new_cluster_is_reported() -> Result<()> {
+    let mut machines = Machines::new(2, 1, "--former-peers-wait=0s")?;
+    machines.start(&[0])?;
+    machines.expect_voters(&[0])?;
+    machines.restart_with(0, "--force-new-cluster")?;
+    machines.start(&[1])?;
+    expect_finding(&machines, "because of --force-new-cluster", true)?;
+    machines.restart_with(0, "--force-new-cluster=false")?;
+    expect_finding(&machines, "because of --force-new-cluster", false)
+}

@@ -51,6 +51,7 @@ fn the_printed_command_gives_all_members_the_same_point_in_time() -> Result<()> 
 
     // The restored cluster continues the backup.
     put_and_back_up(&machines, "c")?;
+    ensure!(restore(&format!("{} --dry-run", backup.display()))?.contains("(keys: 2)"));
     machines.destroy(&ALL)?;
     fs::remove_dir_all(machines.path("log"))?;
     machines.start(&ALL)?;
@@ -74,6 +75,9 @@ fn a_rehearsal_neither_joins_production_nor_writes_to_its_backup() -> Result<()>
     let beside =
         |trial: &Machines, index| restore(&format!("{source} {}", own_flags(trial, index)));
     refused(beside(&trial, 0), "remove --backup-to for a rehearsal")?;
+    let file = production.path("saved.db").display().to_string();
+    production.ctl(&format!("snapshot save {file}"))?;
+    refused(restore(&format!("{file} {}", own_flags(&trial, 0))), "may be its backup")?;
     for index in [0, 1] {
         trial.restart_with(index, "--backup-to=")?;
     }
@@ -124,5 +128,26 @@ fn a_member_that_was_left_out_of_a_restore_names_the_command() -> Result<()> {
     machines.start(&[0])?;
     machines.expect_voters(&[0, 1])?;
     ensure!(machines.ctl("get a c")? == "a\n1\nb\n1\n");
+    Ok(())
+}
+
+#[test]
+fn an_incomplete_restore_is_not_called_a_lost_majority() -> Result<()> {
+    let (mut machines, revision) = production(3)?;
+    machines.members.iter_mut().try_for_each(|member| member.stop().map(drop))?;
+    machines.destroy(&[1])?;
+    let (backup, list) = (machines.path("backup"), initial_cluster(&machines.members));
+    let first = format!("{} --rev={revision} --initial-cluster={list}", backup.display());
+    let output = restore(&format!("{first} {}", own_flags(&machines, 0)))?;
+    machines.start(&[0, 2])?;
+    machines.start(&[1])?;
+    machines.reason(1, "the data of different clusters")?;
+    for index in [1, 2] {
+        machines.members[index].kill();
+        restore(&format!("{} {}", printed_arguments(&output)?, own_flags(&machines, index)))?;
+    }
+    machines.start(&[1, 2])?;
+    machines.expect_voters(&ALL)?;
+    ensure!(machines.ctl("get a c")? == "a\n1\n");
     Ok(())
 }
