@@ -218,7 +218,9 @@ fn expect_no_other_cluster(flags: &Flags, learned: &Learned, cluster: Reached) -
     // The other founders may be down, and have this member's cluster.
     let is_in_cluster = |founder: &Member| {
         cluster.table.others().any(|member| member.peer_ur_ls == founder.peer_ur_ls)
-            || learned.table_at(&founder.peer_ur_ls).is_some_and(|table| !is_other(table))
+            || learned
+                .table_at(&founder.peer_ur_ls)
+                .is_some_and(|it| it.is_of_same_cluster(cluster.table))
     };
     let is_named = cluster_id == flags.cluster_id || flags.other_founders().any(is_in_cluster);
     if flags.may_found && !is_named {

@@ -146,6 +146,9 @@ fn begin(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
         return Ok(Step::Import);
     }
     let end = backup_end(flags, learned)?;
+    if end.is_none() && learned.staged.is_some() {
+        return Err(vec![Reason::BackupDisappeared]);
+    }
     let former = learned.staged.iter().flat_map(|staged| &staged.former_members);
     let former = Vec::from_iter(former.filter(|member| member.peer_ur_ls != flags.peer_urls));
     expect_empty(flags, learned, &former)?;
@@ -157,15 +160,14 @@ fn begin(flags: &Flags, learned: &Learned) -> Result<Step, Objections> {
     match (end, &learned.staged) {
         (Some(end), Some(staged)) if staged.found == end.found => Ok(Step::Restore),
         (Some(_), _) => Ok(Step::Stage),
-        (None, Some(_)) => Err(vec![Reason::BackupDisappeared]),
-        (None, None) if flags.starts_from_snapshot => match learned.received {
+        (None, _) if flags.starts_from_snapshot => match learned.received {
             Received::Nothing => {
                 Err(vec![Reason::NeedsSnapshot { data_dir: shell_word(&flags.data_dir) }])
             }
             _ => Ok(Step::Import),
         },
-        (None, None) if !flags.may_begin_empty => Err(vec![Reason::EmptyForbidden]),
-        (None, None) => match &flags.etcds_data {
+        (None, _) if !flags.may_begin_empty => Err(vec![Reason::EmptyForbidden]),
+        (None, _) => match &flags.etcds_data {
             Some(folder) => Err(vec![Reason::EtcdsData(folder.clone())]),
             None => Ok(Step::Begin),
         },

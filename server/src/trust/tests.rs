@@ -75,7 +75,7 @@ fn a_founder_follows_only_if_all_answer_and_none_knows_an_earlier_life() {
         ("this member was removed", [running(id, &all), running(id, &all[..2])], "has data"),
         ("a follower has restarted", [running(9, &all), running(9, &[])], "is listed"),
         ("only that follower is left", [empty("a"), running(9, &[])], "has data"),
-        ("there are two clusters", [running(9, &all), running(id, &all)], "has data"),
+        ("there are two clusters", [running(9, &all), running(id, &all)], "different clusters"),
     ] {
         let outcome = match step(answers, Vec::new()) {
             Step::Follow(None) => "forms".to_owned(),

@@ -358,11 +358,11 @@ impl Run {
             Step::Wait(Some(Reason::Unrelated(_))) if self.bug == Some(Bug::JoinsAnyCluster) => {
                 decide(&Flags { may_found: false, ..flags }, &learned)
             }
-            Step::Wait(Some(Reason::FormerCluster { witnesses, .. }))
+            Step::Wait(Some(Reason::NotEmpty { member, .. }))
                 if self.bug == Some(Bug::SilenceIsLostMajority) =>
             {
                 let (survivors, missing) = (String::new(), String::new());
-                let chosen = witnesses[..2].to_owned();
+                let chosen = member[..2].to_owned();
                 Step::Wait(Some(Reason::LostMajority { survivors, missing, chosen }))
             }
             step => step,
@@ -513,7 +513,6 @@ impl Run {
             |it: &Member| table.members.iter().any(|own| own.peer_ur_ls == it.peer_ur_ls);
         if is_undisturbed
             && flags.may_found
-            && flags.founders.len() > 1
             && table.cluster_id != flags.cluster_id
             && !flags.other_founders().any(is_listed)
         {

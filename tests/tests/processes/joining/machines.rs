@@ -119,7 +119,7 @@ impl Machines {
         let line = reason.split('`').find(|it| it.starts_with("coracle ")).context("a command")?;
         let line = placeholders.iter().fold(line.to_owned(), |it, (from, to)| it.replace(from, to));
         let mut command = commands::isolated(programs::coracle()?);
-        command.args(line.split(' ').skip(1)).envs(commands::timeout_variables());
+        command.args(line.split(' ').skip(1));
         if line.starts_with("coracle ctl") {
             command.args(self.pki.fill(ADMIN).split(' '));
         }
@@ -127,6 +127,7 @@ impl Machines {
             let output = command.output()?;
             return Ok(String::from_utf8([output.stdout, output.stderr].concat())?);
         }
+        command.envs(commands::timeout_variables());
         // A cluster accepts a removal only after its members have been connected for five seconds.
         eventually(&line, || Ok(run(&mut command)))
     }

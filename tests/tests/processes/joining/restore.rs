@@ -65,8 +65,9 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
         let fields = ctl(&cluster, "put a bad -w=fields")?;
         headers.extend(fields.lines().find(|line| line.contains("ClusterID")).map(str::to_owned));
         cluster.stop(0)?;
-        refused(restore(&format!("{own} {id}")), "has run since it was restored")?;
-        refused(restore(&format!("{own} --new-revision={revision}")), "this member has served")?;
+        let again = format!("{own} --new-revision={revision}");
+        refused(restore(&format!("{again} {id}")), "has run since it was restored")?;
+        refused(restore(&again), "this member has served")?;
     }
     ensure!(headers[0] != headers[1], "both restores have {}", headers[0]);
 
