@@ -4,6 +4,9 @@
 //! unless there are many; the writes and the commit must be in one transaction. A page that
 //! was never written, or contains only zeroes, has no row, and zeroes at the end of a page are not
 //! stored. So the space that the log allocates in advance costs nothing.
+//!
+//! After [`PageDisk::defer`], commits write nothing. The rows then keep the state of the last real
+//! commit, and the next real one writes all changes together.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -92,6 +95,8 @@ struct State {
     removed: Vec<Range<u64>>,
     /// Names of files whose records must be written or removed.
     renamed: Vec<String>,
+    /// Whether commits leave the changes in memory.
+    is_deferring: bool,
 }
 
 struct PageFile {
@@ -146,6 +151,8 @@ impl State {
     }
 
     fn write_pages(&mut self, rows: &dyn Rows) {
+        // Once some changes are written, the same transaction must write the others.
+        self.is_deferring = false;
         for ids in std::mem::take(&mut self.removed) {
             rows.remove_pages(ids);
         }
@@ -211,9 +218,28 @@ impl PageDisk {
         &*self.0.rows
     }
 
-    /// Writes all changes since the last call.
+    /// Keeps changes in memory until [`PageDisk::stop_deferring`] is called, a file is created or
+    /// removed, or too many pages have changed. It has no effect if files were just renamed, as
+    /// after a restoration.
+    pub(crate) fn defer(&self) {
+        let mut state = self.0.lock();
+        state.is_deferring = state.renamed.is_empty();
+    }
+
+    pub(crate) fn stop_deferring(&self) {
+        self.0.lock().is_deferring = false;
+    }
+
+    pub(crate) fn is_deferring(&self) -> bool {
+        self.0.lock().is_deferring
+    }
+
+    /// Writes all changes that are not written yet, unless they are deferred.
     pub fn commit(&self) {
         let (rows, mut state) = (&*self.0.rows, self.0.lock());
+        if state.is_deferring {
+            return;
+        }
         state.write_pages(rows);
         let mut names = std::mem::take(&mut state.renamed);
         names.sort_unstable();
@@ -248,6 +274,7 @@ impl Disk for PageDisk {
         state.next_number += 1;
         state.files.insert(name.to_owned(), file.clone());
         state.renamed.push(name.to_owned());
+        state.is_deferring = false;
         Ok(file)
     }
 
@@ -263,6 +290,7 @@ impl Disk for PageDisk {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}")));
         };
         state.renamed.push(name.to_owned());
+        state.is_deferring = false;
         file.is_unlinked.store(true, Ordering::Relaxed);
         // If no other part of the program has the file open, dropping `file` takes the lock.
         drop(state);

@@ -32,7 +32,7 @@ use crate::outbox::{CallId, Outbox, Output, Reply};
 use crate::peers::{self, Peers, peer_url};
 use crate::platform::{Edge, random};
 use crate::restore::Present;
-use crate::sleep::Sleep;
+use crate::sleep::{self, Sleep};
 use crate::streams::SharedStream;
 use crate::{cluster_token, compaction};
 
@@ -113,6 +113,8 @@ pub(crate) struct Context {
     pub(crate) calls: Calls,
     /// The time at which the member started.
     pub(crate) began_millis: u64,
+    /// For the only member: the end of its log before it served the first request.
+    pub(crate) log_end_at_start: OnceLock<u64>,
     pub(crate) memory: Arc<Memory>,
     pub(crate) executor: Executor,
     restoration: Mutex<Option<Present>>,
@@ -209,6 +211,9 @@ impl Member {
     pub fn new(rows: Box<dyn Rows>, settings: Settings, now_millis: u64, gauge: Gauge) -> Member {
         let executor = Executor::new(random());
         let disk = Arc::new(PageDisk::open(rows));
+        if settings.members == 1 {
+            disk.defer();
+        }
         let outbox = Outbox::default();
         let (own, identity) = oneshot::channel();
         let peers = Peers::new(outbox.clone(), identity);
@@ -228,6 +233,7 @@ impl Member {
             health: HealthCounters::default(),
             calls: Calls::default(),
             began_millis: now_millis,
+            log_end_at_start: OnceLock::new(),
             executor: executor.clone(),
             restoration: Mutex::default(),
             replaced_after: OnceLock::new(),
@@ -356,6 +362,7 @@ impl Member {
         self.is_asleep = match self.node() {
             Some(node) if !self.is_replaced() => {
                 self.context.memory.isolate.set_keys(node.reporter().key_count());
+                self.sleep.note_log(&self.context, &node);
                 let is_asleep = self.may_sleep() && self.sleep.is_due(&self.context, &node);
                 self.notes.store(&self.context, &node, is_asleep);
                 is_asleep
@@ -363,9 +370,23 @@ impl Member {
             _ => self.context.unstarted.lock().is_some(),
         };
         self.context.disk.commit();
-        match self.outbox.is_crowded() {
-            true => Some(now_millis),
-            false => next.filter(|_| !self.is_asleep).map(|next| self.context.unix_millis(next)),
+        if self.outbox.is_crowded() {
+            return Some(now_millis);
+        }
+        let next = self.context.unix_millis(next.filter(|_| !self.is_asleep)?);
+        Some(self.next_chance_to_sleep(now_millis).map_or(next, |chance| chance.min(next)))
+    }
+
+    /// When a step may find that the member can sleep. The platform bills the time until then.
+    fn next_chance_to_sleep(&self, now_millis: u64) -> Option<u64> {
+        let idle_at = self.sleep.idle_at();
+        if self.context.settings.members > 1 {
+            None
+        } else if idle_at > self.context.now() {
+            Some(self.context.unix_millis(idle_at))
+        } else {
+            // A call is open until the host has taken its response.
+            self.outbox.has_outputs().then_some(now_millis)
         }
     }
 
@@ -485,10 +506,14 @@ async fn run(
     // Sending fails if the object has just been replaced.
     let _ = own.send(identity);
     if context.settings.members == 1 {
-        node.hibernation()
-            .resume_leases(notes::deadlines(&context))
-            .await
-            .map_err(|it| it.to_string())?;
+        let deadlines = notes::deadlines(&context);
+        let earliest = deadlines.values().min().copied();
+        node.hibernation().resume_leases(deadlines).await.map_err(|it| it.to_string())?;
+        // Clients see the revisions of the revocations, so these must not be undone.
+        if earliest.is_some_and(|deadline| deadline <= context.now()) {
+            context.disk.stop_deferring();
+        }
+        context.log_end_at_start.get_or_init(|| sleep::log_end(&node));
     } else {
         node.lessor().record_renewals(notes::renewals(context.disk.rows()));
     }

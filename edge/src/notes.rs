@@ -8,6 +8,7 @@
 //! | `renewed-ID` | the time of a lease's last renewal, and a log index; only with three members |
 //! | `tokens-N` | the tokens of users |
 //! | `index-N` | a checkpoint of the index, written before the member sleeps |
+//! | `prepared` | the last applied entry when a quick start was prepared |
 //! | `memory` | about how much memory the member needs when it starts |
 //! | `cluster-token` | the token from which a store with a name has got its IDs |
 //! | `compaction` | the schedule of automatic compaction |
@@ -31,6 +32,7 @@ const LEASE: &str = "lease-";
 const RENEWED: &str = "renewed-";
 const TOKENS: &str = "tokens-";
 const INDEX: &str = "index-";
+const PREPARED: &str = "prepared";
 const MEMORY: &str = "memory";
 /// The note of the memory is written again when it is wrong by so many bytes.
 const MEMORY_STEP: usize = 2 * 1024 * 1024;
@@ -149,6 +151,17 @@ pub(crate) fn store_index(rows: &dyn Rows, node: &EdgeNode) {
     });
 }
 
+/// The last applied entry when a quick start was prepared.
+pub(crate) fn prepared_entry(rows: &dyn Rows) -> Option<u64> {
+    Some(u64::from_le_bytes(rows.read_note(PREPARED)?.try_into().ok()?))
+}
+
+pub(crate) fn store_prepared_entry(rows: &dyn Rows, applied: u64) {
+    if prepared_entry(rows) != Some(applied) {
+        rows.write_note(PREPARED, &applied.to_le_bytes());
+    }
+}
+
 /// Keeps the notes current.
 pub(crate) struct Notes {
     summary: Option<Summary>,
@@ -191,6 +204,10 @@ impl Notes {
     fn store_memory(&mut self, context: &Context) {
         let (rows, bytes) = (context.disk.rows(), context.memory.for_data());
         self.memory = self.memory.or_else(|| stored_memory(rows));
+        // Reads only fill caches, which the next start does not need.
+        if self.memory.is_some() && context.disk.is_deferring() {
+            return;
+        }
         // Each flush frees some memory, so only a large decrease counts.
         let is_near = |stored| bytes < stored + MEMORY_STEP && stored < 2 * bytes + MEMORY_STEP;
         if !self.memory.is_some_and(is_near) {

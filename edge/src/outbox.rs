@@ -121,6 +121,10 @@ impl Outbox {
         !self.lock().crowded.is_empty()
     }
 
+    pub(crate) fn has_outputs(&self) -> bool {
+        !self.lock().outputs.is_empty()
+    }
+
     /// Returns all messages since the last call.
     pub(crate) fn take(&self) -> Vec<Output> {
         let mut state = self.lock();

@@ -3,6 +3,7 @@
 mod leases;
 mod limits;
 mod sleep;
+mod waking;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

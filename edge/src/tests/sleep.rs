@@ -7,7 +7,7 @@ const SECOND: u64 = 1_000;
 
 impl Store {
     /// Runs the member until it sleeps.
-    fn fall_asleep(&mut self) {
+    pub(super) fn fall_asleep(&mut self) {
         let limit = self.now + 60 * SECOND;
         while let Some(next) = self.member.step(self.now) {
             assert_eq!(self.member.outputs(), []);
@@ -17,12 +17,12 @@ impl Store {
     }
 
     /// Ends the object, and begins another one at this time.
-    fn wake_at(&mut self, time: u64) {
+    pub(super) fn wake_at(&mut self, time: u64) {
         self.now = time;
         self.restart();
     }
 
-    fn ok(&mut self, path: &str, token: &str, body: Value) -> Value {
+    pub(super) fn ok(&mut self, path: &str, token: &str, body: Value) -> Value {
         let (status, answer) = self.call(path, token, body);
         assert_eq!(status, 200, "{path}: {answer}");
         answer

@@ -1,0 +1,178 @@
+//! A member that is woken only for reads stores nothing, and clients cannot tell.
+
+use super::*;
+
+const SECOND: u64 = 1_000;
+
+/// What a wake has cost.
+#[derive(Debug, PartialEq)]
+struct Cost {
+    rows: usize,
+    awake_millis: u64,
+}
+
+const FREE: Cost = Cost { rows: 0, awake_millis: 0 };
+
+impl Store {
+    /// Lets the member fall asleep, ends its object, and runs `work` in a new one a minute later.
+    fn cost_of(&mut self, work: impl FnOnce(&mut Store)) -> Cost {
+        self.fall_asleep();
+        self.wake_at(self.now + 60 * SECOND);
+        let written = self.rows.0.lock().written;
+        work(self);
+        let answered_at = self.now;
+        self.fall_asleep();
+        Cost { rows: self.rows.0.lock().written - written, awake_millis: self.now - answered_at }
+    }
+
+    fn status(&mut self) -> Value {
+        self.ok("/v3/maintenance/status", "", json!({}))
+    }
+
+    fn put_large_values(&mut self) {
+        for number in 0..20 {
+            let put = json!({ "key": format!("{number:04}"), "value": "dnZ2".repeat(30_000) });
+            self.ok("/v3/kv/put", "", put);
+        }
+    }
+}
+
+fn number(value: &Value) -> u64 {
+    value.as_str().unwrap().parse().unwrap()
+}
+
+#[test]
+fn reads_write_no_row_and_do_not_keep_the_member_awake() {
+    let range = json!({ "key": "YQ==" });
+    let reads = [
+        ("/v3/kv/range", range.clone()),
+        ("/v3/kv/txn", json!({ "success": [{ "request_range": range }] })),
+        ("/v3/lease/timetolive", json!({ "ID": 7 })),
+        ("/v3/cluster/member/list", json!({})),
+        ("/v3/maintenance/status", json!({})),
+    ];
+    for is_large in [false, true] {
+        let mut store = Store::start("");
+        store.ok("/v3/lease/grant", "", json!({ "TTL": 3_600, "ID": 7 }));
+        store.ok("/v3/kv/put", "", put("MQ=="));
+        if is_large {
+            store.put_large_values();
+        }
+        for (path, request) in reads.clone() {
+            let cost = store.cost_of(|store| drop(store.ok(path, "", request)));
+            assert_eq!(cost, FREE, "{path}, large: {is_large}");
+        }
+    }
+}
+
+#[test]
+fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
+    let mut store = Store::start("");
+    store.ok("/v3/lease/grant", "", json!({ "TTL": 100, "ID": 7 }));
+    let renew = |store: &mut Store| {
+        let call = store.ask("/v3/lease/keepalive", "", &json!({ "ID": 7 }));
+        store.member.end_body(call);
+        store.member.set_room(call, 1_000);
+        while !store.outputs().contains(&Output::End { call }) {}
+    };
+    for _ in 0..3 {
+        assert_eq!(store.cost_of(renew), Cost { rows: 1, ..FREE });
+    }
+    assert_eq!(store.ok("/v3/lease/revoke", "", json!({ "ID": 7 }))["header"]["revision"], "1");
+
+    let root = json!({ "name": "root", "password": "pw" });
+    store.ok("/v3/auth/user/add", "", root.clone());
+    store.ok("/v3/auth/user/grant", "", json!({ "user": "root", "role": "root" }));
+    store.ok("/v3/auth/enable", "", json!({}));
+    let login = store.ok("/v3/auth/authenticate", "", root);
+    let token = login["token"].as_str().unwrap();
+    // These reads span more than the token's TTL.
+    for _ in 0..7 {
+        let read = |store: &mut Store| drop(store.ok("/v3/kv/range", token, put("")));
+        assert_eq!(store.cost_of(read), Cost { rows: 1, ..FREE });
+    }
+}
+
+#[test]
+fn a_write_after_reads_survives_and_nothing_goes_back() {
+    let mut store = Store::start("");
+    let mut highest = [0; 3];
+    for round in 0..30 {
+        let status = store.status();
+        let seen = [&status["raftTerm"], &status["raftIndex"], &status["header"]["revision"]];
+        let seen = seen.map(number);
+        assert!(seen.iter().zip(highest).all(|(now, before)| *now >= before), "{status}");
+        highest = seen;
+        if round % 3 == 2 {
+            let value = format!("{round:04}");
+            store.ok("/v3/kv/put", "", put(&value));
+            store.restart();
+            assert_eq!(store.get("YQ=="), value);
+        }
+        if round % 2 == 0 {
+            store.fall_asleep();
+        }
+        store.wake_at(store.now + 60 * SECOND);
+    }
+}
+
+#[test]
+fn a_lease_that_a_read_found_expired_stays_revoked() {
+    let mut store = Store::start("");
+    store.ok("/v3/lease/grant", "", json!({ "TTL": 30, "ID": 7 }));
+    store.ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
+    store.fall_asleep();
+    for _ in 0..2 {
+        store.wake_at(store.now + 60 * SECOND);
+        assert_eq!(store.get("YQ=="), Value::Null);
+        assert_eq!(store.status()["header"]["revision"], "3");
+    }
+}
+
+#[test]
+fn a_large_store_that_was_ended_awake_prepares_its_quick_start_once() {
+    let mut store = Store::start("");
+    store.put_large_values();
+    store.restart();
+    store.status();
+    store.fall_asleep();
+    assert!(!store.rows.note_names("index-").is_empty());
+    assert_eq!(store.cost_of(|store| drop(store.status())), FREE);
+}
+
+#[test]
+fn steady_reads_keep_the_member_awake_for_a_second() {
+    let mut store = Store::start("");
+    store.status();
+    let cost = store.cost_of(|store| {
+        for _ in 0..30 {
+            store.now += 100;
+            store.status();
+        }
+    });
+    assert_eq!(cost, Cost { rows: 0, awake_millis: SECOND });
+}
+
+#[test]
+fn deferred_changes_are_written_together_or_not_at_all() {
+    let rows = MapRows::default();
+    let stored = || content(&*PageDisk::open(Box::new(rows.clone())).open("a", false).unwrap());
+    let endings: [fn(&PageDisk); 4] = [
+        PageDisk::stop_deferring,
+        |disk| drop(disk.open("b", true)),
+        |disk| disk.remove("b").unwrap(),
+        |disk| disk.open("c", false).unwrap().write_at(0, &[1; 200 * PAGE_BYTES]).unwrap(),
+    ];
+    let disk = PageDisk::open(Box::new(rows.clone()));
+    let [file, _] = ["a", "c"].map(|name| disk.open(name, true).unwrap());
+    disk.commit();
+    for (offset, end) in endings.into_iter().enumerate() {
+        disk.defer();
+        file.write_at(offset as u64, &[7]).unwrap();
+        disk.commit();
+        assert_eq!(stored(), vec![7; offset]);
+        end(&disk);
+        disk.commit();
+        assert_eq!(stored(), vec![7; offset + 1]);
+    }
+}
