@@ -1,4 +1,5 @@
 // Converts between HTTP and the calls of a member.
+import { readerOf } from "./client/body.js";
 import { parsePath } from "./settings.js";
 
 /** The headers for pages of other sites, as in the native server. */
@@ -9,8 +10,14 @@ export const CORS = {
 };
 /** gRPC's code for a request that may be repeated, and may have been carried out. */
 export const UNAVAILABLE = 14;
+/** The header of a request that only a store with data may serve (edge/src/by_id.rs). */
+export const BY_ID = "x-coracle-by-id";
+/** Keeps a proxy such as `wrangler dev` from buffering a stream to compress it. */
+const UNCOMPRESSED = { "content-encoding": "identity" };
 /** The bytes of a response that wait for a slow client. */
 const BUFFER_BYTES = 32 * 1024;
+/** Such a request is read at once, which is faster, and needs no share of the member's memory. */
+const SMALL_BODY_BYTES = 8 * 1024;
 
 /**
  * @typedef {object} Asked the parts of a `Request` that a member reads
@@ -18,6 +25,7 @@ const BUFFER_BYTES = 32 * 1024;
  * @property {string} method
  * @property {{ get(name: string): string | null | undefined }} headers
  * @property {ReadableStream<Uint8Array> | null} body
+ * @property {() => Promise<ArrayBuffer>} [arrayBuffer]
  * @property {AbortSignal} [signal]
  */
 
@@ -131,10 +139,14 @@ export function answer(runner, request) {
 async function readBody(runner, call, request) {
   let length = Number(request.headers.get("content-length") ?? 0);
   try {
-    const reader = request.body?.getReader();
-    for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) {
-      await runner.feed(call, next.value, length);
-      length = 0;
+    if (request.arrayBuffer && length > 0 && length <= SMALL_BODY_BYTES) {
+      await runner.feed(call, new Uint8Array(await request.arrayBuffer()), length);
+    } else if (request.body) {
+      const reader = readerOf(request.body);
+      for (let next = await reader.read(); !next.done; next = await reader.read()) {
+        await runner.feed(call, next.value, length);
+        length = 0;
+      }
     }
     runner.endBody(call);
   } catch {

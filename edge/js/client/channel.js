@@ -1,5 +1,6 @@
 // One connection of a watch: a WebSocket, or a streamed response.
 import { hasHeader } from "./answers.js";
+import { readerOf } from "./body.js";
 import {
   Code,
   CompactedError,
@@ -101,7 +102,7 @@ export async function open(scope, { endpoint, token, asSocket }, request) {
   if (!response.ok || !response.body) {
     throw errorOfResponse(response.status, await scope.race(response.text()));
   }
-  return ofStream(scope, response.body.getReader());
+  return ofStream(scope, readerOf(response.body));
 }
 
 /** @param {Scope} scope @param {WebSocket} socket @returns {Channel} */
@@ -155,7 +156,7 @@ function ofSocket(scope, socket) {
   };
 }
 
-/** @param {Scope} scope @param {ReadableStreamDefaultReader<Uint8Array>} reader
+/** @param {Scope} scope @param {import("./body.js").BodyReader} reader
  * @returns {Channel} */
 function ofStream(scope, reader) {
   const decoder = new TextDecoder();

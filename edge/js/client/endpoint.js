@@ -1,8 +1,9 @@
 // One address of a store, or one object with `fetch`, and a single HTTP request to it.
 import { answerIn } from "./answers.js";
+import { readerOf } from "./body.js";
 import { errorOfResponse } from "./errors.js";
-import { isBrowser } from "./runtime.js";
-import { isStub, renewing } from "./stub.js";
+import { isBrowser, isWorkerd } from "./runtime.js";
+import { fetchNamed, isStub, renewing } from "./stub.js";
 
 /** @import { Scope } from "./scope.js" */
 
@@ -28,9 +29,20 @@ export const SEND = Symbol("send");
 
 /** @param {Address} address @returns {Fetcher | undefined} */
 function fetcherOf(address) {
-  if (typeof address === "function") return { fetch: (request) => address().fetch(request) };
+  if (typeof address === "function") return { fetch: (request) => fetchNamed(address(), request) };
   if (typeof address !== "object" || address === null || !("fetch" in address)) return undefined;
   return isStub(address) ? renewing(address) : address;
+}
+
+/**
+ * In a Durable Object, where Vitest also runs its tests, a request leaves only in a later task.
+ * With a compatibility date before 2026-03-03, workerd reports an abort before that as an unhandled
+ * rejection.
+ * @param {AbortController} controller
+ */
+function abort(controller) {
+  if (isWorkerd) setTimeout(() => controller.abort(), 0);
+  else controller.abort();
 }
 
 /** What the watches of a client know about the WebSockets of an endpoint. */
@@ -74,8 +86,8 @@ export class Endpoint {
   async #fetch(url, init) {
     /** @type {any} */
     const fetcher = this.fetcher;
-    if (fetcher) return fetcher[SEND]?.(url, init) ?? fetcher.fetch(new Request(url, init));
-    return this.tls ? this.tls.fetch(url, init) : fetch(url, init);
+    if (fetcher) return await (fetcher[SEND]?.(url, init) ?? fetcher.fetch(new Request(url, init)));
+    return await (this.tls ? this.tls.fetch(url, init) : fetch(url, init));
   }
 
   /** Sends a request, which lasts until the scope ends.
@@ -91,7 +103,7 @@ export class Endpoint {
     const controller = new AbortController();
     const init = { method, headers, body: JSON.stringify(request), signal: controller.signal };
     // A scope that ends without a reason has read its response, and has nothing to abort.
-    scope.onEnd(() => scope.reason === undefined || controller.abort());
+    scope.onEnd(() => scope.reason === undefined || abort(controller));
     const response = this.#fetch(this.url(path), init);
     try {
       return await scope.race(response);
@@ -116,9 +128,8 @@ export class Endpoint {
 
 /** @param {Response} response @param {() => void} [onData] */
 async function textOf(response, onData) {
-  const reader = onData && response.body?.getReader?.();
-  if (!reader) return response.text();
-  const decoder = new TextDecoder();
+  if (!onData || !response.body?.getReader) return await response.text();
+  const [reader, decoder] = [readerOf(response.body), new TextDecoder()];
   for (let text = ""; ; onData()) {
     const { done, value } = await reader.read();
     if (done) return text;

@@ -152,7 +152,7 @@ export class Client {
    * @param {Data | Range} prefix @param {MirrorOptions} [options] @returns {Promise<Mirror>}
    */
   async mirror(prefix, options = {}) {
-    return mirror(this.#transport, rangeOf(prefix), options);
+    return await mirror(this.#transport, rangeOf(prefix), options);
   }
 
   /**
@@ -182,7 +182,7 @@ export class Client {
   /** @param {Transaction} transaction @param {Abortable} [options] @returns {Promise<Outcome>} */
   async txn(transaction, options = {}) {
     const signal = signalOf(options, "txn");
-    return txn(this.#transport, transaction, { signal });
+    return await txn(this.#transport, transaction, { signal });
   }
 
   /**
@@ -195,7 +195,7 @@ export class Client {
    * @returns {Promise<T>}
    */
   async transact(work, options) {
-    return transact(this.#transport, work, options === undefined ? {} : options);
+    return await transact(this.#transport, work, options === undefined ? {} : options);
   }
 
   /** Discards the history before a revision.
@@ -292,7 +292,7 @@ export class Client {
     if (!isRecord(request)) throw new TypeError(`a request is an object, not ${described(request)}`);
     // Throws for a bigint or a cycle, which would later count as a failed connection.
     JSON.stringify(request);
-    return this.#transport.call(path, request, { signal });
+    return await this.#transport.call(path, request, { signal });
   }
 
   /** Deletes a named store at the edge with all its data, and closes the client.

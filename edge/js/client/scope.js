@@ -1,4 +1,8 @@
 // Cancellation and timers: work runs in a scope, and everything in it stops when the scope ends.
+//
+// In a scope that has ended, calls return promises that are already rejected. With a compatibility
+// date before 2026-03-03, workerd reports those as unhandled unless they get a handler within the
+// same microtask. An async function must therefore `return await` a promise, never just return it.
 import { Code, EtcdError } from "./errors.js";
 
 /**

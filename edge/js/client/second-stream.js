@@ -80,7 +80,7 @@ export class SecondStream {
       }
       const { result = {} } = messageOf(line);
       const [compacted, event] = [Number(result.compact_revision), result.events?.at(-1)];
-      if (compacted > 0) return this.#afterCompaction(scope, compacted);
+      if (compacted > 0) return await this.#afterCompaction(scope, compacted);
       if (result.canceled) return 0;
       if (Number(event?.kv.mod_revision) > last) return Number(event.kv.mod_revision);
       if (result.created) [revision, over] = [revisionOf(result), scope.sleep(windowMs)];

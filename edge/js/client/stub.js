@@ -1,14 +1,29 @@
-// Replaces the stub of a Durable Object. After a reset of the object, an old stub fails for good.
+// Sends requests through the stub of a Durable Object, and replaces it. After a reset of the
+// object, an old stub fails for good.
 import { Code, EtcdError } from "./errors.js";
+import { NAME_HEADER } from "./name.js";
 import { builtin, isWorkerd } from "./runtime.js";
 
 /** @import { Fetcher } from "./endpoint.js" */
+
+/** The platform tells no object a longer name, so the object's ID identifies such a store. */
+const NAME_BYTES_MAX = 1024;
 
 /** Bindings answer to any method name, so only the class identifies them. @param {any} value */
 const classOf = (value) => Object.getPrototypeOf(value ?? {})?.constructor?.name ?? "";
 
 /** @param {any} fetcher */
 export const isStub = (fetcher) => isWorkerd && classOf(fetcher.id) === "DurableObjectId";
+
+/** Sends a request, with the object's name if `fetcher` is a stub that has one.
+ * @param {any} fetcher @param {Request} request @returns {Response | Promise<Response>} */
+export function fetchNamed(fetcher, request) {
+  const name = isStub(fetcher) ? fetcher.id.name : undefined;
+  if (name && new TextEncoder().encode(name).length <= NAME_BYTES_MAX) {
+    request.headers.set(NAME_HEADER, encodeURIComponent(name.toWellFormed()));
+  }
+  return fetcher.fetch(request);
+}
 
 /** The Worker's binding for the object `id`. A stub does not refer to it. @param {unknown} id */
 async function namespaceOf(id) {
@@ -29,9 +44,9 @@ export function renewing(stub) {
   let namespace;
   return {
     async fetch(request) {
-      if (namespace) return namespace.get(stub.id).fetch(request);
+      if (namespace) return await fetchNamed(namespace.get(stub.id), request);
       // The first request may create the object, and only the given stub has its location hint.
-      const [sent] = await Promise.allSettled([stub.fetch(request)]);
+      const [sent] = await Promise.allSettled([fetchNamed(stub, request)]);
       namespace ??= await namespaceOf(stub.id);
       if (sent.status === "fulfilled") return sent.value;
       if (namespace) throw sent.reason;

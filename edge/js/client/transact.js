@@ -60,7 +60,7 @@ class Attempt {
     const read = this.#reads.get(key) ?? this.#read(key);
     this.#reads.set(key, read);
     const wait = this.transport.scope.child(signal);
-    return wait.race(read).finally(() => wait.end());
+    return await wait.race(read).finally(() => wait.end());
   }
 
   /** @param {Data} key @param {Data} value @param {{ lease?: LeaseId }} options */

@@ -85,7 +85,7 @@ export class Turn {
 
   /** Runs the transaction's function. @template T @param {() => T | Promise<T>} work */
   async run(work) {
-    if (!this.#leave) return work();
+    if (!this.#leave) return await work();
     const { running } = this.#queues;
     const began = ++this.#queues.counter;
     running.add(began);

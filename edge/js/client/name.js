@@ -1,0 +1,4 @@
+// How a caller tells a Durable Object its name, which an instance that was woken by ID lacks.
+
+/** The object's name, percent-encoded. */
+export const NAME_HEADER = "x-coracle-name";
