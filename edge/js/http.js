@@ -77,6 +77,7 @@ export function headOf(request, secret) {
     timeout: headers.get("grpc-timeout"),
     client_version: headers.get("grpc-metadata-client-api-version"),
     needs_leader: headers.get("grpc-metadata-hasleader") === "true",
+    is_by_id: headers.get(BY_ID) === "true",
   };
 }
 
@@ -111,9 +112,13 @@ export function answer(runner, request) {
         { highWaterMark: BUFFER_BYTES, size: (piece) => piece.byteLength },
       );
     const headers = { "content-type": "application/json", ...CORS };
-    const call = runner.ask(headOf(request, runner.settings.secret), {
+    const head = headOf(request, runner.settings.secret);
+    // A large read also comes in pieces, but its client needs none of them before the last.
+    const isRead = /^\/v3(beta)?\/kv\//.test(head.path);
+    const streamed = isRead ? headers : { ...headers, ...UNCOMPRESSED };
+    const call = runner.ask(head, {
       answer: (body, status, own) => resolve({ body, status, headers: { ...own, ...CORS } }),
-      begin: () => resolve({ body: body(), status: 200, headers }),
+      begin: () => resolve({ body: body(), status: 200, headers: streamed }),
       piece: (bytes) => {
         isWithinLine = bytes.at(-1) !== 10 && bytes.length > 1;
         pieces?.enqueue(bytes);

@@ -69,6 +69,7 @@ export class Peers {
    * @param {number} own the number of this member
    * @param {object} host
    * @param {(number: number) => DurableObjectStub<import("./worker.js").Member>} host.stub
+   * @param {(number: number) => string} host.name the name of a member's object
    * @param {(data: Uint8Array) => Promise<Uint8Array | undefined>} host.hear
    * @param {() => void} host.requestAlarm makes the platform call `open` soon
    */
@@ -117,7 +118,8 @@ export class Peers {
     link.isOpening = true;
     try {
       const stub = this.host.stub(to);
-      const headers = { upgrade: "websocket", [TICKET]: await stub.invite(this.own) };
+      const ticket = await stub.invite(this.own, this.host.name(to));
+      const headers = { upgrade: "websocket", [TICKET]: ticket };
       const { webSocket, status } = await stub.fetch("http://member/", { headers });
       if (!webSocket) throw new Error(`it answers ${status}`);
       this.#adopt(link, webSocket, this.own);

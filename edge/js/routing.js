@@ -1,6 +1,7 @@
 // Finds the objects of a store, and passes requests on to them.
+import { NAME_HEADER } from "./client/name.js";
 import { isDeletion } from "./deletion.js";
-import { CORS, UNAVAILABLE, errorResponse } from "./http.js";
+import { BY_ID, CORS, UNAVAILABLE, errorResponse } from "./http.js";
 import { DEFAULT_STORE, SettingsError, objectName, parsePath, settingsOf } from "./settings.js";
 
 /** @import { Env } from "./worker.js" */
@@ -41,9 +42,11 @@ export function stubOf(env, store, number) {
  * Passes a request to the member of `store` that it names, or to a random one. Metrics differ
  * between members, so the first one answers for these.
  * @param {Request} request @param {Env} env @param {string} store
+ * @param {{ isById?: boolean }} [options] whether `store` is the ID of an object without a name
  */
-export async function forward(request, env, store) {
-  const numbers = ["1", "2", "3"].slice(0, settingsOf(env).members);
+export async function forward(request, env, store, { isById } = {}) {
+  const { members } = settingsOf(env);
+  const numbers = ["1", "2", "3"].slice(0, members);
   const { member, path } = parsePath(new URL(request.url));
   const any = path === "/metrics" ? "1" : numbers[Math.floor(Math.random() * numbers.length)];
   if (!numbers.includes(member ?? any)) {
@@ -54,6 +57,8 @@ export async function forward(request, env, store) {
   const number = isDeletion(request) ? 1 : Number(member ?? any);
   const headers = new Headers(request.headers);
   headers.set(FORWARDED_TO, idOf(env, store, number).toString());
+  headers.set(NAME_HEADER, encodeURIComponent(objectName(store, number, members).toWellFormed()));
+  if (isById) headers.set(BY_ID, "true");
   return await stubOf(env, store, number).fetch(request, { headers });
 }
 

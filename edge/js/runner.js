@@ -89,6 +89,11 @@ export class Runner {
     return this.#program?.need() ?? 0;
   }
 
+  /** Whether the member can serve requests. */
+  get isServing() {
+    return this.#program?.revision() !== undefined;
+  }
+
   /** Whether the module can end without an effect on clients. */
   get isIdle() {
     const hasNoCalls = this.#calls.size === 0 || this.suspend !== undefined;

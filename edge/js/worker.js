@@ -3,6 +3,7 @@ import { DurableObject } from "cloudflare:workers";
 import module from "./coracle.wasm";
 import { Deletion, isDeletion, refusalOfDeletion } from "./deletion.js";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";
+import { Identity } from "./identity.js";
 import { Tenant } from "./isolate.js";
 import { Peers, TICKET, unknownTicket } from "./peers.js";
 import { forward, namespaceOf, refusalOfName, stubOf } from "./routing.js";
@@ -24,6 +25,9 @@ import { Sockets } from "./sockets.js";
 /** The platform removes an object from memory after one or two minutes without a request. An alarm
  * counts as one. */
 const AWAKE_ALARM_MILLIS = 30_000;
+/** A single member needs that alarm only if its requests stay open for this long. Setting and
+ * deleting it writes two rows. */
+const LASTING_MILLIS = 5_000;
 /** gRPC's code. */
 const NOT_FOUND = 5;
 
@@ -64,13 +68,18 @@ export default {
 /** A member of the store with the object's name. If stores have three members, the object of that
  * name passes its requests on to them. */
 export class Member extends DurableObject {
-  /** @type {{ runner: Runner, sockets: Sockets, peers: Peers } | undefined} */
+  /** @type {{ runner: Runner, sockets: Sockets, peers: Peers, tenant: Tenant } | undefined} */
   #parts;
   /** @type {number | undefined} The time of the alarm that this object has set. */
   #alarmAt;
+  /** @type {number | null | undefined} The alarm of an earlier instance, until it is replaced. */
+  #inheritedAlarm;
+  /** @type {number | undefined} Since when open requests have kept the member awake. */
+  #busySince;
   /** @type {ReturnType<typeof setTimeout> | undefined} Keeps the object from sleeping. */
   #keepAwake;
   #hasWarned = false;
+  #identity = new Identity(this.ctx, this.#env);
   #deletion = new Deletion(this.ctx.storage, {
     stop: () => this.#stop(),
     others: () => {
@@ -100,13 +109,9 @@ export class Member extends DurableObject {
     return !namespaceOf(this.#env).idFromName(name).equals(id);
   }
 
-  /** The object's name. An alarm of an earlier release does not tell it. */
+  /** The object's name, or else its ID, which is the name of a store from `newUniqueId`. */
   get #name() {
-    const { id } = this.ctx;
-    const known = [DEFAULT_STORE, ...[1, 2, 3].map((it) => objectName(DEFAULT_STORE, it, 3))];
-    /** @param {string} name */
-    const isOwn = (name) => this.#env.MEMBER && namespaceOf(this.#env).idFromName(name).equals(id);
-    return id.name ?? known.find(isOwn) ?? id.toString();
+    return this.#identity.name ?? this.ctx.id.toString();
   }
 
   get #env() {
@@ -129,6 +134,7 @@ export class Member extends DurableObject {
     const { storage } = this.ctx;
     const peers = new Peers(number, {
       stub: (to) => stubOf(this.#env, store, to),
+      name: (to) => objectName(store, to, settings.members),
       hear: (data) => runner.hear(data),
       requestAlarm: () => this.#alarmBy(Date.now()),
     });
@@ -154,24 +160,42 @@ export class Member extends DurableObject {
       },
     );
     /** @type {Tenant} */
-    const tenant = new Tenant(this.#name, store, runner);
+    const tenant = new Tenant(this.ctx.id.toString(), store, runner);
     const sockets = new Sockets(this.ctx, runner);
-    this.#parts = { runner, sockets, peers };
+    this.#parts = { runner, sockets, peers, tenant };
+    if (settings.members === 1) void this.#inheritAlarm();
     return this.#parts;
+  }
+
+  async #inheritAlarm() {
+    const time = await this.ctx.storage.getAlarm();
+    if (this.#alarmAt === undefined) this.#inheritedAlarm = time;
   }
 
   /** Keeps the object in memory, or prepares for its end.
    * @param {Sockets} sockets @param {import("./glue.js").Program} member @param {boolean} isAsleep */
   #stepped(sockets, member, isAsleep) {
     if (!member.hasStarted()) return;
+    this.#identity.store();
     clearTimeout(this.#keepAwake ?? null);
+    const now = Date.now();
+    this.#busySince = member.maySleep() ? undefined : (this.#busySince ?? now);
     if (sockets.dormant.size > 0) return sockets.resume();
     sockets.answerPings(member);
-    if (isAsleep && sockets.save(member)) return this.#setAlarm(member.alarmAt());
+    if (isAsleep && sockets.save(member)) return this.#sleepUntil(member.alarmAt());
     sockets.discardSaved();
     if (isAsleep) this.#keepAwake = setTimeout(() => {}, 2 * AWAKE_ALARM_MILLIS);
-    if (isAsleep || !member.maySleep()) this.#alarmBy(Date.now() + AWAKE_ALARM_MILLIS);
+    const patience = sockets.runner.settings.members === 1 ? LASTING_MILLIS : 0;
+    const isLasting = this.#busySince !== undefined && now >= this.#busySince + patience;
+    if (isAsleep || isLasting) this.#alarmBy(now + AWAKE_ALARM_MILLIS);
     if (isAsleep) this.#alarmBy(member.alarmAt() ?? Infinity);
+  }
+
+  /** A member that was woken for a read usually needs the alarm that is set already.
+   * @param {number | undefined} time */
+  #sleepUntil(time) {
+    if (time !== undefined && time === this.#inheritedAlarm) this.#alarmAt = time;
+    this.#setAlarm(time);
   }
 
   /** @param {number | undefined} time */
@@ -179,6 +203,7 @@ export class Member extends DurableObject {
     // Each change writes a row.
     if (time === this.#alarmAt) return;
     this.#alarmAt = time;
+    this.#inheritedAlarm = undefined;
     void (time === undefined ? this.ctx.storage.deleteAlarm() : this.ctx.storage.setAlarm(time));
   }
 
@@ -190,7 +215,8 @@ export class Member extends DurableObject {
   /** Ends the member and its connections, because the store is being deleted. */
   #stop() {
     const parts = this.#parts;
-    this.#parts = this.#alarmAt = undefined;
+    this.#parts = this.#alarmAt = this.#inheritedAlarm = this.#busySince = undefined;
+    this.#identity.forgetStored();
     clearTimeout(this.#keepAwake ?? null);
     // A client would repeat a call after `Unavailable`, and so create the store again.
     parts?.sockets.resume();
@@ -220,10 +246,11 @@ export class Member extends DurableObject {
 
   /** An object that this deployment does not use does nothing. */
   async alarm() {
-    this.#alarmAt = undefined;
+    this.#alarmAt = this.#inheritedAlarm = undefined;
     if (this.#leadsDeletion) return void (await this.#deletion.run());
-    this.#member?.runner.start();
-    await this.#member?.peers.open();
+    const member = this.#member;
+    await member?.tenant.inTurn(() => member.runner.start());
+    await member?.peers.open();
   }
 
   /** @param {Request} request */
@@ -231,6 +258,7 @@ export class Member extends DurableObject {
     return respond(request, () => {
       const ticket = request.headers.get(TICKET);
       if (ticket !== null) return this.#parts?.peers.accept(ticket) ?? unknownTicket();
+      this.#identity.learnFrom(request);
       const ofThree = memberOf(this.#name);
       const refusal = ofThree && refusalOfName(request, this.#env, ofThree);
       if (refusal) return refusal;
@@ -240,8 +268,10 @@ export class Member extends DurableObject {
       }
       const member = this.#member;
       if (member === undefined) return this.#passOn(request);
-      if (isDeletion(request)) return this.#delete(request, member.runner);
-      return isSocket(request) ? member.sockets.accept(request) : serve(member.runner, request);
+      return member.tenant.inTurn(() => {
+        if (isDeletion(request)) return this.#delete(request, member.runner);
+        return isSocket(request) ? member.sockets.accept(request) : serve(member.runner, request);
+      });
     });
   }
 
@@ -262,11 +292,14 @@ export class Member extends DurableObject {
       this.#hasWarned = true;
       console.warn(`this store's three members may be outside ${own}: see CORACLE_JURISDICTION`);
     }
-    return forward(request, this.#env, memberOf(this.#name)?.store ?? this.#name);
+    const isById = this.#identity.name === undefined;
+    return forward(request, this.#env, memberOf(this.#name)?.store ?? this.#name, { isById });
   }
 
-  /** Called by another member before it opens a socket. @param {number} from */
-  invite(from) {
+  /** Called by another member before it opens a socket.
+   * @param {number} from @param {string} [name] this object's; earlier releases omit it */
+  invite(from, name) {
+    this.#identity.learn(name);
     if (this.#deletion.isBegun) throw new Error("the store is being deleted");
     if (this.#member === undefined) throw new Error("this deployment does not use this object");
     return this.#member.peers.invite(from);
@@ -274,7 +307,8 @@ export class Member extends DurableObject {
 
   /** @param {WebSocket} socket @param {string | ArrayBuffer} data */
   webSocketMessage(socket, data) {
-    this.#member?.sockets.receive(socket, data);
+    const member = this.#member;
+    return member?.tenant.inTurn(() => member.sockets.receive(socket, data));
   }
 
   /** @param {WebSocket} socket */

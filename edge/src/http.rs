@@ -19,7 +19,7 @@ use openraft_rt::AsyncRuntime;
 use crate::body::Body;
 use crate::member::{Context, EdgeNode, Last};
 use crate::outbox::Reply;
-use crate::{access, ranges, restore, rpc, streams};
+use crate::{access, by_id, ranges, restore, rpc, streams};
 
 /// The head of a request.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
@@ -42,6 +42,8 @@ pub struct Head {
     pub client_version: Option<String>,
     /// Whether the call must end when the member has no leader.
     pub needs_leader: bool,
+    /// Whether an object that lacks its name has forwarded the request; see `by_id.rs`.
+    pub is_by_id: bool,
     pub is_socket: bool,
     /// For a socket that was open when the object last ended: the state of its stream.
     pub saved: Option<Vec<u8>>,
@@ -73,6 +75,9 @@ async fn route(
         Some(rest) => format!("/v3/{rest}"),
         None => head.path.clone(),
     };
+    if head.is_by_id {
+        by_id::require_files(context)?;
+    }
     if let Some(page) = open_page(context, head, &path).await? {
         reply.whole(page);
         return Ok(());
@@ -86,6 +91,9 @@ async fn route(
         body.allow_large(context.memory.clone());
     }
     let node = context.node().await?;
+    if head.is_by_id {
+        by_id::require_data(&node).await?;
+    }
     match path.as_str() {
         "/metrics" => reply.whole(metrics_page(context, &node)),
         "/restore" => {

@@ -19,6 +19,7 @@
 //! | [`member`] | the member, as a function of its inputs and the time |
 //! | `outbox` | outputs: answers, and messages to other members |
 //! | `http`, `access`, `body` | HTTP requests: routes, who may send them, and their bodies |
+//! | `by_id` | requests whose caller did not know the store's name |
 //! | `rpc`, `streams`, `ranges` | etcd's RPCs as methods of the node |
 //! | `memory`, `budget` | which requests fit into the memory, and which wait for it |
 //! | `isolate` | the memory that other stores in the same isolate leave |
@@ -33,6 +34,7 @@
 mod access;
 mod body;
 mod budget;
+mod by_id;
 mod calls;
 mod cluster_token;
 mod compaction;

@@ -78,8 +78,8 @@ export class Member extends Deployed {
     return this.#depth.handle(() => super.fetch(request));
   }
 
-  invite(from) {
-    return this.#depth.handle(() => super.invite(from));
+  invite(from, name) {
+    return this.#depth.handle(() => super.invite(from, name));
   }
 
   alarm() {

@@ -1,0 +1,45 @@
+//! Rejects requests that would open a second, empty store under the ID of an object.
+//!
+//! An object that forwards requests needs its name to find the store's members. If it was woken by
+//! its ID, it forwards to the store that is named after that ID. Earlier releases kept the stores
+//! from `newUniqueId` there. But if that store has no data, the ID may just as well stand for a
+//! name, whose data is elsewhere (`js/identity.js`).
+
+use coracle_core::api::etcdserverpb::RangeRequest;
+use coracle_core::auth::Caller;
+use coracle_core::error::{Code, Error};
+use coracle_core::platform::Disk;
+
+use crate::member::{Context, EdgeNode};
+
+fn rejection() -> Error {
+    let text = "this object was opened by its ID, but a store with three members or \
+                CORACLE_JURISDICTION is found by its name: open it with \
+                connect(env.MEMBER.getByName(name))";
+    Error::Other(Code::FailedPrecondition, text.to_owned())
+}
+
+/// Call this before the member starts, which would create the store.
+pub(crate) fn require_files(context: &Context) -> Result<(), Error> {
+    if context.disk.list().is_ok_and(|files| files.is_empty()) { Err(rejection()) } else { Ok(()) }
+}
+
+/// In earlier releases, a read by ID was enough to create the store, so files prove nothing.
+pub(crate) async fn require_data(node: &EdgeNode) -> Result<(), Error> {
+    if has_data(node) {
+        return Ok(());
+    }
+    // This member may lag behind the others.
+    let barrier = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
+    node.range(&Caller::Internal, barrier).await?;
+    if has_data(node) { Ok(()) } else { Err(rejection()) }
+}
+
+/// Whether the store has ever had a key, a user or a role, or has a lease. Both revisions start
+/// at 1.
+fn has_data(node: &EdgeNode) -> bool {
+    node.progress().revision > 1 || {
+        let info = node.info();
+        info.auth_revision > 1 || info.leases > 0
+    }
+}
