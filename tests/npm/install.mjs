@@ -41,7 +41,7 @@ export const bundle = (entry, outfile) =>
     target: "es2024",
     keepNames: true,
     conditions: ["workerd", "worker", "browser"],
-    external: ["cloudflare:*", "*.wasm"],
+    external: ["cloudflare:*", "workerd:*", "*.wasm"],
   });
 
 /** Runs `workerd serve` in the folder `app`, and calls `work` with its URL. */

@@ -19,6 +19,7 @@
 //! | `CORACLE_PAGE_DIR` | the built page, which `CORACLE_BIN` serves as its console |
 //! | `CORACLE_EDGE_APP`, `CORACLE_WORKERD` | the store for Durable Objects, and its runtime |
 //! | `CORACLE_PACKAGE` | the archive of the npm package |
+//! | `CORACLE_WRANGLER` | a `node_modules` with wrangler, Vitest and Node 22 |
 //! | `CORACLE_DEB`, `CORACLE_SYSTEM` | the Debian package, and a system of [`crate::machines`] |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
 //! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
@@ -491,6 +492,9 @@ impl Plan<'_> {
         let browser = setup::browser(self.build())?;
         tests.iter_mut().for_each(|test| browser.set_environment(&mut test.command));
         setup::package_environments(self.is_long)?;
+        for test in tests.iter_mut().filter(|test| test.name.contains("wrangler")) {
+            test.command.env("CORACLE_WRANGLER", setup::wrangler()?);
+        }
         let app = edge::build(self.build())?;
         let variables = [
             ("CORACLE_PACKAGE", edge::package(&app)?.into()),

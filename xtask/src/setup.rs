@@ -74,6 +74,9 @@ const WORKERD: &str = "workerd@1.20261211.1";
 const HAPPY_DOM: &str = "@happy-dom/global-registrator@21.0.4";
 /// Other runtimes for the npm package.
 const RUNTIMES: [&str; 2] = ["bun@1.5.0", "deno@2.9.6"];
+/// The tools with which users develop Workers, and a Node that is new enough for them.
+const WRANGLER: [&str; 4] =
+    ["wrangler@4.173.1", "vitest@5.1.2", "@cloudflare/vitest-plugin@1.11.3", "node@22.24.0"];
 /// Applications that store their state in etcd, from conda-forge and from PyPI.
 const CONDA_APPLICATIONS: [&str; 3] =
     ["kubernetes-server=1.34", "kubernetes-client=1.34", "postgresql=17"];
@@ -462,14 +465,24 @@ pub(crate) fn image_codecs() -> Result<()> {
     IMAGES.into_iter().try_for_each(|package| node_package(package).map(drop))
 }
 
-/// Installs [`EXERCISE_LIBRARIES`] unless exactly these versions are there; returns their
-/// `node_modules`.
+/// Installs [`EXERCISE_LIBRARIES`]; returns their `node_modules`.
 pub(crate) fn exercise_libraries() -> Result<PathBuf> {
-    let folder = paths::cache().join("exercises");
+    separate_node_packages("exercises", &EXERCISE_LIBRARIES)
+}
+
+/// Installs [`WRANGLER`], which brings its own workerd and esbuild; returns its `node_modules`.
+pub(crate) fn wrangler() -> Result<PathBuf> {
+    separate_node_packages("wrangler", &WRANGLER)
+}
+
+/// Installs `packages` into `.cache/NAME` unless exactly these versions are there; returns their
+/// `node_modules`.
+fn separate_node_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    let folder = paths::cache().join(name);
     let list = folder.join("installed");
-    let wanted = EXERCISE_LIBRARIES.join("\n");
+    let wanted = packages.join("\n");
     if !fs::read_to_string(&list).is_ok_and(|installed| installed == wanted) {
-        npm_install(&folder, &EXERCISE_LIBRARIES)?;
+        npm_install(&folder, packages)?;
         fs::write(list, wanted)?;
     }
     Ok(folder.join("node_modules"))

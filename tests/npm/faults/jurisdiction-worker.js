@@ -2,6 +2,7 @@
 // whose objects have other IDs for the same names.
 //
 // /test/PLACE/NAME/PATH sends a request to an object, and /test/PLACE/NAME tells if it has run.
+// With the prefix `ID_`, a place addresses the object by the string of its ID.
 import worker, { Member as Deployed } from "./worker.js";
 
 const withStandIn = (env) => ({
@@ -36,7 +37,9 @@ export default {
   async fetch(request, env) {
     const [, place, name, path] = /^\/test\/(\w+)\/([^/]+)(.*)/.exec(new URL(request.url).pathname) ?? [];
     if (place === undefined) return worker.fetch(request, withStandIn(env));
-    const stub = env[place].getByName(decodeURIComponent(name));
+    const objects = env[place.replace("ID_", "")];
+    const id = objects.idFromName(decodeURIComponent(name));
+    const stub = objects.get(place.startsWith("ID_") ? objects.idFromString(`${id}`) : id);
     return path ? stub.fetch(`http://localhost${path}`, request) : new Response(await stub.state());
   },
 };

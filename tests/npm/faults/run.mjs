@@ -11,7 +11,9 @@ const [script, ...words] = process.argv.slice(2);
 await withPackage(async (cwd) => {
   await cp(new URL("..", import.meta.url), cwd, { recursive: true });
   await cp(new URL("../../src/edge/js", import.meta.url), `${cwd}/hosted`, { recursive: true });
-  await cp(new URL("../../../docs/javascript.md", import.meta.url), `${cwd}/javascript.md`);
+  for (const page of ["javascript.md", "edge.md"]) {
+    await cp(new URL(`../../../docs/${page}`, import.meta.url), `${cwd}/${page}`);
+  }
   await cp(new URL("../../browser/solutions", import.meta.url), `${cwd}/solutions`, { recursive: true });
   const options = { cwd, stdio: "inherit" };
   process.exitCode = spawnSync(process.execPath, [`faults/${script}`, ...words], options).status ?? 1;

@@ -78,6 +78,8 @@ async function jurisdictions(members) {
     await eventually(async () => (await states("MEMBER", "old")) === "running");
   });
   await deploy({ members, data, jurisdiction: "eu" }, async ({ open, created, states }) => {
+    await created("/store/named", "inside");
+    await assert.rejects(open("/test/ID_MEMBER/named").put("key", "lost"), /getByName/);
     await created("/test/MEMBER/new", "inside");
     for (const path of ["/store/new", "/test/EU/new"]) {
       assert.equal((await open(path).get("key")).value, "inside");

@@ -189,6 +189,18 @@ fn stores_at_the_edge_are_separate() -> Result<()> {
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
+fn a_store_keeps_its_identity_however_it_is_addressed() -> Result<()> {
+    faults("addresses.js", &[])
+}
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+fn the_manuals_user_for_browsers_can_only_read_its_prefix() -> Result<()> {
+    faults("read-only.js", &[])
+}
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 fn an_idle_watcher_of_three_members_sends_nothing() -> Result<()> {
     faults("idle.js", &[])
 }
@@ -203,6 +215,30 @@ fn released_tests_and_examples_pass() -> Result<()> {
 
 mod long {
     use super::{Result, faults};
+
+    #[test]
+    #[ignore = "needs wrangler and Vitest: cargo xtask test edge --long"]
+    fn the_package_works_under_wrangler_dev_and_vitest() -> Result<()> {
+        faults("wrangler.js", &[])
+    }
+
+    #[test]
+    #[ignore = "needs workerd: cargo xtask test edge --long"]
+    fn no_ending_of_a_call_leaves_an_unhandled_rejection() -> Result<()> {
+        faults("rejections.js", &[])
+    }
+
+    #[test]
+    #[ignore = "needs workerd and two minutes: cargo xtask test edge --long"]
+    fn operations_write_the_rows_that_the_manual_states() -> Result<()> {
+        faults("costs.js", &[])
+    }
+
+    #[test]
+    #[ignore = "needs workerd: cargo xtask test edge --long"]
+    fn stores_that_are_woken_together_take_turns() -> Result<()> {
+        faults("crowd.js", &[])
+    }
 
     #[test]
     #[ignore = "needs Bun and Deno: cargo xtask test edge --long"]
