@@ -7,14 +7,16 @@ const meters = new Map();
 
 function meterOf(id) {
   const name = id.toString();
-  if (!meters.has(name)) meters.set(name, { starts: 0, requests: 0, rows: 0, rowsRead: 0, awakeMs: 0 });
+  if (!meters.has(name)) {
+    meters.set(name, { starts: 0, requests: 0, rows: 0, alarmRows: 0, rowsRead: 0, awakeMs: 0 });
+  }
   return meters.get(name);
 }
 
-function count(object, method, meter) {
+function count(object, method, meter, field) {
   const call = object[method].bind(object);
   object[method] = (...given) => {
-    meter.rows += 1;
+    meter[field] += 1;
     return call(...given);
   };
 }
@@ -35,9 +37,9 @@ export class Member extends Deployed {
       return { toArray: () => rows };
     };
     // The platform bills each of these as a written row.
-    count(storage, "setAlarm", meter);
-    count(storage, "deleteAlarm", meter);
-    count(storage.kv, "put", meter);
+    count(storage, "setAlarm", meter, "alarmRows");
+    count(storage, "deleteAlarm", meter, "alarmRows");
+    count(storage.kv, "put", meter, "rows");
     const transact = storage.transactionSync.bind(storage);
     let steppedAt = -Infinity;
     storage.transactionSync = (work) => {

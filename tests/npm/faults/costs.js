@@ -126,7 +126,9 @@ describe("costs", { concurrency: true }, () => {
         const stated = Number(manual.split(`\n| ${name} | `)[1]?.match(/\d+/));
         // The rows of a write vary with the pages that it happens to touch.
         const tolerance = stated <= 3 ? 0 : stated / 4;
-        const rows = rounds.map((round) => round.rows).sort((one, other) => one - other);
+        // A store that stays awake sets an alarm every 30 seconds, whatever its clients do.
+        const rowsOf = ({ rows, alarmRows }) => (operation.isAwake ? rows : rows + alarmRows);
+        const rows = rounds.map(rowsOf).sort((one, other) => one - other);
         const checked = stated <= 2 ? rows.at(-1) : rows[(ROUNDS - 1) / 2];
         assert.ok(Math.abs(checked - stated) <= tolerance, `${rows} rows; the manual says ${stated}`);
         if (!operation.isAwake) assert.ok(rounds.every(({ starts }) => starts === 1), "it has not slept");
