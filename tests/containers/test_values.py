@@ -147,7 +147,6 @@ FATAL = {
     "extraEnv: [{name: ETCD_METRICS, value: basic}]\nextraArgs: [-metrics, basic]": "only one",
     "extraEnv: [{name: ETCD_ENABLE_PPROF, value: 'yes'}]": "true or false",
     "extraEnv: [{name: ETCD_AUTH_TOKEN, value: jwt}]": "sign-method",
-    "extraEnv: [{name: POD, value: a}]": "member's name",
     "extraEnv: [{TZ: UTC}]": "name",
     "extraArgs: [--config-file=/a, --max-txn-ops=a]": "whole number",
     "extraArgs: [-config-file=, -logger=a]\nextraEnv: [{name: ETCD_CONFIG_FILE, value: a}]": "zap",
@@ -158,7 +157,6 @@ FATAL = {
     f"extraArgs: [--future]\nimage: {{tag: 'v0.4.0@{DIGEST}'}}": "unknown flag",
     "extraArgs: [--log-level=warning]\nimage: {tag: latest}": "debug, info, warn",
     "extraArgs: [--data-dir=]": "in a volume",
-    "extraArgs: [--wal-dir=/var/lib/coracle/../wal]": "in a volume",
     "extraArgs: [--loglevel=debug]": "unknown flag --loglevel",
     "extraArgs: [--log-level debug]": "space after --log-level",
     "extraArgs: [--log-level]": "has no value",
@@ -169,14 +167,12 @@ FATAL = {
     "extraArgs: [--initial-cluster-state=old]": "new or existing",
     "extraArgs: [--heartbeat-interval=500]": "five heartbeats",
     "extraArgs: [--backup-encrypt-to=]": "a public key",
-    "extraArgs: [--data-dir=/bitnami/etcd]": "in a volume",
     "extraArgs: ['--listen-metrics-urls=http://0.0.0.0:9090']": "the probes",
-    "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']": "the other members",
-    "extraArgs: [--name=etcd]": "same for all members",
+    "extraArgs: ['--listen-peer-urls=http://0.0.0.0:7001']": "the other members",
     "extraArgs: [--discovery-srv=example]": "list of members",
     "tls: {secret: a}\nextraArgs: [--experimental-peer-skip-client-san-verification]": "old name",
     "extraVolumes: [{name: limits, emptyDir: {}}]": "volume called limits",
-    "extraVolumeMounts: [{name: a, mountPath: /a}]": "unknown volume a",
+    "extraVolumeMounts: [{name: a, mountPath: /tmp}]": "volume at /tmp",
     f"{EXTRA_VOLUME}mountPath: /tmp": "volume at /tmp",
     "resources: {limits: {memory: 128Mi}}": "below the request of 256Mi",
     "resources: {limits: {cpu: 0.05}}": "below the request of 100m",
@@ -184,9 +180,7 @@ FATAL = {
     "resources: {requests: {memory: 4GB}}": "cannot read",
     "podSecurityContext: {runAsUser: 0}": "runAsNonRoot",
     "image: {repository: /coracle}": "not an image reference",
-    "image: {repository: own.example/Team/coracle}": "not an image reference",
     "image: {repository: 'https://own.example/coracle'}": "not an image reference",
-    "image: {tag: 1.0.0+build}": "not an image reference",
     "backup: {s3: 's3://key:secret@bucket'}": "BUCKET/PREFIX",
     "backup: {s3: 's3://bucket/a?region=b'}": "BUCKET/PREFIX",
     f"{BACKUP}retention: 500ms": "at least 1s",
@@ -198,9 +192,7 @@ FATAL = {
 }
 # Values with which the pods of 0.5.0 can run, although they resemble those above.
 UNUSUAL = [
-    "extraArgs: [--config-file, '/a/$(POD).yaml', --log-level=warning]",
-    "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]",
-    "extraArgs: [--force-new-cluster]",
+    "extraArgs: [--force-new-cluster, --name=etcd]\nreplicas: 1",
     "extraArgs: [--log-level=warning, --log-level=warn, --version=false, --]",
     "extraArgs: [--heartbeat-interval=500, --enable-pprof, '$(TIMEOUT)']",
     "extraArgs: ['--discovery-srv=$(EMPTY)', '--feature-gates=,']",
@@ -213,7 +205,8 @@ UNUSUAL = [
     'extraArgs: ["--listen-metrics-urls=http://[::1]:9090\\nHTTP://[::0]:2381"]',
     "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']\nreplicas: 1",
     "extraArgs: ['--listen-peer-urls=http://0.0.0.0:1', '--initial-advertise-peer-urls=$(URL)']",
-    "extraArgs: [--data-dir=/tmp/data, --wal-dir=/var/lib//coracle/wal]",
+    "extraArgs: [--data-dir=var/lib/coracle, --wal-dir=/var/lib//coracle/wal]",
+    "extraArgs: [--enable-pprof, '${FLAG}', '--${OTHER}=1']",
     "extraEnv: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]",
     "extraEnv: [{name: ETCD_NAME, valueFrom: {secretKeyRef: {name: a, key: b, optional: true}}}]",
     "extraEnv: [{name: ETCD_MAX_TXN_OPS, value: ' '}, {name: ETCD_VERSION, value: v3.5.1}]",
@@ -226,6 +219,36 @@ UNUSUAL = [
     "backup: {retention: 500ms}",
     "affinity: {podAntiAffinity: {}, comment: a}",
 ]
+# Values with which the pods of 0.5.0 can run only in some setups, and a part of their warning.
+RISKY = {
+    "extraArgs: [--config-file, '/a/$(POD).yaml', --log-level=warning]": "--config-file",
+    "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]": "--config-file",
+    "extraArgs: [--force-new-cluster]": "--force-new-cluster",
+    f"{BACKUP}encryptTo: ''": "not encrypted",
+    # A webhook injects the volume, or its mount too.
+    "extraVolumeMounts: [{name: a, mountPath: /a}]\nextraArgs: [--wal-dir=/a]": "unknown volume a",
+    "extraArgs: [--data-dir=/bitnami/etcd]": "not in a persistent volume",
+    "extraArgs: [--wal-dir=/var/lib/coracle/../wal]": "not in a persistent volume",
+    "extraArgs: [--data-dir=/tmp/data]": "not in a persistent volume",
+    # A post-renderer or a webhook replaces the placeholder.
+    "image: {repository: IMAGE}": "not an image reference",
+    "image: {repository: 'ko://own.example/coracle'}": "not an image reference",
+    "image: {repository: own.example/PROJECT/coracle}": "not an image reference",
+    "image: {tag: '${TAG}'}": "not an image reference",
+    "backup: {s3: 's3://<path:secret/data/a#bucket>/a'}": "BUCKET/PREFIX",
+    "resources: {limits: {memory: '${MEMORY}'}}": "cannot read",
+    "resources: {requests: {cpu: $CPU}, limits: {cpu: 1}}": "cannot read",
+    "extraArgs: [--max-txn-ops=__OPS__]": "whole number",
+    "extraArgs: ['--log-level={{ level }}']": "debug, info, warn",
+    "extraEnv: [{name: ETCD_AUTH_TOKEN, value: 'vault:secret/data/a#token'}]": "sign-method",
+    # The members have data, which decides their identity.
+    "extraArgs: [--name=etcd]": "same for all members",
+    "extraArgs: ['--initial-advertise-peer-urls=http://etcd:2380']": "same for all members",
+    "extraEnv: [{name: POD, value: a}]": "member's name",
+    # A sidecar forwards the connections.
+    "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']": "loopback",
+    "extraArgs: ['--listen-metrics-urls=http://localhost:9090']": "loopback",
+}
 # Keys that must not be empty, each with values under which it matters.
 DECISIVE = [
     ("tls.clientCertAuth", "tls: {secret: a}"),
@@ -354,17 +377,20 @@ class FlagsTest(unittest.TestCase):
 
 
 class NotesTest(unittest.TestCase):
-    def test_risky_flags_get_a_warning(self):
-        for values, expected in {
-            "": [],
-            "extraArgs: [--config-file=/a]": ["--config-file"],
-            "extraEnv: [{name: ETCD_CONFIG_FILE, value: /a}]": ["--config-file"],
-            "extraArgs: [--force-new-cluster]": ["--force-new-cluster"],
-            "extraArgs: [--force-new-cluster]\nreplicas: 1": [],
-        }.items():
+    def warnings(self, values: str) -> list[str]:
+        text = run("helm", "install", "a", CHART, "--dry-run=client", "-f-", input=values)
+        return re.findall(r"(?m)^Warning: (.*)", text)
+
+    def test_risky_values_get_one_warning(self):
+        for values, expected in RISKY.items():
             with self.subTest(values):
-                text = run("helm", "install", "a", CHART, "--dry-run=client", "-f-", input=values)
-                self.assertEqual(re.findall(r"Warning: .*?(--[-\w]+)", text), expected)
+                (warning,) = self.warnings(values)
+                self.assertIn(expected, warning)
+
+    def test_other_values_get_none(self):
+        for values in ["", *UNUSUAL]:
+            with self.subTest(values):
+                self.assertEqual(self.warnings(values), [])
 
 
 class ReleasedTest(unittest.TestCase):
@@ -374,7 +400,7 @@ class ReleasedTest(unittest.TestCase):
         return re.sub(r'(image: "coracle):[.0-9]+"', r"\1", text)
 
     def test_unusual_values_give_the_same_stateful_set(self):
-        for values in UNUSUAL:
+        for values in [*UNUSUAL, *RISKY]:
             with self.subTest(values):
                 former = self.stateful_set(released_chart("0.5.0"), values)
                 self.assertEqual(self.stateful_set(CHART, values), former)

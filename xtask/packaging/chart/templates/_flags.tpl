@@ -3,7 +3,7 @@ Rejects entries of extraArgs and extraEnv with which every member would exit or 
 It reads them as the server does. flags.yaml lists the server's flags.
 
 Values that ran in a release must keep rendering, so anything uncertain passes: a $(VARIABLE), a
-configuration file, and what another image may accept. NOTES.txt warns of risky flags that do run.
+configuration file, and what another image may accept. Risky flags that can run get a warning.
 */}}
 
 {{- define "coracle.checkFlags" -}}
@@ -18,6 +18,12 @@ configuration file, and what another image may accept. NOTES.txt warns of risky 
 {{- $variables := dict -}}
 {{- range .Values.extraEnv -}}
   {{- $_ = set $variables .name . -}}
+{{- end -}}
+{{- if include "coracle.hasExtraFlag" (list .Values "config-file") -}}
+  {{- include "coracle.warn" (list . "--config-file replaces all of the chart's flags, including those for TLS, the password and the backup. The file must repeat them.") -}}
+{{- end -}}
+{{- if and (include "coracle.hasExtraFlag" (list .Values "force-new-cluster")) (gt .Values.replicas 1) -}}
+  {{- include "coracle.warn" (list . `with --force-new-cluster, each member that restarts becomes a separate cluster. Remove that flag, and see "Recover from a lost majority" in docs/chart.md of Coracle's manual.`) -}}
 {{- end -}}
 {{- $file := get $state.settings "config-file" | default $variables.ETCD_CONFIG_FILE | default dict -}}
 {{- /* With a configuration file, the server only parses the command line. */ -}}
@@ -53,12 +59,12 @@ configuration file, and what another image may accept. NOTES.txt warns of risky 
   {{- if $isValue -}}
     {{- $isValue = false -}}
   {{- else if and (eq $word "--") (not $following) -}}
-  {{- else if not (or (hasPrefix "-" $word) (hasPrefix "$(" $word)) -}}
+  {{- else if not (or (hasPrefix "-" $word) (hasPrefix "$(" $word) (include "coracle.hasPlaceholder" $word)) -}}
     {{- fail (printf "%q in extraArgs is neither a flag nor the value of one: write --NAME=VALUE." $word) -}}
   {{- else if regexMatch `\s` $name -}}
     {{- fail (printf "An entry of extraArgs has a space after --%s: write --NAME=VALUE, with one flag per entry." (regexFind `\S*` $name)) -}}
   {{- else if not $flag -}}
-    {{- if contains "$(" $name -}}
+    {{- if or (contains "$(" $name) (include "coracle.hasPlaceholder" $name) -}}
       {{- $_ := set $ "mayHaveMoreSettings" true -}}
     {{- else if eq $.image "known" -}}
       {{- fail (printf "extraArgs has the unknown flag --%s: look its name up in docs/flags.md of Coracle's manual." $name) -}}
@@ -92,7 +98,7 @@ configuration file, and what another image may accept. NOTES.txt warns of risky 
 {{- $value := $variable.value | default (empty $from | ternary "" "$(UNKNOWN)") | include "coracle.unquoted" -}}
 {{- $argument := get $state.settings $name -}}
 {{- if and (eq $variable.name "POD") (not (contains "$(" $value)) -}}
-  {{- fail "POD in extraEnv would replace the member's name: give your variable another name." -}}
+  {{- include "coracle.warn" (list $state.root "POD in extraEnv replaces the member's name and the host in its URLs: give your variable another name.") -}}
 {{- else if not (regexMatch "^ETCD_[A-Z0-9_]+$" $variable.name) -}}
 {{- else if ($from.secretKeyRef | default $from.configMapKeyRef | default dict).optional -}}
   {{- /* The variable may stay unset. */ -}}
@@ -132,14 +138,15 @@ configuration file, and what another image may accept. NOTES.txt warns of risky 
 {{- end -}}
 
 {{/*
-Takes a setting and a rule, which is a pattern and its description, or empty. Where in doubt, a
-pattern accepts more than the server. The error omits the value, which may be a password.
+Takes the root context, a setting, and a rule, which is a pattern and its description, or empty.
+Where in doubt, a pattern accepts more than the server. The error omits the value, which may be a
+password.
 */}}
 {{- define "coracle.checkRule" -}}
-{{- $setting := first . -}}
+{{- $setting := index . 1 -}}
 {{- with last . -}}
   {{- if not (or (contains "$(" $setting.value) (regexMatch (printf "(?s)^(%s)$" (first .)) $setting.value)) -}}
-    {{- fail (printf "%s would stop the members: set it to %s." $setting.source (last .)) -}}
+    {{- include "coracle.rejectValue" (list (first $) $setting.value (printf "%s would stop the members: set it to %s." $setting.source (last .))) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -170,7 +177,7 @@ pattern accepts more than the server. The error omits the value, which may be a 
   {{- $rule = list (join "|" .) (join " or " .) -}}
 {{- end -}}
 {{- if ne $state.image "newer" -}}
-  {{- include "coracle.checkRule" (list (get $state.settings $name) $rule) -}}
+  {{- include "coracle.checkRule" (list $state.root (get $state.settings $name) $rule) -}}
 {{- end -}}
 {{- end -}}
 
@@ -195,34 +202,45 @@ pattern accepts more than the server. The error omits the value, which may be a 
   "auto-compaction-retention" (list (print `\+?[0-9]+|` (include "coracle.durationPattern" .)) "a number, or a duration such as 30m")
   "listen-metrics-urls" (list (printf "(?i).*http://%s:2381.*" $anyHost) "a list with http://0.0.0.0:2381, which the probes use")
   "listen-client-urls" (list ".+" "the URLs for clients, or remove it")
+  "data-dir" (list ".+" "a directory in a volume, such as /var/lib/coracle")
 -}}
 {{- if and $hasPeers (get $state.settings "initial-advertise-peer-urls").isOfChart -}}
   {{- $scheme := include "coracle.scheme" $state.root -}}
   {{- $_ := set $rules "listen-peer-urls" (list (printf "(?i).*%s://%s:2380.*" $scheme $anyHost) (printf "a list with %s://0.0.0.0:2380, which the other members use" $scheme)) -}}
 {{- end -}}
-{{- if and $setting.value (has $name (list "data-dir" "wal-dir")) -}}
-  {{- $paths := list "/var/lib/coracle" "/tmp" "/dev/shm" -}}
-  {{- if $values.backup.claim }}{{ $paths = append $paths "/var/backups/coracle" }}{{ end -}}
-  {{- range $values.extraVolumeMounts -}}
-    {{- $paths = append $paths (print "/" .mountPath | clean | regexQuoteMeta) -}}
-  {{- end -}}
-  {{- /* The working directory is the root. */ -}}
-  {{- $setting = merge (dict "value" (print "/" $setting.value | clean)) $setting -}}
-  {{- $_ := set $rules $name (list (printf "(%s)(/.*)?" (join "|" $paths)) "a directory in a volume, such as /var/lib/coracle") -}}
-{{- else if eq $name "data-dir" -}}
-  {{- $_ := set $rules $name (list ".+" "a directory in a volume, such as /var/lib/coracle") -}}
-{{- end -}}
+{{- $rule := get $rules $name -}}
 
 {{- $current := dig $name "replacedBy" "" $state.flags -}}
 {{- if hasKey $state.settings $current -}}
   {{- fail (printf "--%s is an old name of --%s, which is also set: remove the old one from extraArgs or extraEnv." $name $current) -}}
 {{- else if or $setting.isOfChart (contains "$(" $setting.value) -}}
 {{- else if and $setting.value (has $name (list "discovery-srv" "discovery-endpoints" "discovery-token")) -}}
-  {{- fail (printf "%s conflicts with the chart's list of members: remove it." $setting.source) -}}
+  {{- include "coracle.rejectValue" (list $state.root $setting.value (printf "%s conflicts with the chart's list of members: remove it." $setting.source)) -}}
 {{- else if and $hasPeers (has $name (list "name" "initial-advertise-peer-urls")) -}}
-  {{- fail (printf "%s would be the same for all members: remove it, or use $(POD) in it." $setting.source) -}}
+  {{- include "coracle.warn" (list $state.root (printf "%s is the same for all members, so one with an empty volume cannot join: remove it, or use $(POD) in it." $setting.source)) -}}
+{{- else if and $setting.value (has $name (list "data-dir" "wal-dir")) -}}
+  {{- include "coracle.checkDirectory" (list $state.root $setting) -}}
+{{- else if and $rule (has $name (list "listen-peer-urls" "listen-metrics-urls")) (regexMatch `(?i)://(127\.|localhost|\[::1\])` $setting.value) -}}
+  {{- if not (regexMatch (printf "(?s)^(%s)$" (first $rule)) $setting.value) -}}
+    {{- include "coracle.warn" (list $state.root (printf "%s has a loopback address. Unless a sidecar forwards to it, set it to %s." $setting.source (last $rule))) -}}
+  {{- end -}}
 {{- else -}}
-  {{- include "coracle.checkRule" (list $setting (get $rules $name)) -}}
+  {{- include "coracle.checkRule" (list $state.root $setting $rule) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Outside a volume the file system is read-only, and /tmp is deleted with the pod. */}}
+{{- define "coracle.checkDirectory" -}}
+{{- $root := first . -}}
+{{- $setting := last . -}}
+{{- $paths := list "/var/lib/coracle" -}}
+{{- if $root.Values.backup.claim }}{{ $paths = append $paths "/var/backups/coracle" }}{{ end -}}
+{{- range $root.Values.extraVolumeMounts -}}
+  {{- $paths = append $paths (print "/" .mountPath | clean | regexQuoteMeta) -}}
+{{- end -}}
+{{- /* The working directory is the root. */ -}}
+{{- if not (regexMatch (printf "^(%s)(/|$)" (join "|" $paths)) (print "/" $setting.value | clean)) -}}
+  {{- include "coracle.warn" (list $root (printf "%s is not in a persistent volume. Unless a webhook mounts one there, the members exit or lose their data: use a directory such as /var/lib/coracle." $setting.source)) -}}
 {{- end -}}
 {{- end -}}
 

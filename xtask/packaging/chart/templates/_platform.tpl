@@ -30,9 +30,15 @@
 {{- if regexMatch "@.*@" $name -}}
   {{- fail (printf "The image %s has two digests. Keep only image.digest." $name) -}}
 {{- end -}}
-{{- /* The API server accepts any string here, and only the kubelet rejects it. */ -}}
+{{- /*
+The API server accepts any string here, and only the kubelet rejects it. Tools such as Kustomize
+replace images by name, so almost anything can be a placeholder.
+*/ -}}
 {{- if not (regexMatch `^([-.\w]+(:[0-9]+)?/|\[[0-9a-fA-F:]+\](:[0-9]+)?/)?([a-z0-9][-._a-z0-9]*/)*[a-z0-9][-._a-z0-9]*(:\w[-.\w]{0,127})?(@\S+)?$` $name) -}}
-  {{- fail (printf "%q is not an image reference: set image.repository to a lowercase REGISTRY/NAME without a scheme, and image.tag to letters, digits, dots and hyphens." $name) -}}
+  {{- $message := printf "%q is not an image reference: set image.repository to a lowercase REGISTRY/NAME without a scheme, and image.tag to letters, digits, dots and hyphens." $name -}}
+  {{- /* A leading slash remains of an unset $REGISTRY. */ -}}
+  {{- if regexMatch "^(/|https?://)" $name }}{{ fail $message }}{{ end -}}
+  {{- include "coracle.warn" (list . (print "unless a post-renderer or a webhook replaces it, " $message)) -}}
 {{- end -}}
 {{- $name -}}
 {{- end -}}

@@ -42,7 +42,7 @@ release has left. `lookup` finds nothing under `helm template`.
   {{- end -}}
   {{- /* Kubernetes expands $(NAME) in the command. */ -}}
   {{- if and .s3 (not (regexMatch `^s3://([-.\w]|\$\([^)]+\))+(/[^@?]*)?$` (trim .s3))) -}}
-    {{- fail "backup.s3 is not of the form s3://BUCKET/PREFIX: put credentials and AWS_ENDPOINT_URL into backup.credentialsSecret." -}}
+    {{- include "coracle.rejectValue" (list $ .s3 "backup.s3 is not of the form s3://BUCKET/PREFIX: put credentials and AWS_ENDPOINT_URL into backup.credentialsSecret.") -}}
   {{- end -}}
   {{- range join "," .encryptTo | splitList "," | compact -}}
     {{- if not (regexMatch "^age1([02-9ac-hj-np-z]{58}|pq1[02-9ac-hj-np-z]{1000,})$" .) -}}
@@ -51,6 +51,10 @@ release has left. `lookup` finds nothing under `helm template`.
   {{- end -}}
   {{- if and (or .encryptTo .credentialsSecret .identitySecret) (not (or .s3 .claim)) -}}
     {{- fail "The backup has no destination. Set backup.s3 or backup.claim." -}}
+  {{- end -}}
+  {{- /* The default is [], so "" may come from `--set backup.encryptTo=$UNSET`. */ -}}
+  {{- if and (or .s3 .claim) (eq (toJson .encryptTo) `""`) -}}
+    {{- include "coracle.warn" (list $ "backup.encryptTo is an empty string, so the backup is not encrypted. Set it to a public key, or to [] for no encryption.") -}}
   {{- end -}}
   {{- if and .encryptTo .startFromBackup (not .identitySecret) -}}
     {{- fail "Starting from an encrypted backup needs the private key. Set backup.identitySecret, or backup.startFromBackup=false." -}}
