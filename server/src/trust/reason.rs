@@ -26,8 +26,8 @@ pub(crate) enum Reason {
     )]
     LostMajority { survivors: String, missing: String, chosen: String },
     #[error(
-        "{one} and {other} have the data of different clusters, as after an incomplete restore. \
-         Stop this member and the outdated one, and run the same `coracle restore` on both"
+        "{one} and {other} have the data of different clusters. Stop the outdated one; after an \
+         incomplete restore, also stop this member, and run the same `coracle restore` on both"
     )]
     PartlyRestored { one: String, other: String },
     #[error("only members that refuse clients answer. Run `{diagnose}`")]

@@ -247,7 +247,7 @@ impl Run {
                 world.stop_all_but(serving.map(|(_, data)| data.cluster));
                 self.delete_evidence(machine);
             }
-            (Reason::Called(_) | Reason::TwoClusters { .. }, _) => {
+            (Reason::Called(_) | Reason::TwoClusters { .. } | Reason::PartlyRestored { .. }, _) => {
                 let right = serving.or(lost);
                 let urls = right.map_or(0..OWN, |(holder, _)| *holder..holder + 1).map(client_url);
                 world.machines[machine].flags.join_urls = urls.collect();
