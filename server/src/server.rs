@@ -244,8 +244,6 @@ impl Server {
         let security = Security::new(&config).map_err(ServeError::Tls)?;
         let console = console::Settings::of(&config).map_err(ServeError::Console)?;
         let destination = backup::destination(&config).map_err(ServeError::Backup)?;
-        let max_message_bytes = config.node.max_request_bytes + GRPC_OVERHEAD_BYTES;
-        let max_concurrent_streams = config.max_concurrent_streams;
         let (clients, monitoring) = listen_for_clients(&config, &security)?;
         let listeners = listen_for_peers(&config, &security)?;
         let reporter = Arc::new(Reporter::new(
@@ -287,8 +285,8 @@ impl Server {
             &reporter,
             &config.http,
             config.gates.clone(),
-            max_message_bytes,
-            max_concurrent_streams,
+            config.node.max_request_bytes + GRPC_OVERHEAD_BYTES,
+            config.max_concurrent_streams,
         );
         pages.console =
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));

@@ -1,7 +1,7 @@
 //! Recognises a URL with this machine's own host name.
 //!
-//! Debian and Ubuntu map that name to 127.0.1.1 in `/etc/hosts`. The other members resolve it to the
-//! real address, so a connection from here says nothing about theirs.
+//! Debian and Ubuntu map that name to 127.0.1.1 in `/etc/hosts`. The other members resolve it to
+//! the real address, so a connection from here says nothing about theirs.
 
 use std::net::IpAddr;
 

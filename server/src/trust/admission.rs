@@ -73,7 +73,10 @@ fn without_majority(flags: &Flags, learned: &Learned) -> Step {
         return exit;
     }
     let cause = |answer: &ClientAnswer| answer.cause().unwrap_or_default().to_owned();
-    let refuses = |answer: &ClientAnswer| matches!(answer, ClientAnswer::Minority { table: Some(it), .. } if it.response.refuses_clients);
+    let refuses = |answer: &ClientAnswer| match answer {
+        ClientAnswer::Minority { table: Some(it), .. } => it.response.refuses_clients,
+        _ => false,
+    };
     let members = occupied.iter().filter(|(_, it)| matches!(it, ClientAnswer::Minority { .. }));
     wait(match (members.min_by_key(|(_, answer)| refuses(answer)), occupied.first()) {
         (Some((url, answer)), _) if refuses(answer) => {

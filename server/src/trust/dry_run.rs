@@ -48,7 +48,10 @@ impl<'a> DryRun<'a> {
             }
         }
         // The founders' answers may have led to further URLs.
-        let is_open = |it: &Question| matches!(it, Question::Client(url) if !self.learned.clients.contains_key(url));
+        let is_open = |it: &Question| match it {
+            Question::Client(url) => !self.learned.clients.contains_key(url),
+            _ => false,
+        };
         match next {
             _ if self.returns() => None,
             None if questions(self.flags, &self.learned).iter().any(is_open) => self.next_url(),

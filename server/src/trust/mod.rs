@@ -21,8 +21,8 @@
 //!    a member is empty. An open connection or a timeout at a URL of `--join` shows nothing, so no
 //!    cluster begins meanwhile, unless the process that owns this URL has answered "empty". Only
 //!    evidence of a lost majority leads to the advice to force a new cluster ([`quorum`]).
-//! 6. **An initial member joins only its own cluster**: one that has the ID of its flags, or another
-//!    member of `--initial-cluster`. So a rehearsal with production's `--join` waits.
+//! 6. **An initial member joins only its own cluster**: one that has the ID of its flags, or
+//!    another member of `--initial-cluster`. So a rehearsal with production's `--join` waits.
 //! 7. **A handover replaces the backup**, and the wait for the members that the backup lists. The
 //!    operator has chosen that state. All other conditions for a new cluster still hold.
 //!

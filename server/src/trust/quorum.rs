@@ -1,4 +1,4 @@
-//! Tells from the members' answers whether a cluster has lost its majority, and which voter is down.
+//! Tells from the answers whether a cluster has lost its majority, and which voter is down.
 
 use coracle_core::api::etcdserverpb::Member;
 

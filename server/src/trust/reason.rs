@@ -149,8 +149,8 @@ pub(crate) enum Reason {
     )]
     BackupLists { member: String, cause: String, restore: String },
     #[error(
-        "the backup lists another member, which may have newer data: {0} is running. Stop it; for a \
-         rehearsal, use --start-from-snapshot instead of --start-from-backup and --backup-to"
+        "the backup lists another member, which may have newer data: {0} is running. Stop it; for \
+         a rehearsal, use --start-from-snapshot instead of --start-from-backup and --backup-to"
     )]
     BackupInUse(String),
     #[error("{0} cannot read its backup destination. Follow the step in its log")]

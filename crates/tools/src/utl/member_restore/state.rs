@@ -231,7 +231,7 @@ impl<'a> Source<'a> {
         Ok(())
     }
 
-    /// Gives `state` its cluster ID and its revision. Clients may have seen revisions below `floor`.
+    /// Gives `state` its cluster ID and revision. Clients may have seen revisions below `floor`.
     pub(super) fn finish(&self, state: State, restore_id: &str, floor: i64) -> Result<Finished> {
         let restored = state.replay.store().current_revision();
         let new_revision = match self.parsed.int64("new-revision") {
