@@ -116,7 +116,7 @@ class RestoreTest(unittest.TestCase):
                 --initial-advertise-peer-urls=http://{name}:2380
                 --initial-cluster={",".join(f"{it}=http://{it}:2380" for it in names)}
                 --join={",".join(f"http://{it}:2379" for it in names)}"""
-            volumes = [Mount(new_folder(), "/var/lib/coracle"), backups]
+            volumes = [backups, *(Mount(new_folder(), it) for it in ["/var/lib/coracle", "/tmp"])]
             members.append(Container(load_image(), command.split(), {}, volumes))
             self.addCleanup(members[-1].remove)
             self.hosts.append(f"{members[-1].address} {name}")
@@ -140,8 +140,7 @@ class RestoreTest(unittest.TestCase):
         restore = f"coracle restore /backups --time={before}"
         with self.assertRaisesRegex(Failed, "run this command on a only"):
             copies[1].run(restore)
-        check = f"coracle utl backup restore /backups --time={before} --data-dir=/var/lib/coracle/x"
-        eventually("the time in the backup", lambda: original.run(check) or True)
+        eventually("the time in the backup", lambda: original.run(f"{restore} --dry-run"))
         self.assertIn("Handed the state to a", copies[0].run(restore))
 
         for copy in copies:

@@ -83,7 +83,7 @@ class SnapshotTest(MembersTest):
         self.shell(self.save)
         self.helm("--reset-values --set startFromSnapshot=true")
         self.expect_waiting(0, "needs a snapshot")
-        self.shell(f"{RECEIVE} < snapshot.db")
+        self.shell("kubectl exec -i coracle-0 -- coracle restore - < snapshot.db")
         three = self.settled(3)
         log = self.pod(0).container.log
         eventually("the warning", lambda: "joining needs a user" in log.read_text())

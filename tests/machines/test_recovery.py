@@ -82,8 +82,7 @@ class RecoveryTest(ClusterTest):
             n4.run("rm -r /var/lib/coracle")
             self.paste(manual.blocks("operations/members.md", "Add a member")[0])
             n4.run("chgrp coracle /etc/coracle/*.key && chmod 640 /etc/coracle/*.key")
-            members = "n4=https://10.0.0.4:2380,n5=https://10.0.0.5:2380"
-            copied = manual.settings("n4") + f"ETCD_INITIAL_CLUSTER={members}\n"
+            copied = manual.settings("n4") + "ETCD_INITIAL_CLUSTER=n4=https://10.0.0.4:2380\n"
             n4.write(SETTINGS, copied + BACKUP)
             self.fails(n4, "coracle restore /mnt/backups", "remove --backup-to for a rehearsal")
             n4.write(SETTINGS, copied)
