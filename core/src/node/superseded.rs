@@ -23,10 +23,10 @@ use crate::platform::{Mismatch, Runtime, TransportError};
 use crate::raft::storage::snapshot::load_applied;
 
 /// What an operator can do about members with different cluster IDs.
-pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, move the data directory of \
-    each member that was left out aside, and restore the same snapshot for it with the same \
-    release and flags, or remove the member and add it again; otherwise check --data-dir, \
-    --initial-cluster, --initial-cluster-state and --initial-cluster-token";
+pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, restore the same snapshot or \
+    backup on each member that was left out, with the command that `coracle restore` printed, or \
+    remove the member and add it again; otherwise check --data-dir, --initial-cluster, \
+    --initial-cluster-state and --initial-cluster-token";
 
 /// Asks the voters for their cluster while this member has no leader.
 pub(super) struct ClusterIdMonitor {

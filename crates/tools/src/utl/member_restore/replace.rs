@@ -92,7 +92,12 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
         ));
     }
     let others = Vec::from_iter(names.into_iter().filter(|other| other != name));
-    print_next_steps(settings, &others, source.is_file(), &arguments);
+    let is_printed_command = parsed.is_set("restore-id") && parsed.is_set("new-revision");
+    if is_printed_command {
+        say("Start the members when this command has restored all of them.");
+    } else {
+        print_next_steps(settings, &others, source.is_file(), &arguments);
+    }
     Ok(())
 }
 
