@@ -41,6 +41,7 @@
 
 pub mod api;
 pub mod apply;
+pub mod audit;
 pub mod auth;
 pub mod backend;
 mod checksum;

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Applier, Outcome, Reply};
+use super::{Applier, Outcome, Reply, Revocation};
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb as pb;
 use crate::backend::{Bucket, Contents};
@@ -37,19 +37,20 @@ impl Applier {
     pub(super) fn lease_revoke(
         &self,
         request: &pb::LeaseRevokeRequest,
-    ) -> Result<Result<(pb::LeaseRevokeResponse, Committed), Error>, Fatal> {
+    ) -> Result<Result<(Revocation, Committed), Error>, Fatal> {
         let keys = match self.lessor.revoke(request.id) {
             Ok(keys) => keys,
             Err(error) => return Ok(Err(error)),
         };
         self.backend.delete(Bucket::Lease, key(request.id));
         let mut txn = self.store.write();
+        let mut deleted = 0;
         for key in keys {
-            txn.delete_range(&KeyRange::new(&key, b""), &mut |_, _| {});
+            deleted += txn.delete_range(&KeyRange::new(&key, b""), &mut |_, _| {}) as u64;
         }
         let committed = txn.commit();
         let header = super::header(committed.revision);
-        Ok(Ok((pb::LeaseRevokeResponse { header }, committed)))
+        Ok(Ok((Revocation { response: pb::LeaseRevokeResponse { header }, deleted }, committed)))
     }
 
     pub(super) fn lease_checkpoint(

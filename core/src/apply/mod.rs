@@ -70,7 +70,7 @@ pub enum Reply {
     Txn(pb::TxnResponse),
     Compaction(pb::CompactionResponse),
     LeaseGrant(pb::LeaseGrantResponse),
-    LeaseRevoke(pb::LeaseRevokeResponse),
+    LeaseRevoke(Revocation),
     LeaseCheckpoint,
     Alarm(pb::AlarmResponse),
     /// The member table after a membership command.
@@ -80,6 +80,13 @@ pub enum Reply {
     Token(Token),
     /// The cluster's version, its downgrade or its protocol is set.
     ClusterVersion,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Revocation {
+    pub response: pb::LeaseRevokeResponse,
+    /// The number of the lease's keys. Without any, the revocation has created no revision.
+    pub deleted: u64,
 }
 
 /// A newly issued token. It is secret, so `Debug` does not show it.

@@ -2,8 +2,10 @@
 //! from them.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::api::coraclepb::Asker;
+use crate::audit::Auditor;
 
 /// The sender of a request, whose credentials have not been checked yet.
 #[derive(Clone, Debug)]
@@ -14,14 +16,16 @@ pub enum Caller {
     Client(Credentials),
 }
 
-/// What a client sent to identify itself. Neither part may reach a log.
-#[derive(Clone, Default, PartialEq, Eq)]
+/// What a client sent to identify itself. The token must not reach a log.
+#[derive(Clone, Default)]
 pub struct Credentials {
     /// A token from `Authenticate`.
     pub token: Option<String>,
     /// The common name of the client's verified certificate. The host leaves it out if the
     /// certificate is not the client's own, as on a gateway's connection.
     pub common_name: Option<String>,
+    /// Is told about the commands that are proposed for this client.
+    pub auditor: Option<Arc<dyn Auditor>>,
 }
 
 impl Caller {
@@ -32,7 +36,14 @@ impl Caller {
 
     /// A client with a token.
     pub fn with_token(token: impl Into<String>) -> Caller {
-        Caller::Client(Credentials { token: Some(token.into()), common_name: None })
+        Caller::Client(Credentials { token: Some(token.into()), ..Credentials::default() })
+    }
+
+    pub(crate) fn auditor(&self) -> Option<&Arc<dyn Auditor>> {
+        match self {
+            Caller::Internal => None,
+            Caller::Client(credentials) => credentials.auditor.as_ref(),
+        }
     }
 }
 

@@ -144,6 +144,11 @@ impl Authenticator {
         }
     }
 
+    /// Whether authentication is enabled, and there is such a user.
+    pub fn has_user(&self, name: &str) -> bool {
+        !matches!(self.auth.password_hash(name), Err(Error::AuthFailed | Error::AuthNotEnabled))
+    }
+
     pub fn tokens(&self) -> &SimpleTokens {
         &self.auth.tokens
     }

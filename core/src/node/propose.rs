@@ -24,7 +24,8 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{Command, ComparisonMark, Members, Status};
 use crate::apply::{Outcome, Reply};
-use crate::auth::Identity;
+use crate::audit::{Auditor, PendingAudit};
+use crate::auth::{Caller, Identity};
 use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
@@ -58,6 +59,8 @@ pub(super) struct Proposer {
     stop: Arc<StopSignal>,
     comparison: Arc<Comparison>,
     trace: Trace,
+    /// For the cluster's own commands.
+    auditor: Option<Arc<dyn Auditor>>,
     pending: AtomicU64,
     failed: AtomicU64,
 }
@@ -87,6 +90,7 @@ impl Proposer {
             stop: handles.stop.clone(),
             comparison: handles.comparison.clone(),
             trace: handles.trace.clone(),
+            auditor: handles.platform.auditor(),
             pending: AtomicU64::new(0),
             failed: AtomicU64::new(0),
         })
@@ -103,13 +107,24 @@ impl Proposer {
         who: &Identity,
         request: CommandRequest,
     ) -> impl Future<Output = Outcome> {
-        self.propose_up_to(self.config.max_request_bytes, who, request)
+        self.propose_for(&Caller::Internal, who, request)
     }
 
-    /// As [`Proposer::propose`], with another limit for the size of the command.
+    /// As [`Proposer::propose`], for a call of `by`, whose auditor is told the outcome.
+    pub(super) fn propose_for(
+        &self,
+        by: &Caller,
+        who: &Identity,
+        request: CommandRequest,
+    ) -> impl Future<Output = Outcome> {
+        self.propose_up_to(self.config.max_request_bytes, by, who, request)
+    }
+
+    /// As [`Proposer::propose_for`], with another limit for the size of the command.
     pub(super) async fn propose_up_to(
         &self,
         max_bytes: usize,
+        by: &Caller,
         who: &Identity,
         request: CommandRequest,
     ) -> Outcome {
@@ -122,16 +137,25 @@ impl Proposer {
         }
         let refused = AtomicBool::new(false);
         let leaders = self.leadership.changes_seen();
+        let own_auditor = || self.auditor.as_ref().filter(|_| *who == Identity::Internal);
+        let auditor = by.auditor().or_else(own_auditor);
+        let audit = auditor.map(|auditor| PendingAudit::new(&**auditor, who, &encoded));
         let proposed = self.propose_until_accepted(id, encoded, change, &refused);
-        match self.await_outcome(proposed).await {
-            Err(Error::Timeout) if refused.into_inner() => {
+        let outcome = self.await_outcome(proposed).await;
+        let is_in_no_log = refused.into_inner();
+        let outcome = match outcome {
+            Err(Error::Timeout) if is_in_no_log => {
                 Err(Error::Other(Code::DeadlineExceeded, "context deadline exceeded".to_owned()))
             }
             Err(Error::Timeout) if self.leadership.changes_seen() != leaders => {
                 Err(Error::TimeoutDueToLeaderFail)
             }
             outcome => outcome,
+        };
+        if let Some(audit) = audit {
+            audit.finish(&outcome, is_in_no_log);
         }
+        outcome
     }
 
     /// Replicates and applies `request` for the cluster itself, if this member leads in `term` when
@@ -166,6 +190,8 @@ impl Proposer {
         encoded: Bytes,
         awaited: Awaited,
     ) -> Outcome {
+        let auditor = self.auditor.as_deref();
+        let audit = auditor.map(|it| PendingAudit::new(it, &Identity::Internal, &encoded));
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
             while !self.member_changes.is_writable() {
@@ -186,7 +212,11 @@ impl Proposer {
                 Err(ProposeError::Stopped) => Err(Error::Stopped),
             }
         };
-        self.await_outcome(proposed).await
+        let outcome = self.await_outcome(proposed).await;
+        if let Some(audit) = audit {
+            audit.finish(&outcome, outcome == Err(Error::NotLeader));
+        }
+        outcome
     }
 
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while

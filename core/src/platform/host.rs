@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 
 use super::Disk;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
+use crate::audit::Auditor;
 use crate::error::Error;
 use crate::journal::Journal;
 use crate::trace::Trace;
@@ -55,6 +56,11 @@ pub trait Platform: Any + Send + Sync {
     /// start.
     fn journal(&self) -> Arc<Journal> {
         Arc::default()
+    }
+
+    /// Is told about the commands that the cluster proposes for itself, such as lease expiries.
+    fn auditor(&self) -> Option<Arc<dyn Auditor>> {
+        None
     }
 
     /// Receives events from inside the node; by default nothing does.

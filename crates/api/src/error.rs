@@ -193,3 +193,11 @@ impl std::fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+/// The error with `message`, if it rejects the caller's credentials or permissions. Locks and
+/// elections change an error's code, but keep its message.
+pub fn denial(message: &str) -> Option<Error> {
+    use Error::{AuthFailed, AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty};
+    let all = [AuthFailed, AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty];
+    all.into_iter().find(|error| error.message() == message)
+}

@@ -52,12 +52,8 @@ impl AuthService {
     /// Proposes a change of the auth store.
     async fn change_auth(&self, by: &Caller, request: AuthRequest) -> Result<(), Error> {
         let who = self.authenticator.identify(by).await?;
-        self.propose_auth(&who, request).await
-    }
-
-    async fn propose_auth(&self, who: &Identity, request: AuthRequest) -> Result<(), Error> {
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
-        match self.proposer.propose(who, command).await? {
+        match self.proposer.propose_for(by, &who, command).await? {
             Reply::AuthChanged => Ok(()),
             other => Err(mismatch(other)),
         }
@@ -191,7 +187,6 @@ impl AuthService {
             let matches = passwords.verify(request.password.clone(), hash).await?;
             let (_, revision) = known?;
             if !matches {
-                crate::log!(warn, user = request.name, "invalid authentication was requested");
                 return Err(Error::AuthFailed);
             }
             let token = match self.platform.token_signer() {

@@ -90,7 +90,7 @@ impl ClusterService {
         let max_learners = Some(self.config.max_learners as u64);
         let add = MemberAdd { member: Some(member.clone()), max_learners };
         let command = CommandRequest::MemberAdd(add);
-        let members = self.propose_member_change(&who, command).await?;
+        let members = self.propose_member_change(by, &who, command).await?;
         Ok(pb::MemberAddResponse {
             header: Some(self.headers.at(0)),
             member: Some(member),
@@ -144,7 +144,7 @@ impl ClusterService {
         self.check_remove(request.id)?;
         self.check_quorum_without(request.id).await?;
         let command = CommandRequest::MemberRemove(request);
-        let members = self.propose_member_change(&who, command).await?;
+        let members = self.propose_member_change(by, &who, command).await?;
         Ok(pb::MemberRemoveResponse { header: Some(self.headers.at(0)), members })
     }
 
@@ -232,7 +232,7 @@ impl ClusterService {
         }
         check_peer_urls(&request.peer_ur_ls)?;
         let command = CommandRequest::MemberUpdate(request);
-        let members = self.propose_member_change(&who, command).await?;
+        let members = self.propose_member_change(by, &who, command).await?;
         Ok(pb::MemberUpdateResponse { header: Some(self.headers.at(0)), members })
     }
 
@@ -255,7 +255,7 @@ impl ClusterService {
             return Err(error);
         }
         let command = CommandRequest::MemberPromote(request);
-        let members = self.propose_member_change(&who, command).await?;
+        let members = self.propose_member_change(by, &who, command).await?;
         if self.leadership.role().is_leader {
             self.meters.learner_promotions.add(1);
         }
@@ -281,10 +281,11 @@ impl ClusterService {
 
     async fn propose_member_change(
         &self,
+        by: &Caller,
         who: &Identity,
         command: CommandRequest,
     ) -> Result<Vec<pb::Member>, Error> {
-        match self.proposer.propose(who, command).await? {
+        match self.proposer.propose_for(by, who, command).await? {
             Reply::Members(members) => Ok(members),
             other => Err(mismatch(other)),
         }

@@ -40,6 +40,7 @@ const SESSION_TTL: i64 = 60;
 /// A key in the queue, which is deleted on drop unless [`Place::keep`] was called.
 pub(in crate::node) struct Place {
     kv: Arc<KvService>,
+    by: Caller,
     runtime: Runtime,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
@@ -66,11 +67,11 @@ impl Drop for Place {
         if self.kept || self.former.is_some() {
             return;
         }
-        let (kv, leave) = (self.kv.clone(), leave(&self.key, self.revision));
+        let (kv, by, leave) = (self.kv.clone(), self.by.clone(), leave(&self.key, self.revision));
         self.runtime.spawn(async move {
             // If this fails, the key is deleted when its lease ends. It is not tried again: the
             // session may have queued up again meanwhile, and hold the lock with the same key.
-            let _ = kv.txn(&Caller::Internal, leave).await;
+            let _ = kv.clean_up_after(&by, leave).await;
         });
     }
 }
@@ -159,6 +160,7 @@ impl WaitQueue {
         };
         Ok(Place {
             kv: self.kv.clone(),
+            by: by.clone(),
             runtime: self.runtime,
             key,
             revision,

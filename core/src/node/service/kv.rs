@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::{etcdserverpb as pb, validate};
-use crate::apply::{self, Reply};
-use crate::auth::{AuthStore, Caller};
+use crate::apply::{self, Outcome, Reply};
+use crate::auth::{AuthStore, Caller, Identity};
 use crate::backend::Backend;
 use crate::error::Error;
 use crate::meters::Meters;
@@ -88,7 +88,7 @@ impl KvService {
         validate::check_put(&request)?;
         self.quota_guard.check_quota(put_cost(&request)).await?;
         let who = self.authenticator.identify(by).await?;
-        match self.proposer.propose(&who, CommandRequest::Put(request)).await? {
+        match self.proposer.propose_for(by, &who, CommandRequest::Put(request)).await? {
             Reply::Put(mut response) => {
                 response.header = Some(self.headers.at(revision_of(&response.header)));
                 Ok(response)
@@ -116,7 +116,7 @@ impl KvService {
         let (who, request) =
             (self.authenticator.identify(by).await?, CommandRequest::DeleteRange(request));
         let share = self.admission.admit(&who, &request).await?;
-        match self.proposer.propose(&who, request).await? {
+        match self.proposer.propose_for(by, &who, request).await? {
             Reply::DeleteRange(mut response) => {
                 response.header = Some(self.headers.at(revision_of(&response.header)));
                 Ok((response, share))
@@ -167,13 +167,18 @@ impl KvService {
         }
         let (who, request) = (self.authenticator.identify(by).await?, CommandRequest::Txn(request));
         let share = self.admission.admit(&who, &request).await?;
-        match self.proposer.propose_up_to(max_bytes, &who, request).await? {
+        match self.proposer.propose_up_to(max_bytes, by, &who, request).await? {
             Reply::Txn(mut response) => {
                 response.header = Some(self.headers.at(revision_of(&response.header)));
                 Ok((response, share))
             }
             other => Err(mismatch(other)),
         }
+    }
+
+    /// Cleans up after a call of `by` with the cluster's rights. `request` must read nothing.
+    pub(super) async fn clean_up_after(&self, by: &Caller, request: pb::TxnRequest) -> Outcome {
+        self.proposer.propose_for(by, &Identity::Internal, CommandRequest::Txn(request)).await
     }
 
     /// KV.Compact. CMP-01 to CMP-03. With `physical`, returns when this member has freed the space.
@@ -185,7 +190,7 @@ impl KvService {
         let physical = request.physical;
         let who = self.authenticator.identify(by).await?;
         let mut response =
-            match self.proposer.propose(&who, CommandRequest::Compaction(request)).await? {
+            match self.proposer.propose_for(by, &who, CommandRequest::Compaction(request)).await? {
                 Reply::Compaction(response) => response,
                 other => return Err(mismatch(other)),
             };

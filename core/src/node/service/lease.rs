@@ -18,7 +18,7 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{LeaseKeepAliveReply, LeaseTimeToLiveReply, Status};
 use crate::api::etcdserverpb as pb;
-use crate::apply::{Applier, Reply};
+use crate::apply::{Applier, Reply, Revocation};
 use crate::auth::{Caller, Identity};
 use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
@@ -131,7 +131,7 @@ impl LeaseService {
         request.ttl = request.ttl.max(self.min_lease_ttl());
         let who = self.authenticator.identify(by).await?;
         self.primary.admit_grant(true).await?;
-        match self.proposer.propose(&who, CommandRequest::LeaseGrant(request)).await? {
+        match self.proposer.propose_for(by, &who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
                 response.header = Some(self.headers.at(self.state.store.current_revision()));
                 Ok(response)
@@ -147,8 +147,8 @@ impl LeaseService {
         request: pb::LeaseRevokeRequest,
     ) -> Result<pb::LeaseRevokeResponse, Error> {
         let who = self.authenticator.identify(by).await?;
-        match self.proposer.propose(&who, CommandRequest::LeaseRevoke(request)).await? {
-            Reply::LeaseRevoke(mut response) => {
+        match self.proposer.propose_for(by, &who, CommandRequest::LeaseRevoke(request)).await? {
+            Reply::LeaseRevoke(Revocation { mut response, .. }) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = Some(self.headers.at(revision));
                 Ok(response)

@@ -115,7 +115,7 @@ impl MaintenanceService {
             self.state.alarms.list(request.alarm())
         } else {
             let who = self.authenticator.identify(by).await?;
-            match self.proposer.propose(&who, CommandRequest::Alarm(request)).await? {
+            match self.proposer.propose_for(by, &who, CommandRequest::Alarm(request)).await? {
                 Reply::Alarm(response) => response.alarms,
                 other => return Err(mismatch(other)),
             }

@@ -99,13 +99,16 @@ impl NodeWatch {
     /// Takes a request to create or cancel a watcher or for progress; [`NodeWatch::poll_next`]
     /// returns the answers.
     pub fn request(&mut self, request: pb::WatchRequest) {
-        match &request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => match self.check_create(create) {
-                Ok(()) => self.stream.request(request),
-                Err(error) => self.refuse_create(&error),
-            },
-            _ => self.stream.request(request),
+        _ = self.checked_request(request);
+    }
+
+    /// As [`NodeWatch::request`], and also returns why a watcher is rejected for its permissions.
+    pub fn checked_request(&mut self, request: pb::WatchRequest) -> Result<(), Error> {
+        if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
+            self.check_create(create).inspect_err(|error| self.refuse_create(error))?;
         }
+        self.stream.request(request);
+        Ok(())
     }
 
     /// A watcher needs the right to read its whole range when it is created. It does not end if

@@ -59,7 +59,7 @@ fn auth_07_a_streamed_range_ends_when_permissions_change() {
     enable_auth(&cluster);
     let node = cluster.nodes[&1].clone();
     let common_name = Some("alice".to_owned());
-    let alice = Caller::Client(Credentials { token: None, common_name });
+    let alice = Caller::Client(Credentials { common_name, ..Credentials::default() });
     let request = pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
     let opened = cluster.run_on(1, async move { node.range_stream(&alice, request).await });
     let mut stream = opened.expect("she may");

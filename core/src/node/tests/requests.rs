@@ -512,7 +512,8 @@ fn auth_07_a_range_in_pieces_ends_when_its_permissions_are_revoked() {
         node.user_grant_role(&INTERNAL, grant).on(&cluster).expect("a role");
     }
     node.auth_enable(&INTERNAL, pb::AuthEnableRequest {}).on(&cluster).expect("enabled");
-    let alice = Caller::Client(Credentials { token: None, common_name: Some(text("alice")) });
+    let alice =
+        Caller::Client(Credentials { common_name: Some(text("alice")), ..Credentials::default() });
     let all = pb::RangeRequest { range_end: "l".into(), ..get("k") };
     let mut stream = node.range_stream(&alice, all).on(&cluster).expect("a stream");
     stream.next().expect("a piece").expect("that she may read");

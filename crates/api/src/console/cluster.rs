@@ -68,6 +68,30 @@ pub struct DryRuns {
     pub bootstrap: Option<BootstrapFlags>,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AuditLog {
+    /// Since the member's start.
+    pub dropped_lines: u64,
+    /// How long ago the last line was dropped, and why.
+    pub dropped_ago_ms: u64,
+    pub cause: String,
+}
+
+/// A client whose calls keep being denied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailingClient {
+    /// Without the port; `None` for a unix socket.
+    pub address: Option<String>,
+    pub user: Option<String>,
+    pub error: String,
+    pub count: u64,
+    /// How long ago the first and the last of these calls were denied.
+    pub first_ago_ms: u64,
+    pub last_ago_ms: u64,
+}
+
 /// The flags that must be equal on all initial members before they bootstrap or restore a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -110,6 +134,11 @@ pub struct Report {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub foreign_join_urls: Vec<String>,
     pub dry_runs: DryRuns,
+    /// `None` without `--audit-log`.
+    pub audit_log: Option<AuditLog>,
+    /// Empty for a caller who is no administrator.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failing_clients: Vec<FailingClient>,
     /// Its folders that systemd deletes when the service stops, each after its flag.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub private_folders: Vec<String>,
