@@ -4,6 +4,7 @@
 //! {"level":"info","ts":"2026-01-02T15:04:05.000000Z","caller":"src/main.rs:9","msg":"…","id":7}
 //! ```
 
+pub mod lossy;
 mod output;
 
 use std::fmt;

@@ -176,15 +176,25 @@ impl LogFile {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let kept = backup_name(&self.path, &rotation_timestamp()?);
-        match fs::rename(&self.path, &kept) {
-            // The file was moved or removed already.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed?,
-        }
+        rename_to_backup(&self.path)?;
         *self = LogFile::open(self.path.clone(), self.rotation)?;
         Ok(())
     }
+}
+
+pub(super) fn rename_to_backup(path: &Path) -> io::Result<()> {
+    match fs::rename(path, backup_name(path, &rotation_timestamp()?)) {
+        // The file was moved or removed already.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        renamed => renamed,
+    }
+}
+
+/// Whether `text` is the time in the name of a rotated file, with any number of decimals.
+fn is_rotation_timestamp(text: &str) -> bool {
+    let shape =
+        String::from_iter(text.chars().map(|it| if it.is_ascii_digit() { '0' } else { it }));
+    shape.strip_prefix("0000-00-00T00-00-00.").is_some_and(|it| it.bytes().all(|it| it == b'0'))
 }
 
 fn rotation_timestamp() -> io::Result<String> {
@@ -206,7 +216,7 @@ fn name_parts(path: &Path) -> (String, String) {
 }
 
 /// Removes the old files that are too many or too old.
-fn remove_old(path: &Path, rotation: LogRotation) -> io::Result<()> {
+pub(super) fn remove_old(path: &Path, rotation: LogRotation) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let (stem, extension) = name_parts(path);
     let prefix = format!("{stem}-");
@@ -214,7 +224,9 @@ fn remove_old(path: &Path, rotation: LogRotation) -> io::Result<()> {
     for entry in fs::read_dir(folder.unwrap_or(Path::new(".")))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with(&prefix) && name.ends_with(&extension) {
+        // Another log may have the same beginning, as `coracle-audit.log` has for `coracle.log`.
+        let time = name.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(&extension));
+        if time.is_some_and(is_rotation_timestamp) {
             backups.push((name, entry.path()));
         }
     }
