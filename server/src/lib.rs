@@ -13,7 +13,7 @@
 //! | `http` | the JSON gateway, health checks and metrics |
 //! | `rpc`, `console` | the services: translate calls for [`coracle_core::node::Node`] |
 //! | `front` | the clients' transport: reads calls from sockets, and passes them to a handler |
-//! | `activity` | records the history and the clients |
+//! | `activity`, `audit` | record the history and the clients; the audit log |
 //! | `callers`, `platform`, `backup` | rate limits; the node's files and peers; its backup |
 //! | `scheduling`, `secrets`, `security`, `discovery` | fair queuing; tokens; TLS; bootstrap |
 //! | [`config`], `system`, `proto`, `trust` | flags; the OS; gRPC's messages; rules for joining |
@@ -27,6 +27,7 @@ pub mod proxy;
 pub mod server;
 
 mod activity;
+mod audit;
 mod backup;
 mod callers;
 mod commands;

@@ -56,6 +56,7 @@ use tokio_util::task::TaskTracker;
 use self::announcements::Served;
 pub use self::check::check_settings;
 use crate::activity::Sampling;
+use crate::audit::Audit;
 use crate::backup;
 use crate::callers::{Callers, LimitsFile, Upkeep};
 use crate::config::Config;
@@ -111,6 +112,8 @@ pub enum ServeError {
     Console(io::Error),
     #[error("cannot use --limits-file: {0}")]
     Limits(String),
+    #[error("cannot open --audit-log: {0}; give a file in a directory that this user can write")]
+    AuditLog(io::Error),
     #[error("cannot use --backup-to: {0:#}")]
     Backup(anyhow::Error),
     #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
@@ -158,6 +161,7 @@ struct Restart {
     disk: Arc<NativeDisk>,
     journal: Arc<Journal>,
     limits: Option<Arc<LimitsFile>>,
+    audit: Arc<Audit>,
 }
 
 /// A member that serves its clients and peers.
@@ -184,6 +188,7 @@ impl Server {
         let limits = config.limits_file.as_deref().map(|path| LimitsFile::open(path, &config));
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
+        let audit = Audit::open(config.audit_log.as_ref()).map_err(ServeError::AuditLog)?;
         forced::limit_to_once(&mut config, &disk.member_directory())?;
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = match config.join.clone() {
@@ -191,7 +196,7 @@ impl Server {
             None => find_cluster_if_new(&mut config, &disk).await?,
         };
         let evidence = join::EvidenceFile::of(&disk);
-        let restart = Restart { config, disk, journal: Arc::default(), limits };
+        let restart = Restart { config, disk, journal: Arc::default(), limits, audit };
         let server = match Server::start_or_repair(restart, is_new).await {
             Ok(server) => server,
             Err(error) => {
@@ -251,6 +256,7 @@ impl Server {
             &restart.disk,
             security.expiries,
             restart.limits.clone(),
+            restart.audit.clone(),
         ));
         let dial = security.to_peers;
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
@@ -275,6 +281,7 @@ impl Server {
             outlook,
             is_serving,
             reporter.slow.clone(),
+            reporter.audit.clone(),
             config.grpc_reflection,
             traces.clone(),
         ));
@@ -354,6 +361,8 @@ impl Server {
         if let Some(traces) = self.traces {
             traces.stop().await;
         }
+        let audit = self.restart.audit;
+        _ = tokio::task::spawn_blocking(move || audit.stop()).await;
         tracing::info!(local_member_id, "closed etcd server");
         has_stopped
     }
@@ -597,7 +606,7 @@ impl NodeThread {
 
 fn run_node(
     runtime: &Runtime,
-    Restart { config, disk, journal, .. }: Restart,
+    Restart { config, disk, journal, audit, .. }: Restart,
     secrets: Secrets,
     peers: Peers,
     stopping: CancellationToken,
@@ -617,7 +626,9 @@ fn run_node(
                 election_timeout,
             );
             transport.set_peer_urls(&config.node.advertise_peer_urls);
-            let native = Native::new(disk.clone(), Arc::new(transport), secrets, journal);
+            let mut native = Native::new(disk.clone(), Arc::new(transport), secrets, journal);
+            native.auditor = audit.own_auditor();
+            let name = config.node.name.clone();
             let listeners = peers.listeners.into_iter();
             let listeners = listeners
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))
@@ -631,6 +642,7 @@ fn run_node(
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
             node = Some(member.clone());
+            tokio::spawn(audit.start(&member, &name).boxed());
             claim(&disk, &config.data_dir, config.wal_dir.as_deref())?;
             announcements::member(&member.info(), peers.turn_away);
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
@@ -755,12 +767,17 @@ impl Handler for Services {
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
         // These are not in the router, whose methods are etcd's in the metrics and in reflection.
-        let reporter = || self.reporter.clone();
+        let (reporter, member) = (|| self.reporter.clone(), || self.member.clone());
+        let audited = |call: Call, path| call.audited(&self.reporter.audit, path);
         match path {
-            CLUSTER_RPC => Ok(reporter().answer_call(self.member.clone(), call).boxed()),
-            CALLERS_RPC => Ok(reporter().answer_callers(self.member.clone(), call).boxed()),
-            DISCONNECT_RPC => Ok(reporter().answer_disconnect(self.member.clone(), call).boxed()),
-            LOCKS_RPC => Ok(reporter().answer_locks(self.member.clone(), call).boxed()),
+            CLUSTER_RPC => Ok(reporter().answer_call(member(), audited(call, CLUSTER_RPC)).boxed()),
+            CALLERS_RPC => {
+                Ok(reporter().answer_callers(member(), audited(call, CALLERS_RPC)).boxed())
+            }
+            DISCONNECT_RPC => {
+                Ok(reporter().answer_disconnect(member(), audited(call, DISCONNECT_RPC)).boxed())
+            }
+            LOCKS_RPC => Ok(reporter().answer_locks(member(), audited(call, LOCKS_RPC)).boxed()),
             _ => self.router.route(path, call),
         }
     }

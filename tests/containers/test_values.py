@@ -317,6 +317,10 @@ class AloneTest(unittest.TestCase):
         names = re.findall(r"(?m)^    - '?([^'\n]+)", certificate)
         self.assertEqual(names, re.findall(r"DNS:([^,']+)", recipe))
 
+    def test_the_audit_log_goes_to_standard_output(self):
+        self.assertIn("--audit-log=stdout", str(self.render("auditLog: true")))
+        self.assertEqual(self.render("auditLog: 'false'"), self.render(""))
+
     def test_the_ids_are_left_to_openshift(self):
         def ids(*arguments: str) -> set[str]:
             text = self.render(*arguments)

@@ -89,8 +89,13 @@ const DECODERS: [&str; 2] = ["age=1.3", "zstd=1.5"];
 const CONTAINER_TOOLS: [&str; 3] = ["kubernetes-helm=4.2", "skopeo=1.22", "docker-compose=5.5"];
 
 /// Programs of the distribution and their Debian packages.
-const TEST_PROGRAMS: [(&str, &str); 4] =
-    [("ip", "iproute2"), ("etcdctl", "etcd-client"), ("openssl", "openssl"), ("strace", "strace")];
+const TEST_PROGRAMS: [(&str, &str); 5] = [
+    ("jq", "jq"),
+    ("ip", "iproute2"),
+    ("etcdctl", "etcd-client"),
+    ("openssl", "openssl"),
+    ("strace", "strace"),
+];
 
 /// The paths of the installed programs.
 pub(crate) struct Tools {

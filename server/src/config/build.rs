@@ -82,6 +82,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         backup_to: super::backup::address(&values)?,
         backup: super::backup::options(&values)?,
         backup_encoding: super::backup::encoding(&values)?,
+        audit_log: super::log::audit_log(&values, &log)?,
         activity_history: values.boolean("activity-history"),
         initial_cluster_fault,
         has_initial_cluster: !values.get("initial-cluster").is_empty(),

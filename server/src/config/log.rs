@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use coracle_api::go;
+use coracle_native::logging::lossy::Target;
 use coracle_native::logging::{LogConfig, LogOutput, LogRotation};
 use serde_json::Value;
 
@@ -35,6 +36,28 @@ pub(super) fn log_config(values: &Values) -> Result<LogConfig, String> {
     Ok(LogConfig { level, json, outputs: outputs(values)? })
 }
 
+/// An audit log never keeps unlimited files, which could fill the disk.
+const AUDIT_BACKUPS: u64 = 9;
+
+pub(super) fn audit_log(values: &Values, log: &LogConfig) -> Result<Option<Target>, String> {
+    let path = match values.get("audit-log") {
+        "" => return Ok(None),
+        "stdout" | "/dev/stdout" | "-" => return Ok(Some(Target::Stdout)),
+        // These would become files in the working directory.
+        word @ ("stderr" | "default" | "systemd/journal" | "true" | "false" | "on" | "off") => {
+            return Err(format!("--audit-log takes the path of a file, or stdout (set to {word})"));
+        }
+        name => file_path(name)?,
+    };
+    if log.outputs.iter().any(|it| matches!(it, LogOutput::File { path: own, .. } if *own == path))
+    {
+        return Err("--audit-log and --log-outputs need different files".to_owned());
+    }
+    let given = rotation_config(values)?;
+    let max_backups = if given.max_backups == 0 { AUDIT_BACKUPS } else { given.max_backups };
+    Ok(Some(Target::File { path, rotation: LogRotation { max_backups, max_age_days: 0, ..given } }))
+}
+
 fn outputs(values: &Values) -> Result<Vec<LogOutput>, String> {
     let mut names = values.list("log-outputs");
     if names.is_empty() {
@@ -43,7 +66,8 @@ fn outputs(values: &Values) -> Result<Vec<LogOutput>, String> {
     if names.len() > 1 && names.iter().any(|name| name == "default") {
         return Err("multi logoutput for \"default\" is not supported yet".to_owned());
     }
-    let rotation = rotation(values)?;
+    let rotation =
+        values.boolean("enable-log-rotation").then(|| rotation_config(values)).transpose()?;
     let output = |name: String| {
         Ok(match name.as_str() {
             "default" | "stderr" => LogOutput::Stderr,
@@ -77,10 +101,7 @@ fn file_path(name: &str) -> Result<PathBuf, String> {
     Ok(PathBuf::from(path))
 }
 
-fn rotation(values: &Values) -> Result<Option<LogRotation>, String> {
-    if !values.boolean("enable-log-rotation") {
-        return Ok(None);
-    }
+fn rotation_config(values: &Values) -> Result<LogRotation, String> {
     let text = values.get("log-rotation-config-json");
     let parsed: Value = serde_json::from_str(text)
         .map_err(|error| format!("improperly formatted log rotation config: {error}"))?;
@@ -98,7 +119,7 @@ fn rotation(values: &Values) -> Result<Option<LogRotation>, String> {
         Value::Null => Ok(false),
         value => value.as_bool().ok_or_else(|| invalid(key)),
     };
-    Ok(Some(LogRotation {
+    Ok(LogRotation {
         // 100 by default, as in lumberjack, whose configuration this is.
         max_size_megabytes: match number("maxsize")? {
             0 => 100,
@@ -108,5 +129,5 @@ fn rotation(values: &Values) -> Result<Option<LogRotation>, String> {
         max_backups: number("maxbackups")?,
         local_time: boolean("localtime")?,
         compress: boolean("compress")?,
-    }))
+    })
 }

@@ -65,6 +65,7 @@ pub struct Config {
     /// `None` if calls are not traced.
     pub tracing: Option<TracingConfig>,
     pub log: LogConfig,
+    pub audit_log: Option<coracle_native::logging::lossy::Target>,
     /// Warnings to log as soon as the log works.
     pub warnings: Vec<Warning>,
 }

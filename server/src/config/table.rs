@@ -214,6 +214,10 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Logging, "log-rotation-config-json", Text,
         r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
         "Largest size (MB), age (days) and number of files, 0 for no limit; how to name them."),
+    own(Logging, "audit-log", Text, "",
+        "Path to a file, or stdout, for one JSON line per write, login and denial. The file \
+         rotates by maxsize and maxbackups of --log-rotation-config-json, where 0 backups means 9 \
+         (not in etcd)."),
     flag(Logging, "disable-log-sampling", Bool, "false", Accepted("no line of the log is dropped")),
     acts(Logging, "warning-unary-request-duration", Time, "300ms",
         "Log requests that take longer."),

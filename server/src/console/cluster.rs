@@ -25,6 +25,7 @@ use super::contacts::contacts;
 use super::history_share::HistoryShare;
 use super::site::json;
 use crate::activity::{Recorder, SHOWN_KEY_BYTES};
+use crate::audit::Audit;
 use crate::backup::BackupStatus;
 use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
@@ -43,6 +44,7 @@ pub(super) const REPORT_LIMIT: Duration = Duration::from_millis(900);
 pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
+    pub(crate) audit: Arc<Audit>,
     pub(crate) expiries: Expiries,
     pub(crate) backup: BackupStatus,
     /// The URLs of `--join` that lead to another cluster.
@@ -63,11 +65,13 @@ impl Reporter {
         disk: &NativeDisk,
         expiries: Expiries,
         limits: Option<Arc<LimitsFile>>,
+        audit: Arc<Audit>,
     ) -> Reporter {
         let recorder = config.activity_history.then(|| Arc::new(Recorder::new(disk.long_syncs())));
         Reporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
+            audit,
             expiries,
             backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
@@ -114,6 +118,8 @@ impl Reporter {
             differences: standing.differences.into_iter().map(difference).collect(),
             foreign_join_urls: self.foreign_join_urls.lock().iter().cloned().collect(),
             dry_runs: self.dry_runs.lock().clone(),
+            audit_log: self.audit.status(),
+            failing_clients: self.audit.failing_clients(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             role: progress.role,
             term: progress.term,
@@ -258,6 +264,7 @@ fn redact(report: &mut Report, rights: &Rights, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
     report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
     report.self_healing.iter_mut().for_each(|entry| entry.text.redact());
+    report.failing_clients.clear();
     let DryRuns { join, backup, .. } = &mut report.dry_runs;
     for error in report.backup.iter_mut().flat_map(|it| &mut it.error).chain(join).chain(backup) {
         *error = "its log has the cause".to_owned();

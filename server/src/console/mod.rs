@@ -29,6 +29,7 @@ use coracle_api::console::{
     Token, Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
+use coracle_core::audit::Auditor;
 use coracle_core::auth::{Caller, Credentials, Identity};
 use coracle_core::error::{Code, Error};
 use coracle_core::node::Node;
@@ -42,9 +43,12 @@ use tokio::sync::Mutex;
 pub(crate) use self::cluster::Reporter;
 use self::page::Page;
 use self::site::{Call, Refusal, Site};
+use crate::audit::{EndedCall, Operations, Rule};
 use crate::config::Config;
 use crate::front::body::{Answer, RequestBody, whole};
 
+/// The method of the console's calls in the audit log.
+const METHOD: &str = "Console";
 /// The routes that need what a learner does not offer through the API (W-07).
 const VOTERS_ONLY: [&str; 5] =
     [LogIn::NAME, PlanUndo::NAME, GetChanges::NAME, ListLeases::NAME, ListAccounts::NAME];
@@ -102,11 +106,43 @@ impl Console {
             response.headers_mut().insert(LOCATION, HeaderValue::from_static("?console"));
             return response.into();
         }
-        self.settings.site.answer(request, |call| self.route(call)).await
+        self.settings.site.answer(request, |call| self.audited(call)).await
     }
 
-    async fn route(&self, call: Call) -> Result<Bytes, Refusal> {
-        let by = &caller(&call);
+    async fn audited(&self, call: Call) -> Result<Bytes, Refusal> {
+        let audit = &self.reporter.audit;
+        let remote = call.head.extensions.get::<Remote>().cloned().unwrap_or_default();
+        let rule = match call.name.as_str() {
+            name if WRITES.contains(&name) => Rule::Write,
+            Disconnect::NAME | Export::NAME => Rule::Action,
+            LogIn::NAME => Rule::Login,
+            _ => Rule::Read,
+        };
+        let auditor = audit.call_auditor(|| METHOD, || rule, &remote);
+        let by = caller(&call, auditor.clone().map(|it| it as _));
+        let result = self.route(&call, &by).await;
+        let error = result.as_ref().err().map(|Refusal(failure)| failure.message.as_str());
+        if error.is_none() || !auditor.is_some_and(|it| it.has_reported_failure()) {
+            let user = || match rule {
+                Rule::Login => {
+                    audit.known_user(serde_json::from_slice::<LogIn>(&call.body).ok()?.name)
+                }
+                _ => audit.user_of(&by),
+            };
+            let (method, operations) = (&format!("{METHOD}/{}", call.name), &Operations::default);
+            audit.call_ended(&EndedCall {
+                method,
+                rule,
+                remote: &remote,
+                user: &user,
+                operations,
+                error,
+            });
+        }
+        result
+    }
+
+    async fn route(&self, call: &Call, by: &Caller) -> Result<Bytes, Refusal> {
         let writes = WRITES.contains(&call.name.as_str());
         if (writes || VOTERS_ONLY.contains(&call.name.as_str()))
             && self.member.reporter().is_learner()
@@ -119,7 +155,7 @@ impl Console {
         }
         match call.name.as_str() {
             GetSession::NAME => call.run(|_: GetSession| self.session(by)).await,
-            LogIn::NAME => call.run(|request| self.log_in(&call, request)).await,
+            LogIn::NAME => call.run(|request| self.log_in(call, request)).await,
             GetCluster::NAME => {
                 call.run(|request| self.reporter.cluster(&self.member, by, request).err_into())
                     .await
@@ -175,14 +211,14 @@ impl Console {
         let address = call.head.extensions.get::<Remote>().and_then(|it| Some(it.address?.ip()));
         let _turn = self.reporter.callers.console_login(address, call.body.len()).await?;
         let request = AuthenticateRequest { name, password };
-        Ok(Token { token: self.member.authenticate(&caller(call), request).await?.token })
+        Ok(Token { token: self.member.authenticate(&caller(call, None), request).await?.token })
     }
 }
 
 /// The connection is the browser's own, so its certificate names a user as it does for gRPC.
-fn caller(call: &Call) -> Caller {
+fn caller(call: &Call, auditor: Option<Arc<dyn Auditor>>) -> Caller {
     let token = call.header("authorization").map(|it| it.strip_prefix("Bearer ").unwrap_or(it));
     let remote = call.head.extensions.get::<Remote>();
     let common_name = remote.and_then(|remote| remote.common_name.as_deref()).map(str::to_owned);
-    Caller::Client(Credentials { token: token.map(str::to_owned), common_name })
+    Caller::Client(Credentials { token: token.map(str::to_owned), common_name, auditor })
 }

@@ -21,6 +21,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use bytes::Bytes;
+use coracle_core::audit::Auditor;
 use coracle_core::error::{Code, Error};
 use coracle_core::node::{LongResponse, Response};
 use coracle_core::platform::yield_now;
@@ -32,6 +33,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use http::HeaderMap;
 use prost::Message;
 
+use super::audited::{Audited, AuditedStream};
 use super::counters::{CancelOnDrop, Started};
 use super::credentials::{credentials, token};
 use super::local::{LocalRequests, Mailbox};
@@ -43,6 +45,7 @@ use super::traces::{CallTrace, Traced};
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
+use crate::audit::{Audit, Operations};
 use crate::callers::{Demand, Link, Pass, Session};
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
@@ -78,6 +81,7 @@ pub(crate) struct Call {
     deadline: Option<Instant>,
     counters: Started,
     watched: Option<Watched>,
+    audited: Option<Audited>,
 }
 
 impl Call {
@@ -98,6 +102,7 @@ impl Call {
             deadline,
             counters: Started::default(),
             watched: None,
+            audited: None,
         }
     }
 
@@ -118,6 +123,7 @@ impl Call {
             deadline: None,
             counters: Started::default(),
             watched: None,
+            audited: None,
         }
     }
 
@@ -141,6 +147,21 @@ impl Call {
     pub(crate) fn watched(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
         self.watched = Some(Watched::new(log, path));
         self
+    }
+
+    /// Reports this call of the method `path` to `audit`.
+    pub(crate) fn audited(mut self, audit: &Arc<Audit>, path: &'static str) -> Call {
+        self.audited = Some(Audited::new(audit, path, &self.remote));
+        self
+    }
+
+    /// The node tells it about the commands of this call.
+    pub(crate) fn auditor(&self) -> Option<Arc<dyn Auditor>> {
+        Some(self.audited.as_ref()?.auditor.clone()?)
+    }
+
+    fn audit_end(&self, error: Option<&str>) {
+        self.audited.iter().for_each(|it| it.ended(&self.remote, &|| credentials(self), error));
     }
 
     /// Counts this call in `counters` from now on; `trace` makes its trace from its metadata.
@@ -170,6 +191,7 @@ impl Call {
 
     /// Ends the call with an error.
     pub(crate) fn refuse(self, status: Status) {
+        self.audit_end(Some(&status.message));
         self.counters.ended(Some(&status));
         self.respond.refuse(status);
     }
@@ -267,12 +289,18 @@ impl Call {
         let recorder = self.watched.as_ref().and_then(Watched::recorder);
         let holder = recorder
             .map(|it| Box::new(Holder::new(it.clone(), credentials(&self), self.remote.clone())));
-        let Call { messages, respond, counters, .. } = self;
+        let by = credentials(&self);
+        let Call { messages, respond, counters, audited, remote, .. } = self;
+        let audit = audited.map(|call| Arc::new(AuditedStream { call, remote, by }));
         let requests = Requests { messages, counters: counters.clone(), message: PhantomData };
-        (requests, Responses { send: Some(respond.begin()), counters, holder, sent_bytes: 0 })
+        (
+            requests,
+            Responses { send: Some(respond.begin()), counters, holder, audit, sent_bytes: 0 },
+        )
     }
 
     fn answer(self, answer: &impl Message) {
+        self.audit_end(None);
         self.counters.ended(None);
         let size = self.respond.answer(answer);
         self.counters.sent(size);
@@ -290,7 +318,8 @@ impl Call {
         let Call { respond, counters, .. } = self;
         let send = respond.begin();
         send.begin_message(size);
-        let mut responses = Responses { send: Some(send), counters, holder: None, sent_bytes: 0 };
+        let mut responses =
+            Responses { send: Some(send), counters, holder: None, audit: None, sent_bytes: 0 };
         while poll_fn(|cx| responses.poll_ready(cx)).await {
             match answer.next_piece() {
                 Ok(Some(piece)) => responses.send_piece(piece),
@@ -314,6 +343,9 @@ impl Call {
         });
         let body = body.await?.ok_or_else(no_message)?;
         self.counters.received(body.len());
+        if let Some(audited) = &mut self.audited {
+            audited.request = body.clone();
+        }
         if let Some(watched) = &mut self.watched {
             watched.asks(&body, has_waited);
         }
@@ -405,6 +437,7 @@ pub(crate) struct Responses {
     counters: Started,
     /// The client, if its activity is recorded.
     pub(crate) holder: Option<Box<Holder>>,
+    pub(crate) audit: Option<Arc<AuditedStream>>,
     pub(crate) sent_bytes: u64,
 }
 
@@ -479,6 +512,9 @@ impl Responses {
             Err(Abort::Gone) => return,
         };
         let Some(send) = self.send.take() else { return };
+        if let (Some(audit), Err(status)) = (&self.audit, &result) {
+            audit.report(&Operations::default, Some(&status.message));
+        }
         self.counters.ended(result.as_ref().err());
         send.finish(result);
     }

@@ -12,6 +12,7 @@
 //!
 //! Invariant: nothing that a client sends can end an accept loop or a thread.
 
+pub(crate) mod audited;
 pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod counters;

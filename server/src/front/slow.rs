@@ -1,5 +1,5 @@
 //! Logs slow unary calls with etcd's text, including the client and the keys, and keeps the latest
-//! ones for the console. It also passes each call on to be counted.
+//! ones for the console. At the level `debug` it logs all. It also passes each call on to be counted.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -16,6 +16,7 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::api::loggable;
 use coracle_core::node::Response;
 use coracle_core::sync::Mutex;
+use coracle_net::socket::Remote;
 use prost::Message;
 
 use super::call::Call;
@@ -110,7 +111,7 @@ impl Watched {
     /// Called when `call` has ended; without `answer` it has failed.
     pub(super) fn ended<A: Message + 'static>(self, call: &Call, answer: Option<&Response<A>>) {
         let spent = self.began.elapsed();
-        if spent <= self.log.limit && self.log.recorder.is_none() {
+        if spent <= self.log.limit && self.log.recorder.is_none() && !logs_all() {
             return;
         }
         let (range, deletion);
@@ -147,11 +148,13 @@ impl Watched {
             recorder.count(&ended);
         }
         if !is_slow {
+            if logs_all() {
+                self.log_stats(remote, spent, size, answer);
+            }
             return;
         }
         let who = recorder.map(|it| it.who(&credentials(call), remote));
         let phases = recorder.map(|it| it.phases(&ended, self.began, self.receiving, self.working));
-        let remote = remote.address.map(|address| address.to_string());
         // These calls wait for other clients by design.
         if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -162,25 +165,40 @@ impl Watched {
                 has_failed: answer.is_none(),
                 response_bytes: size as u64,
                 key: first_key(self.path, self.request.clone()),
-                client: remote.clone(),
+                client: remote.address.map(|address| address.to_string()),
                 who,
                 phases: phases.unwrap_or_default(),
             });
         }
-        let sizes = (self.request.len(), size);
-        let stats = Stats::of(self.path, self.request, answer);
-        tracing::warn!(
-            "time spent" = format!("{spent:?}"),
-            remote = remote.as_deref().unwrap_or("No remote client info."),
-            "response type" = self.path,
-            "request count" = stats.request_count,
-            "request size" = sizes.0,
-            "response count" = stats.response_count,
-            "response size" = sizes.1,
-            "request content" = stats.content,
-            "request stats"
-        );
+        self.log_stats(remote, spent, size, answer);
     }
+
+    fn log_stats(&self, remote: &Remote, spent: Duration, size: usize, answer: Option<&dyn Any>) {
+        let remote = remote.address.map(|address| address.to_string());
+        let stats = Stats::of(self.path, self.request.clone(), answer);
+        // tracing needs a constant level.
+        macro_rules! log {
+            ($level:ident) => {
+                tracing::$level!(
+                    "start time" = coracle_backup::time::show_micros(SystemTime::now() - spent),
+                    "time spent" = format!("{spent:?}"),
+                    remote = remote.as_deref().unwrap_or("No remote client info."),
+                    "response type" = self.path,
+                    "request count" = stats.request_count,
+                    "request size" = self.request.len(),
+                    "response count" = stats.response_count,
+                    "response size" = size,
+                    "request content" = stats.content,
+                    "request stats"
+                )
+            };
+        }
+        if spent > self.log.limit { log!(warn) } else { log!(debug) }
+    }
+}
+
+fn logs_all() -> bool {
+    tracing::enabled!(tracing::Level::DEBUG)
 }
 
 /// The beginning of the first key in a request of the KV service.

@@ -12,6 +12,7 @@ use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
 use crate::activity::CallCounters;
+use crate::audit::Audit;
 use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
@@ -30,6 +31,7 @@ pub(super) struct Sources<'a> {
     pub(super) expiries: &'a Expiries,
     pub(super) backup: &'a BackupStatus,
     pub(super) dry_runs: &'a Mutex<DryRuns>,
+    pub(super) audit: &'a Audit,
     /// `--metrics=extensive`
     pub(super) extensive: bool,
     /// How many times this page was requested.
@@ -65,6 +67,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     expiries.metrics(&mut page);
     backup.metrics(&mut page);
     dry_runs(&mut page, &sources.dry_runs.lock());
+    sources.audit.metrics(&mut page);
     callers.metrics(&mut page);
     watch_sends(&mut page, router.watch_sends());
     process(&mut page, &Process::read());

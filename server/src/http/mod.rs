@@ -31,6 +31,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
 use self::access::Access;
 use self::gateway::Gateway;
+use crate::audit::Audit;
 use crate::backup::BackupStatus;
 use crate::callers::Callers;
 use crate::config::HttpConfig;
@@ -55,6 +56,7 @@ pub(crate) struct Pages {
     expiries: Expiries,
     backup: BackupStatus,
     dry_runs: Arc<Mutex<DryRuns>>,
+    audit: Arc<Audit>,
     gates: FeatureGates,
     extensive_metrics: bool,
     pprof: bool,
@@ -83,6 +85,7 @@ impl Pages {
             expiries: reporter.expiries.clone(),
             backup: reporter.backup.clone(),
             dry_runs: reporter.dry_runs.clone(),
+            audit: reporter.audit.clone(),
             extensive_metrics: config.extensive_metrics,
             pprof: config.pprof,
             scrapes: AtomicU64::new(0),
@@ -143,6 +146,7 @@ impl Pages {
             expiries: &self.expiries,
             backup: &self.backup,
             dry_runs: &self.dry_runs,
+            audit: &self.audit,
             extensive: self.extensive_metrics,
             scrapes: &self.scrapes,
         }

@@ -8,6 +8,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use coracle_core::audit::Auditor;
 use coracle_core::journal::Journal;
 use coracle_core::node::Node;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
@@ -26,6 +27,7 @@ pub(crate) struct Native {
     secrets: Secrets,
     journal: Arc<Journal>,
     started: Instant,
+    pub(crate) auditor: Option<Arc<dyn Auditor>>,
 }
 
 impl Native {
@@ -35,7 +37,7 @@ impl Native {
         secrets: Secrets,
         journal: Arc<Journal>,
     ) -> Native {
-        Native { disk, transport, secrets, journal, started: Instant::now() }
+        Native { disk, transport, secrets, journal, started: Instant::now(), auditor: None }
     }
 
     /// The platform that `member` was started with.
@@ -112,6 +114,10 @@ impl Platform for Native {
 
     fn journal(&self) -> Arc<Journal> {
         self.journal.clone()
+    }
+
+    fn auditor(&self) -> Option<Arc<dyn Auditor>> {
+        self.auditor.clone()
     }
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_core::auth::Caller;
+use coracle_core::auth::{Caller, Credentials};
 use coracle_core::error::Error;
 use coracle_core::node::{LeaderLoss, Node};
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
@@ -31,6 +31,7 @@ use self::sessions::{campaign_in, lock, proclaim};
 use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
 use crate::activity::CallCounters;
+use crate::audit::Audit;
 use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
@@ -149,6 +150,7 @@ pub(crate) struct Router {
     outlook: watch_channel::Receiver<Outlook>,
     serving: watch_channel::Receiver<bool>,
     slow: Arc<SlowLog>,
+    audit: Arc<Audit>,
     client_versions: ClientVersions,
     watch_sends: Arc<WatchSends>,
     /// `None` without `--enable-distributed-tracing`.
@@ -165,6 +167,7 @@ impl Router {
         outlook: watch_channel::Receiver<Outlook>,
         serving: watch_channel::Receiver<bool>,
         slow: Arc<SlowLog>,
+        audit: Arc<Audit>,
         reflection: bool,
         traces: Option<Arc<Traces>>,
     ) -> Router {
@@ -179,6 +182,7 @@ impl Router {
             outlook,
             serving,
             slow,
+            audit,
             client_versions,
             watch_sends,
             traces,
@@ -198,7 +202,7 @@ impl Router {
                 |service: &str| self.by_path.values().any(|(method, _)| method.service == service);
             return Err((call, unknown_method(path, known)));
         };
-        let call = call.counted(counters.clone(), |headers| {
+        let call = call.audited(&self.audit, method.path).counted(counters.clone(), |headers| {
             Some(self.traces.as_ref()?.call(method.service, method.name, headers))
         });
         let outlook = *self.outlook.borrow();
@@ -259,7 +263,7 @@ impl Context {
     fn caller(&self, call: &Call) -> Caller {
         match self.member.authenticator().auth_enabled() {
             true => credentials(call),
-            false => Caller::anonymous(),
+            false => Caller::Client(Credentials { auditor: call.auditor(), ..<_>::default() }),
         }
     }
 
@@ -335,5 +339,21 @@ pub(crate) async fn keep_looking(
         let (leader_lost, is_learner) = (loss.look(has_leader), member.reporter().is_learner());
         let seen = Outlook { has_leader, leader_lost, is_learner };
         outlook.send_if_modified(|former| std::mem::replace(former, seen) != seen);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
+
+    use super::*;
+    use crate::audit::{Rule, method_name};
+
+    #[test]
+    fn every_rpc_has_an_audit_rule() {
+        let paths = SERVICES.into_iter().flatten().chain(OWN).map(|method| method.path);
+        for path in paths.chain([CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC]) {
+            assert!(Rule::listed(method_name(path)).is_some(), "add {path} to audit/rules.rs");
+        }
     }
 }

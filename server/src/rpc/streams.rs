@@ -11,6 +11,7 @@ use coracle_core::platform::yield_now;
 use prost::Message;
 
 use super::Context;
+use crate::audit::Operations;
 use crate::callers::Watchers;
 use crate::front::call::{Abort, Requests, Responses};
 
@@ -42,6 +43,8 @@ pub(super) async fn snapshot(
     responses: &mut Responses,
 ) -> Result<(), Abort> {
     let mut snapshot = responses.unless_gone(context.member.snapshot(&by)).await??;
+    // Before the first byte, because an incomplete download also discloses data.
+    responses.audit.take().iter().for_each(|audit| audit.report(&Operations::default, None));
     while let Some(blob) = responses.unless_gone(snapshot.next()).await? {
         let blob = blob?;
         responses.unless_gone(context.pace(&blob)).await?;

@@ -22,7 +22,9 @@ use tokio::time::{Sleep, sleep};
 
 use super::Context;
 use crate::activity::WatchHolder;
+use crate::audit::Operations;
 use crate::callers::Watchers;
+use crate::front::audited::AuditedStream;
 use crate::front::call::{Abort, Requests, Responses};
 
 /// Requests that are read, and different responses that are sent, before other streams of the
@@ -51,6 +53,7 @@ pub(super) async fn watch(
         watch,
         sends: context.watch_sends.clone(),
         holder,
+        audit: responses.audit.clone(),
         watchers,
     };
     let ended = context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await;
@@ -69,6 +72,7 @@ struct Stream {
     watch: NodeWatch,
     sends: Arc<WatchSends>,
     holder: Option<WatchHolder>,
+    audit: Option<Arc<AuditedStream>>,
     watchers: Watchers,
 }
 
@@ -164,11 +168,20 @@ impl Stream {
     /// A watcher beyond the caller's limit is cancelled alone, because an error of the stream would
     /// end all its watchers.
     fn request(&mut self, request: WatchRequest) {
-        let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
-        if creates && let Err(error) = self.watchers.add() {
+        let range = match &request.request_union {
+            Some(RequestUnion::CreateRequest(it)) => Some((it.key.clone(), it.range_end.clone())),
+            _ => None,
+        };
+        if range.is_some()
+            && let Err(error) = self.watchers.add()
+        {
             return self.watch.refuse_create(&error);
         }
-        self.watch.request(request);
+        if let Err(error) = self.watch.checked_request(request)
+            && let (Some(audit), Some((key, range_end))) = (&self.audit, range)
+        {
+            audit.report(&|| Operations::of_read("watch", &key, &range_end), Some(error.message()));
+        }
         self.watchers.reduce_to(self.watch.watchers());
     }
 

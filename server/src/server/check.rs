@@ -8,6 +8,7 @@ use std::path::{self, Path};
 
 use anyhow::{Context, Result};
 use coracle_native::logging::LogOutput;
+use coracle_native::logging::lossy::Target;
 use coracle_net::socket::SocketOptions;
 use coracle_net::urls::Address;
 use rustix::fs::{Access, access};
@@ -39,6 +40,10 @@ pub fn check_settings(config: &Config) -> Result<String> {
             let shown = path.display();
             check_writable(path).with_context(|| format!("cannot write --log-outputs={shown}"))?;
         }
+    }
+    if let Some(Target::File { path, .. }) = &config.audit_log {
+        check_writable(path)
+            .with_context(|| format!("cannot write --audit-log={}", path.display()))?;
     }
     let mut folders = format!("data-dir={}\n", path::absolute(&config.data_dir)?.display());
     if let Some(wal_dir) = &config.wal_dir {

@@ -5,6 +5,7 @@
 //! processes upgrade` installs the programs and runs them, except those in modules named `long`.
 
 mod activity;
+mod audit;
 mod auth;
 mod backup;
 mod chains;

@@ -2,6 +2,7 @@
 # Each flag has a type of templates/_flags.tpl, its choices, or the flag that has replaced it.
 activity-history: { type: switch }
 advertise-client-urls: { type: urls }
+audit-log: { type: string }
 auth-token-ttl: { type: unsigned }
 auth-token: { type: string }
 auto-compaction-mode: { type: string }

@@ -102,6 +102,10 @@ console:
   enabled: false
   write: false
 
+# One JSON line for each write, login and denial on standard output. The ordinary log is on
+# standard error; `kubectl logs` shows both.
+auditLog: false
+
 # Objects for the Prometheus Operator, which must be installed.
 prometheus:
   podMonitor: false

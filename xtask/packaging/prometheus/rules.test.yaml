@@ -55,6 +55,15 @@ tests:
       - expr: sum by (instance, severity) (ALERTS{alertname="CoracleRecoveryWouldFail",alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: AuditLogDropsLines
+    interval: 1m
+    input_series:
+      - {series: 'coracle_audit_dropped_lines_total{instance="good"}', values: 0x20}
+      - {series: 'coracle_audit_dropped_lines_total{instance="bad"}', values: 0x9 7x10}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleAuditLogDropsLines",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
   - name: MemberDiffers
     interval: 1m
     input_series:

@@ -113,6 +113,12 @@ groups:
           severity: warning
         annotations:
           summary: Few places for connections are left. coracle ctl caller list shows who holds them.
+      - alert: CoracleAuditLogDropsLines
+        expr: increase(coracle_audit_dropped_lines_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The audit log has a gap. Check its destination; coracle ctl diagnose has the cause.
   - name: coracle-certificates
     rules:
       - alert: CoracleCertificateExpiresSoon

@@ -14,7 +14,7 @@ const LAYERS: [&[&str]; 10] = [
     &["http"],
     &["rpc", "console"],
     &["front"],
-    &["activity"],
+    &["activity", "audit"],
     &["callers", "platform", "backup"],
     &["scheduling", "secrets", "security", "discovery"],
     &["config", "system", "proto", "trust"],

@@ -89,3 +89,8 @@ pub fn show(unix_millis: u64) -> String {
         None => "time unknown".to_owned(),
     }
 }
+
+/// RFC 3339 in UTC with microseconds, as in the log.
+pub fn show_micros(time: std::time::SystemTime) -> String {
+    format!("{:.6}", Timestamp::try_from(time).unwrap_or_default())
+}

@@ -1,5 +1,6 @@
 //! What the members' reports say about a cluster, for the console's page and for `diagnose`.
 
+mod audit;
 mod backup;
 mod callers;
 mod causes;

@@ -8,7 +8,9 @@ pub use super::backup::newest_backup;
 use super::observation::{Observation, Trend};
 use super::standing::{Standing, asker, standing};
 use super::words::{count, duration, list, millis, name, names, phases, plural};
-use super::{backup, callers, causes, clocks, differences, dry_runs, failures, reach, space};
+use super::{
+    audit, backup, callers, causes, clocks, differences, dry_runs, failures, reach, space,
+};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
 pub const SLOW_SYNC_MS: f64 = 25.0;
@@ -149,12 +151,14 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
                     slow_disk(member, report, trend)
                         .or_else(|| failures::long_syncs(member, report)),
                 );
+                all.extend(audit::dropped_lines(member, report));
                 all.extend(space::free_space(member, report));
                 all.extend(super::private_folders::of(member, report));
             }
         }
     }
     all.extend(callers::all(seen));
+    all.extend(audit::failing_clients(seen));
     all.extend(causes::all(seen));
     all.extend(failures::all(seen));
     all.extend(clocks::all(seen));

@@ -86,6 +86,10 @@ Its address is not checked, because the name server learns a new pod's address l
 {{- end }}
 {{- end }}
 
+{{- if .Values.auditLog }}
+- --audit-log=stdout
+{{- end }}
+
 {{- if .Values.console.enabled }}
 - --listen-console-urls={{ $scheme }}://0.0.0.0:2390
 {{- if .Values.console.write }}

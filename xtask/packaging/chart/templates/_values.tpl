@@ -87,7 +87,7 @@ that has run without it. A whole section that is null still means "none".
 {{/* In a condition, the text "false" would count as true. */}}
 {{- define "coracle.readSwitches" -}}
 {{- range $section := list . .tls (.tls.issuer | default dict) .backup .console .prometheus .serviceAccount -}}
-  {{- range list "startFromSnapshot" "admissionPolicy" "clientCertAuth" "compress" "startFromBackup" "enabled" "write" "podMonitor" "rules" "create" "skipCheck" -}}
+  {{- range list "startFromSnapshot" "admissionPolicy" "auditLog" "clientCertAuth" "compress" "startFromBackup" "enabled" "write" "podMonitor" "rules" "create" "skipCheck" -}}
     {{- if eq (get $section . | toString) "false" -}}
       {{- $_ := set $section . false -}}
     {{- end -}}

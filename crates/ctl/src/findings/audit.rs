@@ -1,0 +1,62 @@
+//! Findings about the audit log, and about clients whose calls keep being denied.
+
+use coracle_api::console::{FailingClient, Member, Report};
+use coracle_api::error::{Error, denial};
+
+use super::observation::Observation;
+use super::warnings::{Warning, warning};
+use super::words::{duration, name};
+
+/// After these times, a warning becomes a note.
+const RECENT_DROP_MS: u64 = 3_600_000;
+const RECENT_DENIAL_MS: u64 = 60_000;
+
+pub(super) fn dropped_lines(member: &Member, report: &Report) -> Option<Warning> {
+    let log = report.audit_log.as_ref().filter(|log| log.dropped_lines > 0)?;
+    let title =
+        format!("The audit log of {} has dropped {} lines", name(member), log.dropped_lines);
+    let advice = format!(
+        "The last one was dropped {} ago: {}. Check the destination of --audit-log. Once it works, \
+         a line with the event gap marks the place.",
+        duration(log.dropped_ago_ms / 1_000),
+        log.cause
+    );
+    Some(warning("audit-log", title, advice).note_if(log.dropped_ago_ms > RECENT_DROP_MS))
+}
+
+/// One finding for each client, from the member that has denied it most often.
+pub(super) fn failing_clients(seen: &Observation) -> Vec<Warning> {
+    let mut all = Vec::new();
+    for (member, report) in seen.reports() {
+        all.extend(report.failing_clients.iter().map(|client| (member, client)));
+    }
+    all.sort_by_key(|(_, it)| (&it.address, &it.user, &it.error, std::cmp::Reverse(it.count)));
+    all.dedup_by_key(|(_, it)| (&it.address, &it.user, &it.error));
+    let describe = |(member, client): (&Member, &FailingClient)| {
+        let user =
+            client.user.as_ref().map_or("A client".to_owned(), |it| format!("The user {it}"));
+        let address = client.address.as_deref().unwrap_or("a unix socket");
+        let (fault, remedy) = match denial(&client.error) {
+            Some(Error::AuthFailed) => {
+                ("keeps failing to log in", "Correct its user name or password.")
+            }
+            Some(Error::PermissionDenied) => {
+                ("keeps being denied", "Grant the permission, or fix the client.")
+            }
+            Some(Error::UserEmpty) => {
+                ("keeps calling without credentials", "Give it a user and a password.")
+            }
+            _ => ("keeps using an invalid auth token", "It must log in again; restart it."),
+        };
+        let advice = format!(
+            "{} has rejected {} of its calls in {}, the last one {} ago. {remedy}",
+            name(member),
+            client.count,
+            duration(client.first_ago_ms / 1_000),
+            duration(client.last_ago_ms / 1_000)
+        );
+        let found = warning("denied-client", format!("{user} at {address} {fault}"), advice);
+        found.note_if(client.last_ago_ms > RECENT_DENIAL_MS)
+    };
+    all.into_iter().map(describe).collect()
+}

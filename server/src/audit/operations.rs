@@ -1,0 +1,246 @@
+//! What a request does, without its values, comparisons and passwords.
+
+use bytes::Bytes;
+use coracle_core::api::coraclepb::auth_command::Request as Auth;
+use coracle_core::api::coraclepb::command::Request;
+use coracle_core::api::etcdserverpb::request_op::Request as Operation;
+use coracle_core::api::etcdserverpb::response_op::Response;
+use coracle_core::api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
+use coracle_core::api::{v3electionpb, v3lockpb};
+use coracle_core::apply::{Reply, is_read_only};
+use coracle_core::audit::Verdict;
+use prost::Message;
+
+use super::line::Line;
+
+/// Further operations are only counted. A transaction of 128 keys with 200 bytes each fits.
+const LIST_BYTES: usize = 40_000;
+
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Operations {
+    /// JSON objects with commas between them.
+    pub(super) json: String,
+    pub(super) omitted: u64,
+    /// A response has the current revision also if the request has changed no key.
+    pub(super) created_revision: Option<i64>,
+    only_reads: bool,
+    has_changed_keys: bool,
+}
+
+impl Operations {
+    /// Of an applied transaction only the executed branches, and otherwise all.
+    pub(super) fn of_command(request: &Request, verdict: Verdict<'_>) -> Operations {
+        let reply = if let Verdict::Applied(reply) = verdict { Some(reply) } else { None };
+        let mut all = Operations::default();
+        let mut header = None;
+        match (request, reply) {
+            (Request::Put(put), Some(Reply::Put(response))) => {
+                all.put(put);
+                header = response.header;
+            }
+            (Request::DeleteRange(delete), Some(Reply::DeleteRange(response))) => {
+                all.delete(delete, Some(response.deleted));
+                header = response.header;
+            }
+            (Request::Txn(txn), Some(Reply::Txn(response))) => {
+                all.executed(txn, response);
+                header = response.header;
+            }
+            (Request::LeaseRevoke(lease), Some(Reply::LeaseRevoke(revocation))) => {
+                let deleted = revocation.deleted;
+                all.add("revoke", |it| it.id("lease", lease.id as u64).number("deleted", deleted));
+                all.has_changed_keys = deleted > 0;
+                header = revocation.response.header;
+            }
+            _ => all.requested(request),
+        }
+        all.created_revision = header.filter(|_| all.has_changed_keys).map(|it| it.revision);
+        all
+    }
+
+    /// For a call that has failed before it proposed anything. `request` is encoded.
+    pub(crate) fn of_call(method: &str, request: Bytes) -> Operations {
+        fn decoded<M: Message + Default>(request: Bytes) -> M {
+            M::decode(request).unwrap_or_default()
+        }
+        let mut all = Operations::default();
+        let mut named = |op, name: &[u8]| all.add(op, |it| it.key("key", name));
+        let command = match method {
+            "Put" => Request::Put(decoded(request)),
+            "DeleteRange" => Request::DeleteRange(decoded(request)),
+            "Txn" => Request::Txn(decoded(request)),
+            "Compact" => Request::Compaction(decoded(request)),
+            "LeaseRevoke" => Request::LeaseRevoke(decoded(request)),
+            "Alarm" => Request::Alarm(decoded(request)),
+            "Range" => {
+                let range: pb::RangeRequest = decoded(request);
+                return Operations::of_read("get", &range.key, &range.range_end);
+            }
+            _ => {
+                match method {
+                    "Lock" => named("lock", &decoded::<v3lockpb::LockRequest>(request).name),
+                    "Unlock" => named("delete", &decoded::<v3lockpb::UnlockRequest>(request).key),
+                    "Campaign" => {
+                        named("campaign", &decoded::<v3electionpb::CampaignRequest>(request).name)
+                    }
+                    _ => {}
+                }
+                return all;
+            }
+        };
+        all.requested(&command);
+        all
+    }
+
+    pub(crate) fn of_read(op: &str, key: &[u8], range_end: &[u8]) -> Operations {
+        let mut all = Operations { only_reads: true, ..Operations::default() };
+        all.add(op, |it| range(it, key, range_end));
+        all
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.json.is_empty()
+    }
+
+    pub(super) fn only_reads(&self) -> bool {
+        self.only_reads
+    }
+
+    fn add(&mut self, op: &str, fill: impl FnOnce(&mut Line) -> &mut Line) {
+        if self.json.len() >= LIST_BYTES {
+            self.omitted += 1;
+            return;
+        }
+        let mut fields = Line::default();
+        fill(fields.text("op", op));
+        let comma = if self.json.is_empty() { "" } else { "," };
+        self.json.extend([comma, "{", &fields.fields(), "}"]);
+    }
+
+    fn put(&mut self, put: &pb::PutRequest) {
+        self.has_changed_keys = true;
+        self.add("put", |it| {
+            it.key("key", &put.key);
+            if put.ignore_lease {
+                it.raw("ignore_lease", "true");
+            }
+            if put.lease == 0 { it } else { it.id("lease", put.lease as u64) }
+        });
+    }
+
+    fn delete(&mut self, delete: &pb::DeleteRangeRequest, deleted: Option<i64>) {
+        self.has_changed_keys |= deleted.is_some_and(|count| count > 0);
+        self.add("delete", |it| match deleted {
+            Some(count) => range(it, &delete.key, &delete.range_end).number("deleted", count),
+            None => range(it, &delete.key, &delete.range_end),
+        });
+    }
+
+    fn executed(&mut self, txn: &pb::TxnRequest, response: &pb::TxnResponse) {
+        let branch = if response.succeeded { &txn.success } else { &txn.failure };
+        for (operation, result) in branch.iter().zip(&response.responses) {
+            match (&operation.request, &result.response) {
+                (Some(Operation::RequestPut(put)), _) => self.put(put),
+                (
+                    Some(Operation::RequestDeleteRange(it)),
+                    Some(Response::ResponseDeleteRange(done)),
+                ) => {
+                    self.delete(it, Some(done.deleted));
+                }
+                (Some(Operation::RequestTxn(it)), Some(Response::ResponseTxn(done))) => {
+                    self.executed(it, done);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn both_branches(&mut self, txn: &pb::TxnRequest) {
+        for operation in txn.success.iter().chain(&txn.failure).flat_map(|it| &it.request) {
+            match operation {
+                Operation::RequestPut(put) => self.put(put),
+                Operation::RequestDeleteRange(delete) => self.delete(delete, None),
+                Operation::RequestTxn(nested) => self.both_branches(nested),
+                Operation::RequestRange(get) => {
+                    self.add("get", |it| range(it, &get.key, &get.range_end))
+                }
+            }
+        }
+    }
+
+    fn requested(&mut self, request: &Request) {
+        let urls = |urls: &[String]| urls.join(",");
+        match request {
+            Request::Put(put) => self.put(put),
+            Request::DeleteRange(delete) => self.delete(delete, None),
+            Request::Txn(txn) => {
+                self.only_reads = is_read_only(txn);
+                self.both_branches(txn);
+            }
+            Request::Compaction(it) => self.add("compact", |op| op.number("up_to", it.revision)),
+            Request::LeaseGrant(it) => {
+                self.add("grant", |op| op.id("lease", it.id as u64).number("ttl", it.ttl));
+            }
+            Request::LeaseRevoke(it) => self.add("revoke", |op| op.id("lease", it.id as u64)),
+            Request::Alarm(it) => {
+                self.only_reads = it.action() == AlarmAction::Get;
+                self.add("alarm", |op| {
+                    op.text("action", it.action().as_str_name())
+                        .text("name", it.alarm().as_str_name())
+                });
+            }
+            Request::MemberAdd(add) => add.member.iter().for_each(|it| {
+                self.add("member_add", |op| {
+                    op.id("id", it.id).text("peer_urls", &urls(&it.peer_ur_ls))
+                });
+            }),
+            Request::MemberUpdate(it) => {
+                self.add("member_update", |op| {
+                    op.id("id", it.id).text("peer_urls", &urls(&it.peer_ur_ls))
+                });
+            }
+            Request::MemberRemove(it) => self.add("member_remove", |op| op.id("id", it.id)),
+            Request::MemberPromote(it) => self.add("member_promote", |op| op.id("id", it.id)),
+            Request::Auth(command) => command.request.iter().for_each(|it| self.auth(it)),
+            // The cluster's bookkeeping. A downgrade is logged as a call.
+            Request::LeaseCheckpoint(_)
+            | Request::MemberPublish(_)
+            | Request::ProtocolSet(_)
+            | Request::ClusterVersionSet(_)
+            | Request::DowngradeInfoSet(_) => {}
+        }
+    }
+
+    fn auth(&mut self, request: &Auth) {
+        match request {
+            Auth::Enable(_) => self.add("auth_enable", |op| op),
+            Auth::Disable(_) => self.add("auth_disable", |op| op),
+            // It contains a token. A login is logged as a call.
+            Auth::Authenticate(_) => {}
+            Auth::UserAdd(it) => self.add("user_add", |op| op.text("name", &it.name)),
+            Auth::UserDelete(it) => self.add("user_delete", |op| op.text("name", &it.name)),
+            Auth::UserChangePassword(it) => self.add("user_passwd", |op| op.text("name", &it.name)),
+            Auth::UserGrantRole(it) => {
+                self.add("user_grant_role", |op| op.text("name", &it.user).text("role", &it.role));
+            }
+            Auth::UserRevokeRole(it) => {
+                self.add("user_revoke_role", |op| op.text("name", &it.name).text("role", &it.role));
+            }
+            Auth::RoleAdd(it) => self.add("role_add", |op| op.text("role", &it.name)),
+            Auth::RoleDelete(it) => self.add("role_delete", |op| op.text("role", &it.role)),
+            Auth::RoleGrantPermission(it) => self.add("role_grant_permission", |op| {
+                let granted = it.perm.clone().unwrap_or_default();
+                op.text("role", &it.name).text("permission", granted.perm_type().as_str_name());
+                range(op, &granted.key, &granted.range_end)
+            }),
+            Auth::RoleRevokePermission(it) => self.add("role_revoke_permission", |op| {
+                range(op.text("role", &it.role), &it.key, &it.range_end)
+            }),
+        }
+    }
+}
+
+fn range<'a>(fields: &'a mut Line, key: &[u8], range_end: &[u8]) -> &'a mut Line {
+    fields.key("key", key);
+    if range_end.is_empty() { fields } else { fields.key("range_end", range_end) }
+}

@@ -1,0 +1,123 @@
+//! Lines and their aggregation, without a member.
+
+use coracle_core::api::etcdserverpb::request_op::Request as Operation;
+use coracle_core::api::etcdserverpb::response_op::Response;
+use coracle_core::api::etcdserverpb::*;
+use coracle_core::apply::Reply;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn line_of(operations: &Operations) -> String {
+    let mut line = Line::new("");
+    line.operations(operations);
+    line.finish()
+}
+
+fn parsed(operations: &Operations) -> Value {
+    serde_json::from_str::<Value>(&line_of(operations)).unwrap()["operations"].take()
+}
+
+fn put(key: &[u8]) -> RequestOp {
+    let put = PutRequest { key: key.to_vec().into(), value: "secret".into(), ..<_>::default() };
+    RequestOp { request: Some(Operation::RequestPut(put)) }
+}
+
+#[test]
+fn only_an_executed_change_has_a_revision() {
+    let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: false };
+    let delete = RequestOp { request: Some(Operation::RequestDeleteRange(delete)) };
+    let txn = Request::Txn(TxnRequest {
+        compare: vec![],
+        success: vec![put(b"k")],
+        failure: vec![delete],
+    });
+    for (deleted, revision) in [(0, None), (2, Some(7))] {
+        let done = Response::ResponseDeleteRange(DeleteRangeResponse { deleted, ..<_>::default() });
+        let reply = Reply::Txn(TxnResponse {
+            header: Some(ResponseHeader { revision: 7, ..<_>::default() }),
+            succeeded: false,
+            responses: vec![ResponseOp { response: Some(done) }],
+        });
+        let operations = Operations::of_command(&txn, Verdict::Applied(&reply));
+        assert_eq!(operations.created_revision, revision);
+        let expected = json!([{"op": "delete", "key": "a", "range_end": "b", "deleted": deleted}]);
+        assert_eq!(parsed(&operations), expected);
+    }
+    let unknown = Operations::of_command(&txn, Verdict::Unknown(None));
+    assert_eq!(unknown.created_revision, None);
+    assert_eq!(
+        parsed(&unknown),
+        json!([{"op": "put", "key": "k"}, {"op": "delete", "key": "a", "range_end": "b"}])
+    );
+}
+
+#[test]
+fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
+    let of = |success| {
+        let txn = Request::Txn(TxnRequest { success, ..<_>::default() });
+        Operations::of_command(&txn, Verdict::Unknown(None))
+    };
+    let hostile = "\"}]}\n{\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2028}\\";
+    let operations =
+        of(vec![put(hostile.as_bytes()), put(b"\xff\0"), put("é".repeat(999).as_bytes())]);
+    let line = line_of(&operations);
+    assert!(line.trim_end().chars().all(|it| matches!(it, ' '..='~' | 'é' | '\u{fffd}')), "{line}");
+    assert_eq!(
+        parsed(&operations),
+        json!([
+            {"op": "put", "key": hostile},
+            {"op": "put", "key": "\u{fffd}\0", "key_base64": "/wA="},
+            {"op": "put", "key": "é".repeat(256), "truncated": true},
+        ])
+    );
+    let many = of(vec![put(&[1; 100_000]); 1_000]);
+    assert!(line_of(&many).len() < 50_000);
+    assert_eq!(parsed(&many).as_array().unwrap().len() as u64 + many.omitted, 1_000);
+}
+
+fn denied(address: u32, key: u32, error: &Error) -> Failure {
+    let remote = Remote { address: Some((address.to_be_bytes(), 999).into()), ..Remote::default() };
+    let operations = Operations::of_read("get", key.to_string().as_bytes(), b"");
+    Failure::new("Range", None, &remote, error.message(), operations)
+}
+
+#[test]
+fn a_flood_is_counted_completely_in_few_lines_and_hides_no_other_client() {
+    for addresses in [1, 50_000] {
+        let (mut failures, now) = (Failures::default(), Instant::now());
+        let (mut lines, mut calls) = (0, 0);
+        for window in 0..50 {
+            for number in window * 1_000..(window + 1) * 1_000 {
+                let failure = denied(number % addresses, number, &Error::PermissionDenied);
+                let is_logged = u64::from(failures.add(failure, now).is_some());
+                (lines, calls) = (lines + is_logged, calls + is_logged);
+            }
+            for repeated in failures.end_window(now) {
+                (lines, calls) = (lines + 1, calls + repeated.count);
+            }
+        }
+        assert_eq!(calls, 50_000);
+        assert!(lines < if addresses == 1 { 300 } else { 2_500 }, "{lines}");
+        assert!(failures.add(denied(u32::MAX, 0, &Error::UserEmpty), now).is_some());
+    }
+}
+
+#[test]
+fn a_token_that_expires_is_no_finding_but_one_that_keeps_failing_is() {
+    let (mut failures, mut now) = (Failures::default(), Instant::now());
+    let failure = denied(1, 0, &Error::InvalidAuthToken);
+    for _ in 0..20 {
+        now += Duration::from_secs(60);
+        (0..100).for_each(|_| _ = failures.add(failure.clone(), now));
+        failures.note_login(&failure.remote, Some("app"));
+    }
+    assert_eq!(failures.failing_clients(now), []);
+    for _ in 0..5 {
+        now += Duration::from_secs(1);
+        failures.add(failure.clone(), now);
+    }
+    assert_eq!(failures.failing_clients(now)[0].address.as_deref(), Some("0.0.0.1"));
+    failures.end_window(now + Duration::from_secs(300));
+    assert_eq!(failures.failing_clients(now), []);
+}

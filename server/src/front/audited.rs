@@ -1,0 +1,68 @@
+//! Tells the [`Audit`] about a gRPC or JSON call.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::AuthenticateRequest;
+use coracle_core::auth::Caller;
+use coracle_net::socket::Remote;
+use prost::Message;
+
+use crate::audit::{Audit, CallAuditor, EndedCall, Operations, Rule, method_name};
+
+pub(super) struct Audited {
+    audit: Arc<Audit>,
+    path: &'static str,
+    /// Only for a write, and with `--audit-log`.
+    pub(super) auditor: Option<Arc<CallAuditor>>,
+    /// The encoded request of a unary call.
+    pub(super) request: Bytes,
+}
+
+impl Audited {
+    pub(super) fn new(audit: &Arc<Audit>, path: &'static str, remote: &Remote) -> Audited {
+        let method = || method_name(path);
+        let auditor = audit.call_auditor(method, || Rule::of(method()), remote);
+        Audited { audit: audit.clone(), path, auditor, request: Bytes::new() }
+    }
+
+    /// `by` is called only if the call gets a line.
+    pub(super) fn ended(&self, remote: &Remote, by: &dyn Fn() -> Caller, error: Option<&str>) {
+        let operations = || Operations::of_call(method_name(self.path), self.request.clone());
+        if !(error.is_some() && self.auditor.as_ref().is_some_and(|it| it.has_reported_failure())) {
+            self.report(remote, by, &operations, error);
+        }
+    }
+
+    fn report(
+        &self,
+        remote: &Remote,
+        by: &dyn Fn() -> Caller,
+        operations: &dyn Fn() -> Operations,
+        error: Option<&str>,
+    ) {
+        let method = method_name(self.path);
+        let rule = Rule::of(method);
+        let user = || match rule {
+            Rule::Login => {
+                self.audit.known_user(AuthenticateRequest::decode(self.request.clone()).ok()?.name)
+            }
+            _ => self.audit.user_of(&by()),
+        };
+        self.audit.call_ended(&EndedCall { method, rule, remote, user: &user, operations, error });
+    }
+}
+
+/// The same for a stream, which outlives its [`Call`](super::call::Call).
+pub(crate) struct AuditedStream {
+    pub(super) call: Audited,
+    pub(super) remote: Remote,
+    pub(super) by: Caller,
+}
+
+impl AuditedStream {
+    /// Reports one request of the stream.
+    pub(crate) fn report(&self, operations: &dyn Fn() -> Operations, error: Option<&str>) {
+        self.call.report(&self.remote, &|| self.by.clone(), operations, error);
+    }
+}
