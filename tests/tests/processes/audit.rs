@@ -227,7 +227,8 @@ mod long {
     fn a_full_disk_stops_no_write_and_is_reported() -> Result<()> {
         let cluster = Cluster::start_with(Kind::Coracle, 1, &["--audit-log=/dev/full"])?;
         ctl(&cluster, "put a 1; put b 2")?;
-        let dropped = "coracle_audit_dropped_lines_total 3";
+        // The start, the bootstrap and both puts.
+        let dropped = "coracle_audit_dropped_lines_total 4";
         eventually(dropped, || {
             Ok(http_get(&cluster.client_address(0), "/metrics")?.contains(dropped))
         })?;
