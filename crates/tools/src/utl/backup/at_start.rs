@@ -52,8 +52,12 @@ fn generations(destination: &dyn Destination) -> Result<Vec<Catalog>> {
 
 /// The one generation that no other continues. The errors have one line.
 fn head(all: &[Catalog]) -> Result<&Catalog> {
-    match Vec::from_iter(heads(all))[..] {
-        [only] if only.unreadable.is_some() => bail!("{}", only.problems()[0]),
+    let heads = Vec::from_iter(heads(all));
+    // It may continue the others.
+    if let Some(unreadable) = heads.iter().find(|head| head.unreadable.is_some()) {
+        bail!("{}", unreadable.problems()[0]);
+    }
+    match heads[..] {
         [only] if only.is_forked => bail!("{}: {}", only.history, list::FORKED),
         [only] => Ok(only),
         ref several => bail!(
