@@ -308,11 +308,10 @@ impl Server {
         tracing::info!("ready to serve client requests");
         served.announce_clients();
         let fronts = [monitoring, clients];
-        let short_calls = services.router.short_calls.clone();
         Ok(Server {
             member,
             fronts,
-            short_calls,
+            short_calls: services.router.short_calls.clone(),
             node,
             sampling,
             _upkeep,

@@ -1,8 +1,8 @@
 //! Aggregates failed calls, so that a flood can neither fill the log nor rotate its evidence away.
 //!
 //! The first failure of a kind in each [`WINDOW`] is logged at once, and its repetitions as one
-//! count. New kinds draw on a budget for their address, and on one for all. Past these, failures are
-//! counted without their method and keys, and at last without their client.
+//! count. New kinds draw on a budget for their address, and on one for all. Past these, failures
+//! are counted without their method and keys, and at last without their client.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

@@ -26,7 +26,7 @@ use coracle_core::error::{Error, denial};
 use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::Page;
-use coracle_native::logging::lossy::{LossyLog, Target};
+use coracle_native::logging::lossy::{LossyLog, STOP_EVENT, Target};
 use coracle_net::socket::Remote;
 use prost::Message;
 
@@ -37,6 +37,9 @@ pub(crate) use self::rules::{Rule, method_name};
 
 /// How long a stop waits for a log disk that hangs.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
+
+/// The error of a call whose client has gone before its end.
+pub(crate) const CANCELED: &str = "context canceled";
 
 pub(crate) struct Audit {
     /// `None` without `--audit-log`.
@@ -102,7 +105,13 @@ impl Audit {
     pub(crate) fn stop(&self) {
         self.summarise();
         self.write(|line| _ = line.text("event", "stop"));
-        self.log.iter().for_each(|log| log.flush(FLUSH_LIMIT));
+        if self.log.as_ref().is_some_and(|log| !log.flush(FLUSH_LIMIT)) {
+            tracing::error!("cannot write the audit log; its last lines are lost");
+        }
+    }
+
+    pub(crate) fn has_log(&self) -> bool {
+        self.log.is_some()
     }
 
     /// For the commands that the cluster proposes for itself.
@@ -124,6 +133,7 @@ impl Audit {
                 method: method(),
                 remote,
                 has_failed: AtomicBool::new(false),
+                waiter: OnceLock::new(),
             })
         })
     }
@@ -177,7 +187,11 @@ impl Audit {
         let Failure { method, user, remote, error, operations } = failure;
         let denial = denial(error);
         self.write(|line| {
-            let outcome = if denial.is_some() { Outcome::Denied } else { Outcome::Rejected };
+            let outcome = match denial {
+                Some(_) => Outcome::Denied,
+                None if error == CANCELED => Outcome::Unknown,
+                None => Outcome::Rejected,
+            };
             line.caller(method, user.as_deref(), remote).outcome(outcome, Some(error));
             line.number("count", count).operations(operations);
         });
@@ -204,13 +218,13 @@ impl Audit {
     fn write_command(
         &self,
         method: &str,
-        who: &Identity,
+        user: Option<&str>,
         remote: &Remote,
         operations: &Operations,
         verdict: Verdict<'_>,
     ) {
         self.write(|line| {
-            line.caller(method, user_name(who), remote);
+            line.caller(method, user, remote);
             match verdict {
                 Verdict::Applied(_) => line.outcome(Outcome::Ok, None),
                 Verdict::Rejected(error) => line.outcome(Outcome::Rejected, Some(error.message())),
@@ -242,8 +256,6 @@ impl Audit {
     }
 }
 
-const STOP_EVENT: &str = r#""event":"stop""#;
-
 fn user_name(who: &Identity) -> Option<&str> {
     if let Identity::User { name, .. } = who { Some(name) } else { None }
 }
@@ -258,6 +270,8 @@ pub(crate) struct CallAuditor {
     method: &'static str,
     remote: Remote,
     has_failed: AtomicBool,
+    /// The user of a lock or a campaign, whose key the cluster deletes if the call is cancelled.
+    waiter: OnceLock<String>,
 }
 
 impl CallAuditor {
@@ -272,18 +286,20 @@ impl Auditor for CallAuditor {
         let Some(request) = decode(command) else { return };
         let operations = Operations::of_command(&request, verdict);
         self.has_failed.store(!matches!(verdict, Verdict::Applied(_)), Ordering::Relaxed);
+        let user = user_name(who).or(self.waiter.get().map(String::as_str));
+        if let ("Lock" | "Campaign", Some(user)) = (self.method, user) {
+            self.waiter.get_or_init(|| user.to_owned());
+        }
+        let (method, remote) = (self.method, &self.remote);
         match verdict {
-            Verdict::Rejected(error) if denial(error.message()).is_some() => {
-                let user = user_name(who).map(str::to_owned);
-                self.audit.fail(Failure::new(
-                    self.method,
-                    user,
-                    &self.remote,
-                    error.message(),
-                    operations,
-                ));
+            // A client may retry these without end.
+            Verdict::Rejected(error) => {
+                let user = user.map(str::to_owned);
+                self.audit.fail(Failure::new(method, user, remote, error.message(), operations));
             }
-            _ => self.audit.write_command(self.method, who, &self.remote, &operations, verdict),
+            // Listing the alarms goes through the log.
+            _ if operations.only_reads() => {}
+            _ => self.audit.write_command(method, user, remote, &operations, verdict),
         }
     }
 }
@@ -301,7 +317,7 @@ impl Auditor for OwnAuditor {
         let method =
             if matches!(request, Request::LeaseRevoke(_)) { "LeaseExpiry" } else { "Internal" };
         if !operations.is_empty() {
-            self.0.write_command(method, who, &Remote::default(), &operations, verdict);
+            self.0.write_command(method, user_name(who), &Remote::default(), &operations, verdict);
         }
     }
 }

@@ -130,6 +130,11 @@ impl Operations {
 
     fn delete(&mut self, delete: &pb::DeleteRangeRequest, deleted: Option<i64>) {
         self.has_changed_keys |= deleted.is_some_and(|count| count > 0);
+        // The room is for the operations that have changed something.
+        if deleted == Some(0) && self.json.len() >= LIST_BYTES / 20 {
+            self.omitted += 1;
+            return;
+        }
         self.add("delete", |it| match deleted {
             Some(count) => range(it, &delete.key, &delete.range_end).number("deleted", count),
             None => range(it, &delete.key, &delete.range_end),

@@ -76,6 +76,21 @@ fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
     assert_eq!(parsed(&many).as_array().unwrap().len() as u64 + many.omitted, 1_000);
 }
 
+#[test]
+fn empty_deletions_leave_room_for_a_real_one() {
+    let (mut success, mut responses) = (Vec::new(), Vec::new());
+    for deleted in [0; 127].into_iter().chain([1]) {
+        let delete = DeleteRangeRequest { key: vec![b'k'; 500].into(), ..<_>::default() };
+        success.push(RequestOp { request: Some(Operation::RequestDeleteRange(delete)) });
+        let done = Response::ResponseDeleteRange(DeleteRangeResponse { deleted, ..<_>::default() });
+        responses.push(ResponseOp { response: Some(done) });
+    }
+    let txn = Request::Txn(TxnRequest { success, ..<_>::default() });
+    let reply = Reply::Txn(TxnResponse { header: None, succeeded: true, responses });
+    let listed = parsed(&Operations::of_command(&txn, Verdict::Applied(&reply)));
+    assert_eq!(listed.as_array().unwrap().last().unwrap()["deleted"], 1);
+}
+
 fn denied(address: u32, key: u32, error: &Error) -> Failure {
     let remote = Remote { address: Some((address.to_be_bytes(), 999).into()), ..Remote::default() };
     let operations = Operations::of_read("get", key.to_string().as_bytes(), b"");

@@ -122,6 +122,9 @@ impl Console {
         let by = caller(&call, auditor.clone().map(|it| it as _));
         let result = self.route(&call, &by).await;
         let error = result.as_ref().err().map(|Refusal(failure)| failure.message.as_str());
+        let error = error.map(|it| {
+            if it.starts_with(site::INVALID_REQUEST) { site::INVALID_REQUEST } else { it }
+        });
         if error.is_none() || !auditor.is_some_and(|it| it.has_reported_failure()) {
             let user = || match rule {
                 Rule::Login => {

@@ -52,6 +52,9 @@ pub(crate) struct Call {
     pub(crate) body: Bytes,
 }
 
+/// Begins an error that may quote the request.
+pub(super) const INVALID_REQUEST: &str = "invalid request";
+
 impl Call {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.headers.get(name)?.to_str().ok()
@@ -63,7 +66,10 @@ impl Call {
         work: impl FnOnce(R) -> F,
     ) -> Result<Bytes, Refusal> {
         let request = serde_json::from_slice(&self.body).map_err(|error| {
-            Refusal::new(Code::InvalidArgument, format!("invalid request for {}: {error}", R::NAME))
+            Refusal::new(
+                Code::InvalidArgument,
+                format!("{INVALID_REQUEST} for {}: {error}", R::NAME),
+            )
         })?;
         Ok(json(&work(request).await?))
     }

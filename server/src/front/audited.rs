@@ -8,8 +8,9 @@ use coracle_core::auth::Caller;
 use coracle_net::socket::Remote;
 use prost::Message;
 
-use crate::audit::{Audit, CallAuditor, EndedCall, Operations, Rule, method_name};
+use crate::audit::{Audit, CANCELED, CallAuditor, EndedCall, Operations, Rule, method_name};
 
+#[derive(Clone)]
 pub(super) struct Audited {
     audit: Arc<Audit>,
     path: &'static str,
@@ -32,6 +33,15 @@ impl Audited {
         if !(error.is_some() && self.auditor.as_ref().is_some_and(|it| it.has_reported_failure())) {
             self.report(remote, by, &operations, error);
         }
+    }
+
+    /// For a login or an action, which may take effect although its client has gone.
+    pub(super) fn guard(&self, remote: &Remote, by: &dyn Fn() -> Caller) -> CancelGuard {
+        let is_wanted = self.audit.has_log()
+            && self.auditor.is_none()
+            && matches!(Rule::of(method_name(self.path)), Rule::Action | Rule::Login);
+        let call = || AuditedStream { call: self.clone(), remote: remote.clone(), by: by() };
+        CancelGuard(is_wanted.then(|| Box::new(call())))
     }
 
     fn report(
@@ -64,5 +74,20 @@ impl AuditedStream {
     /// Reports one request of the stream.
     pub(crate) fn report(&self, operations: &dyn Fn() -> Operations, error: Option<&str>) {
         self.call.report(&self.remote, &|| self.by.clone(), operations, error);
+    }
+}
+
+/// Reports an unknown outcome unless it is disarmed.
+pub(super) struct CancelGuard(Option<Box<AuditedStream>>);
+
+impl CancelGuard {
+    pub(super) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for CancelGuard {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|call| call.report(&Operations::default, Some(CANCELED)));
     }
 }

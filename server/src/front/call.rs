@@ -33,7 +33,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use http::HeaderMap;
 use prost::Message;
 
-use super::audited::{Audited, AuditedStream};
+use super::audited::{Audited, AuditedStream, CancelGuard};
 use super::counters::{CancelOnDrop, Started};
 use super::credentials::{credentials, token};
 use super::local::{LocalRequests, Mailbox};
@@ -221,6 +221,7 @@ impl Call {
         };
         let session = self.session();
         let mut pass = Pass::default();
+        let guard = self.audited.as_ref().map(|it| it.guard(&self.remote, &|| credentials(&self)));
         let waiting = CancelOnDrop(&self.counters);
         let result = {
             // Not passed to another function, because that would store the work twice.
@@ -256,6 +257,7 @@ impl Call {
         let Some(result) = result else {
             return self.counters.canceled();
         };
+        guard.into_iter().for_each(CancelGuard::disarm);
         match &result {
             Ok(Response::Whole(answer)) => pass.answered(&|| answer.encoded_len()),
             Ok(Response::Long(answer)) => pass.answered(&|| answer.encoded_len()),

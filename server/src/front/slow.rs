@@ -1,5 +1,5 @@
 //! Logs slow unary calls with etcd's text, including the client and the keys, and keeps the latest
-//! ones for the console. At the level `debug` it logs all. It also passes each call on to be counted.
+//! ones for the console. At the level `debug` it logs all. It also has each call counted.
 
 use std::any::Any;
 use std::collections::VecDeque;

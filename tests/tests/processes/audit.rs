@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_api::console::Edit;
-use coracle_core::api::etcdserverpb::{LeaseGrantRequest, PutRequest};
+use coracle_core::api::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
 use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use coracle_tests::auth_matrix::{delete, get, put};
 use coracle_tests::cluster::{Cluster, Kind, http_get, initial_cluster};
@@ -39,8 +39,14 @@ impl Audited {
             fs::create_dir(directory.path().join(&name))?;
             let (log, console) = (format!("--audit-log={name}/audit.log"), free_address()?);
             let listen = format!("--listen-console-urls=http://{console}");
-            let flags =
-                [DEFAULT_ELECTIONS, &log, &listen, "--console-write", "--former-peers-wait=0s"];
+            let flags = [
+                DEFAULT_ELECTIONS,
+                &log,
+                &listen,
+                "--console-write",
+                "--bcrypt-cost=11",
+                "--former-peers-wait=0s",
+            ];
             members.push(Member::new(Kind::Coracle, directory.path(), &name, &flags)?);
             consoles.push(Console::new(&console.to_string()));
         }
@@ -96,6 +102,12 @@ async fn write_over_all_routes(cluster: &Audited) -> Result<()> {
     }
     kv.put(PutRequest { value: "a secret value".into(), ..put("app/a") }).await?;
     kv.delete_range(delete("missing", "")).await?;
+    // The end of the first prefix is not UTF-8.
+    for key in ["/п/k", "/р/k"] {
+        kv.put(put(key)).await?;
+    }
+    let range_end = b"/\xd0\xc0"[..].into();
+    kv.delete_range(DeleteRangeRequest { range_end, ..delete("/п", "") }).await?;
     let address = cluster.members[2 % size].health_address.clone();
     let mut json = HttpClient::new(&address);
     // `app/b` is put, and then the failing branch deletes `app/` up to `app0`.
@@ -147,6 +159,8 @@ async fn each_revision_has_one_line(size: usize) -> Result<()> {
         ("lock/2", &["Unlock"]),
         ("lock/3", &["Lock"]),
         ("edited", &[]),
+        ("/п/k", &["DeleteRange"]),
+        ("/р/k", &[]),
     ] {
         assert_eq!(cluster.who_deleted(key)?, methods, "{key}");
     }
@@ -213,6 +227,8 @@ mod long {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::time::Duration;
 
+    use coracle_core::api::etcdserverpb::{AuthenticateRequest, LeaseRevokeRequest};
+    use coracle_tests::grpc::AuthClient;
     use rustix::process::Signal;
 
     use super::*;
@@ -236,6 +252,43 @@ mod long {
         let report =
             diagnose.args(["diagnose", "--endpoints", &cluster.endpoint(0)]).output()?.stdout;
         ensure!(String::from_utf8(report)?.contains("No space left on device"));
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn failed_and_cancelled_calls_are_logged_without_quoting_them() -> Result<()> {
+        let mut cluster = Audited::start(1)?;
+        let login = br#"{"name":"root","password":91827364}"#.to_vec();
+        cluster.consoles[0].send(http::Method::POST, "/console/login", login).await?;
+        let mut leases = LeaseClient::new(cluster.channel(0)?);
+        for _ in 0..50 {
+            ensure!(leases.lease_revoke(LeaseRevokeRequest { id: 7 }).await.is_err());
+        }
+        let ctl = |line: &str| {
+            let mut command = coracle_tests::commands::coracle_ctl()?;
+            command.args(["--endpoints", &cluster.members[0].client_url]).args(line.split(' '));
+            crate::snapshots::run(&mut command)
+        };
+        ctl("alarm list")?;
+        ["user add root:secret", "user grant-role root root", "auth enable"]
+            .map(ctl)
+            .into_iter()
+            .try_for_each(|it| it.map(drop))?;
+        // Checking a password takes far longer than this client waits.
+        let mut auth = AuthClient::new(cluster.channel(0)?);
+        let request = || AuthenticateRequest { name: "root".into(), password: "wrong".into() };
+        ensure!(auth.authenticate(request()).await.is_err());
+        for _ in 0..20 {
+            _ = tokio::time::timeout(Duration::from_millis(10), auth.authenticate(request())).await;
+        }
+
+        let lines = cluster.lines()?;
+        let of = |method: &'static str| lines.iter().filter(move |line| line["method"] == method);
+        ensure!(of("Console/login").count() == 1 && !format!("{lines:?}").contains("91827364"));
+        let counts = Vec::from_iter(of("LeaseRevoke").filter_map(|line| line["count"].as_u64()));
+        ensure!(counts.len() < 50 && counts.iter().sum::<u64>() == 50, "{counts:?}");
+        ensure!(of("Alarm").count() == 0);
+        ensure!(of("Authenticate").any(|line| line["outcome"] == "unknown"));
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! A log of JSON lines that never blocks its callers, and that says when it has dropped lines.
 //!
-//! Lines wait in a bounded buffer for a thread that writes them in batches. If the buffer is full or
-//! a write fails, they are counted, and a line with `"event":"gap"` takes their place.
+//! Lines wait in a bounded buffer for a thread that writes them in batches. If the buffer is full
+//! or a write fails, they are counted, and a line with `"event":"gap"` takes their place.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -29,6 +29,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const ATOMIC_BYTES: usize = 4096;
 /// How much of an existing file is searched for its last line.
 const TAIL_BYTES: u64 = 512;
+/// Marks the last line of a run that has ended cleanly.
+pub const STOP_EVENT: &str = r#""event":"stop""#;
 const TOO_SLOW: &str = "its destination is too slow";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,9 +116,11 @@ impl LossyLog {
         self.0.state.lock().losses.clone()
     }
 
-    /// Blocks until all lines are written, or for `limit`.
-    pub fn flush(&self, limit: Duration) {
-        _ = self.0.changed.wait_timeout_while(self.0.state.lock(), limit, |state| !state.is_idle);
+    /// Blocks until all lines are written, or for `limit`. Returns whether they are.
+    pub fn flush(&self, limit: Duration) -> bool {
+        let waited =
+            self.0.changed.wait_timeout_while(self.0.state.lock(), limit, |it| !it.is_idle);
+        waited.is_ok_and(|(state, _)| state.is_idle)
     }
 }
 
@@ -207,6 +211,8 @@ struct Sink {
     place: Option<(PathBuf, LogRotation)>,
     /// Whether the destination ends within a line.
     is_torn: bool,
+    /// The offset of the previous run's stop, while that is the last line.
+    stop_at: Option<u64>,
 }
 
 impl Sink {
@@ -214,7 +220,7 @@ impl Sink {
         let Target::File { path, rotation } = target else {
             // Its own descriptor, so that a blocked write does not hold the lock of `io::stdout`.
             let file = io::stdout().as_fd().try_clone_to_owned()?.into();
-            return Ok(Sink { file, place: None, is_torn: false });
+            return Ok(Sink { file, place: None, is_torn: false, stop_at: None });
         };
         let file = open_file(path)?;
         // Rotation must rename the file, not a link to it, and never `/dev/stderr` or its target.
@@ -225,8 +231,11 @@ impl Sink {
             true => Some((fs::canonicalize(path)?, *rotation)),
             false => None,
         };
-        let mut sink = Sink { file, place, is_torn: false };
-        sink.is_torn = sink.tail().chars().last().is_some_and(|last| last != '\n');
+        let mut sink = Sink { file, place, is_torn: false, stop_at: None };
+        let (tail, size) = (sink.tail(), sink.file.metadata()?.len());
+        sink.is_torn = tail.chars().last().is_some_and(|last| last != '\n');
+        let stop = tail.split_inclusive('\n').next_back().filter(|it| it.contains(STOP_EVENT));
+        sink.stop_at = stop.and_then(|line| size.checked_sub(line.len() as u64));
         Ok(sink)
     }
 
@@ -243,16 +252,28 @@ impl Sink {
 
     fn write<'a>(&mut self, mut lines: &'a str) -> Result<(), Unwritten<'a>> {
         while !lines.is_empty() {
-            let room = self.make_room(lines).map_err(|error| Unwritten { rest: lines, error })?;
+            let room = self.make_room(lines).map_err(|error| self.fail(lines, error))?;
             let fitting =
                 lines.as_bytes()[..room.min(lines.len())].iter().rposition(|it| *it == b'\n');
             let end = fitting.or_else(|| lines.find('\n')).map_or(lines.len(), |at| at + 1);
             if let Err((written, error)) = self.append(&lines.as_bytes()[..end]) {
-                return Err(Unwritten { rest: &lines[written..], error });
+                self.stop_at = self.stop_at.filter(|_| written == 0);
+                return Err(self.fail(&lines[written..], error));
             }
-            lines = &lines[end..];
+            (lines, self.stop_at) = (&lines[end..], None);
         }
         Ok(())
+    }
+
+    /// If this run can write nothing, the previous run's stop would hide that it is missing.
+    /// Removing that line works on a full disk, and makes the next start report a gap.
+    fn fail<'a>(&mut self, rest: &'a str, error: io::Error) -> Unwritten<'a> {
+        if let Some(offset) = self.stop_at.take()
+            && self.file.metadata().is_ok_and(|it| it.len() > offset)
+        {
+            _ = self.file.set_len(offset);
+        }
+        Unwritten { rest, error }
     }
 
     /// Reopens or rotates the file if necessary. Returns how many bytes to write next.
@@ -272,6 +293,7 @@ impl Sink {
         if !is_there || is_full {
             self.file = open_file(path)?;
             (size, self.is_torn) = (self.file.metadata()?.len(), false);
+            self.stop_at = None;
         }
         Ok(usize::try_from(limit.saturating_sub(size)).unwrap_or(usize::MAX))
     }
@@ -392,6 +414,22 @@ mod tests {
             next += parsed["dropped"].as_u64().unwrap_or(1) as usize;
         }
         assert_eq!(next, total);
+        fs::remove_dir_all(path.parent().unwrap()).unwrap();
+    }
+
+    #[test]
+    fn a_run_that_can_write_nothing_removes_the_previous_stop() {
+        let text = format!("first\n{{{STOP_EVENT}}}\n");
+        let (log, path) = open("stopped", |path| fs::write(path, text).unwrap());
+        let moved = path.with_file_name("moved");
+        fs::rename(&path, &moved).unwrap();
+        fs::create_dir(&path).unwrap();
+        log.push(&line(0));
+        while log.losses().lines == 0 {
+            thread::sleep(BATCH_PAUSE);
+        }
+        assert!(!log.flush(Duration::ZERO));
+        assert_eq!(fs::read_to_string(moved).unwrap(), "first\n");
         fs::remove_dir_all(path.parent().unwrap()).unwrap();
     }
 
