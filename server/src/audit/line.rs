@@ -1,12 +1,15 @@
 //! Writes one JSON line. All text from clients is escaped and shortened here.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::fmt::{Display, Write};
 use std::net::SocketAddr;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use coracle_api::hidden::visible;
-use coracle_native::logging::lossy::timestamp;
+use coracle_backup::time::show_micros;
 use coracle_net::socket::Remote;
 
 use super::Operations;
@@ -43,13 +46,57 @@ pub(super) fn shown_address(address: SocketAddr) -> String {
     }
 }
 
+/// Dates and addresses repeat from line to line, and are costly to format.
+#[derive(Default)]
+struct Formatted {
+    second: u64,
+    /// The timestamp of `second`, without its fraction.
+    date: String,
+    addresses: HashMap<SocketAddr, String>,
+}
+
+thread_local! {
+    static FORMATTED: RefCell<Formatted> = RefCell::default();
+}
+
+impl Formatted {
+    fn push_now(&mut self, text: &mut String) {
+        let now = SystemTime::now();
+        let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+        if self.second != since_epoch.as_secs() || self.date.is_empty() {
+            self.second = since_epoch.as_secs();
+            self.date = show_micros(now);
+            self.date.truncate(self.date.len() - "000000Z".len());
+            // That bounds the table.
+            self.addresses.clear();
+        }
+        let micros = since_epoch.subsec_micros();
+        let digit = |unit: u32| char::from(b'0' + (micros / unit % 10) as u8);
+        text.push_str(&self.date);
+        text.extend([100_000, 10_000, 1_000, 100, 10, 1].map(digit));
+        text.push('Z');
+    }
+
+    fn address(&mut self, address: SocketAddr) -> &str {
+        self.addresses.entry(address).or_insert_with(|| shown_address(address))
+    }
+}
+
 impl Line {
     pub(super) fn new(member_fields: &str) -> Line {
         let mut json = String::with_capacity(320);
-        json.extend([r#"{"ts":""#, &timestamp(), "\"", member_fields]);
+        json.push_str(r#"{"ts":""#);
+        FORMATTED.with_borrow_mut(|it| it.push_now(&mut json));
+        json.extend(["\"", member_fields]);
         Line { json, is_truncated: false }
     }
 
+    /// The fields of one operation.
+    pub(super) fn nested() -> Line {
+        Line { json: String::with_capacity(128), is_truncated: false }
+    }
+
+    #[inline]
     fn name(&mut self, name: &str) -> &mut String {
         let comma = if self.json.is_empty() { "" } else { "," };
         self.json.extend([comma, "\"", name, "\":"]);
@@ -81,7 +128,8 @@ impl Line {
 
     fn whole_text(&mut self, name: &str, text: &str) -> &mut Line {
         let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
-        if text.bytes().all(is_plain) {
+        // Without an early exit, the loop is vectorised.
+        if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
             self.name(name).extend(["\"", text, "\""]);
             return self;
         }
@@ -106,14 +154,17 @@ impl Line {
         user: Option<&str>,
         remote: &Remote,
     ) -> &mut Line {
-        let address = remote.address.map(shown_address);
         for (name, value) in [
             ("method", Some(method).filter(|it| !it.is_empty())),
             ("user", user),
             ("certificate", remote.common_name.as_deref()),
-            ("address", address.as_deref()),
         ] {
             value.into_iter().for_each(|value| _ = self.text(name, value));
+        }
+        if let Some(address) = remote.address {
+            FORMATTED.with_borrow_mut(|it| {
+                self.name("address").extend(["\"", it.address(address), "\""]);
+            });
         }
         self
     }

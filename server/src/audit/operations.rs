@@ -111,10 +111,12 @@ impl Operations {
             self.omitted += 1;
             return;
         }
-        let mut fields = Line::default();
+        let mut fields = Line::nested();
         fill(fields.text("op", op));
         let comma = if self.json.is_empty() { "" } else { "," };
-        self.json.extend([comma, "{", &fields.fields(), "}"]);
+        let fields = fields.fields();
+        self.json.reserve(fields.len() + ",{}".len());
+        self.json.extend([comma, "{", &fields, "}"]);
     }
 
     fn put(&mut self, put: &pb::PutRequest) {

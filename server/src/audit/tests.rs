@@ -136,3 +136,14 @@ fn a_token_that_expires_is_no_finding_but_one_that_keeps_failing_is() {
     failures.end_window(now + Duration::from_secs(300));
     assert_eq!(failures.failing_clients(now), []);
 }
+
+#[test]
+fn a_line_has_the_present_time() {
+    let now = || coracle_backup::time::show_micros(std::time::SystemTime::now());
+    for _ in 0..2 {
+        let (before, line, after) = (now(), Line::new("").finish(), now());
+        let line: Value = serde_json::from_str(&line).unwrap();
+        let time = line["ts"].as_str().unwrap();
+        assert!((&*before..=&*after).contains(&time), "{before} {time} {after}");
+    }
+}
