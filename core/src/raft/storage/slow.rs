@@ -38,7 +38,7 @@ impl SlowApplies {
         if is_slow {
             self.tell(took, "", &request, String::new(), outcome.as_ref().err());
         }
-        // The member that has received a denied write logs it, with its client and at a bounded rate.
+        // The member that has received a denied write logs it with its client, rate-limited.
         if let Err(error) = outcome
             && !succeeded(outcome)
             && crate::error::denial(error.message()).is_none()
