@@ -239,6 +239,10 @@ impl Run {
         let serving = holders.iter().find(|(_, data)| world.has_majority(data.cluster));
         let lost = holders.first().filter(|_| serving.is_none());
         match (reason, lost) {
+            // The members may have joined a forced copy.
+            (Reason::LostMajority { chosen, .. }, None) if *chosen == format!("n{FOREIGN}") => {
+                world.machines[FOREIGN].data.into_iter().for_each(|it| world.force(FOREIGN, it))
+            }
             // For members that refuse clients, that is the advice of `diagnose`.
             (Reason::LostMajority { .. } | Reason::OnlyRefusing { .. }, Some((holder, data))) => {
                 world.force(*holder, *data)
@@ -264,7 +268,13 @@ impl Run {
                 let before = std::mem::replace(urls, (0..OWN).map(client_url).collect());
                 return *urls != before;
             }
-            (Reason::Unrelated(_), _) => world.machines[machine].flags.may_found = false,
+            // The operator corrects `--join`. If that is right, the member must join this cluster.
+            (Reason::Unrelated(_), _) => {
+                let flags = &mut world.machines[machine].flags;
+                let before = flags.join_urls.len();
+                flags.join_urls.retain(|url| machine_at(url) < OWN);
+                flags.may_found &= flags.join_urls.len() < before;
+            }
             (Reason::RestoredWithoutLeader, _) => holders.iter().for_each(|(it, _)| self.wipe(*it)),
             (Reason::LearnerInTheWay { remove, .. } | Reason::NameTaken { remove, .. }, _) => {
                 for cluster in &mut world.clusters {
