@@ -308,7 +308,7 @@ struct OwnAuditor(Arc<Audit>);
 
 impl Auditor for OwnAuditor {
     fn record(&self, who: &Identity, command: &Bytes, verdict: Verdict<'_>) {
-        // The cluster tries again by itself.
+        // The cluster retries automatically.
         if matches!(verdict, Verdict::Rejected(_)) {
             return;
         }

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -211,8 +212,8 @@ struct Sink {
     place: Option<(PathBuf, LogRotation)>,
     /// Whether the destination ends within a line.
     is_torn: bool,
-    /// The offset of the previous run's stop, while that is the last line.
-    stop_at: Option<u64>,
+    /// The bytes of the previous run's stop, while that is the last line.
+    stop_at: Option<Range<u64>>,
 }
 
 impl Sink {
@@ -235,7 +236,7 @@ impl Sink {
         let (tail, size) = (sink.tail(), sink.file.metadata()?.len());
         sink.is_torn = tail.chars().last().is_some_and(|last| last != '\n');
         let stop = tail.split_inclusive('\n').next_back().filter(|it| it.contains(STOP_EVENT));
-        sink.stop_at = stop.and_then(|line| size.checked_sub(line.len() as u64));
+        sink.stop_at = stop.and_then(|line| Some(size.checked_sub(line.len() as u64)?..size));
         Ok(sink)
     }
 
@@ -257,7 +258,7 @@ impl Sink {
                 lines.as_bytes()[..room.min(lines.len())].iter().rposition(|it| *it == b'\n');
             let end = fitting.or_else(|| lines.find('\n')).map_or(lines.len(), |at| at + 1);
             if let Err((written, error)) = self.append(&lines.as_bytes()[..end]) {
-                self.stop_at = self.stop_at.filter(|_| written == 0);
+                self.stop_at = self.stop_at.take().filter(|_| written == 0);
                 return Err(self.fail(&lines[written..], error));
             }
             (lines, self.stop_at) = (&lines[end..], None);
@@ -268,10 +269,11 @@ impl Sink {
     /// If this run can write nothing, the previous run's stop would hide that it is missing.
     /// Removing that line works on a full disk, and makes the next start report a gap.
     fn fail<'a>(&mut self, rest: &'a str, error: io::Error) -> Unwritten<'a> {
-        if let Some(offset) = self.stop_at.take()
-            && self.file.metadata().is_ok_and(|it| it.len() > offset)
+        // Another process may have appended to the file, or truncated it.
+        if let Some(stop) = self.stop_at.take()
+            && self.file.metadata().is_ok_and(|it| it.len() == stop.end)
         {
-            _ = self.file.set_len(offset);
+            _ = self.file.set_len(stop.start);
         }
         Unwritten { rest, error }
     }
