@@ -209,7 +209,7 @@ fn warn(writer: &Writer, found: &Reported, former: &Reported) {
             histories = found.orphans.join(","),
             destination,
             remedy = "if this cluster should have that data, restore it with `coracle restore \
-                      --history`; otherwise move its folder away",
+                      --history`; otherwise move its directory away",
             "the destination has an earlier backup, and this cluster has begun without its data"
         );
     }
@@ -218,7 +218,7 @@ fn warn(writer: &Writer, found: &Reported, former: &Reported) {
             histories = found.rivals.join(","),
             destination,
             remedy = "if this cluster should have those writes, restore them with `coracle \
-                      restore --history`; otherwise move that folder away",
+                      restore --history`; otherwise move that directory away",
             "the backup has writes that this cluster lacks"
         );
     }

@@ -69,7 +69,7 @@ fn earlier_backup(seen: &Observation) -> Option<Warning> {
     let advice = format!(
         "The destination of --backup-to also has the history {}. If the members have lost their \
          disks, restore it with coracle restore --history; --start-from-backup does that \
-         automatically. Otherwise move its folder out of the destination.",
+         automatically. Otherwise move its directory out of the destination.",
         writer.orphans.join(" and ")
     );
     Some(warning("earlier-backup", title, advice))
@@ -81,7 +81,7 @@ fn rival_backup(seen: &Observation) -> Option<Warning> {
     let advice = format!(
         "Another cluster has written the history {} to the destination of --backup-to. If the \
          members have started on outdated disks, restore it with coracle restore --history. \
-         Otherwise give that cluster its own destination, and move the folder there.",
+         Otherwise give that cluster its own destination, and move the directory there.",
         writer.rivals.join(" and ")
     );
     Some(warning("rival-backup", title, advice))
@@ -92,7 +92,7 @@ fn sharers(seen: &Observation) -> Option<Warning> {
     let title = "Another cluster has the same destination for its backup".to_owned();
     let advice = format!(
         "While its history {} is there, a restore needs --history, and --start-from-backup waits. \
-         Give each cluster its own --backup-to, and move that folder.",
+         Give each cluster its own --backup-to, and move that directory.",
         writer.sharers.join(" and ")
     );
     Some(warning("shared-backup", title, advice).note_if(true))
