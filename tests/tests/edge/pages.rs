@@ -61,7 +61,9 @@ async fn health_checks_and_documents_equal_those_of_the_native_server() -> Resul
 }
 
 /// Metrics that are missing at the edge: the beginnings or ends of their names, and the reasons.
-const NOT_AT_EDGE: [(&str, &str); 13] = [
+const NOT_AT_EDGE: [(&str, &str); 15] = [
+    ("coracle_audit_", "the edge has no audit log"),
+    ("coracle_dry_run_", "a store at the edge neither joins nor starts from a backup"),
     ("coracle_client_connection", "the platform holds the connections"),
     ("coracle_limits_", "the edge has no limits file"),
     ("_duration_seconds", "the platform's clock stands still during computations"),
