@@ -173,7 +173,7 @@ class ComposeTest(unittest.TestCase):
         return True
 
     def test_three_members_start_and_one_returns_without_its_volume(self):
-        (recipe,) = blocks("deploy.md", "Compose")
+        (recipe,) = blocks("deploy.md", "Docker Compose")
         script = recipe.split("docker load")[0] + "docker-compose config --format json"
         services = json.loads(shell(script, cwd=new_folder()))["services"]
         self.containers = {}
