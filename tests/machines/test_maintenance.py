@@ -96,7 +96,7 @@ class MaintenanceTest(ClusterTest):
         self.paste(self.restart)
         self.each("systemctl stop coracle")
 
-        self.paste(manual.blocks("operations/recover.md", "Recover from a lost majority")[1])
+        self.paste(manual.blocks("operations/recover.md", "Recover from quorum loss")[1])
         for member in self.members[1:]:
             for block in manual.blocks("operations/members.md", "At the same address")[:2]:
                 member.run(block.text)

@@ -97,23 +97,47 @@ class ManualTest(ClusterTest):
         )
 
     def test_snapshots(self):
-        check, _, restore, _ = manual.blocks("operations/snapshots.md", "Restore a snapshot")
+        (check,) = manual.blocks("operations/snapshots.md", "Restore a snapshot")
+        # After its dry run, the page refers to the steps for a backup, with another source.
+        _, stop, _, start = manual.blocks("backups.md", "Point-in-time recovery")
+        restore = dataclasses.replace(check, text=check.text.replace(" --dry-run", ""))
+
+        def finish_restore():
+            for block in stop, restore, start:
+                self.paste(block)
+
         self.fails(self.n1, check.text, "backup.db")
         self.fails(self.n1, restore.text, "a member is running")
         self.each("systemctl is-active coracle")
-        self.follow("operations/snapshots.md", before={"Restore a snapshot": self.spoil_greeting})
+        self.follow(
+            "operations/snapshots.md",
+            before={"Restore a snapshot": self.spoil_greeting},
+            after={"Restore a snapshot": finish_restore},
+        )
+
+    def make_mistake(self):
+        self.operate("coracle ctl put app/colour blue")
+        self.moment = self.operate("date -Ins").strip()
+        self.operate("coracle ctl del app/colour")
+
+    def assert_blue(self):
+        self.await_health()
+        self.assertEqual(self.value("app/colour"), "blue")
+        self.operate("coracle ctl put app/colour red")
 
     def test_backups(self):
-        def make_mistake():
-            self.operate("coracle ctl put app/colour blue")
-            self.moment = self.operate("date -Ins").strip()
-            self.operate("coracle ctl del app/colour")
+        def make_mistakes():
+            self.make_mistake()
+            self.spoil_greeting()
 
-        def assert_blue():
-            self.await_health()
-            self.assertEqual(self.value("app/colour"), "blue")
-            self.operate("coracle ctl put app/colour red")
+        self.n1.run("chown coracle: /mnt/backups")
+        self.follow(
+            "backups.md",
+            before={"Point-in-time recovery": make_mistakes},
+            after={"Point-in-time recovery": self.assert_blue},
+        )
 
+    def test_undo(self):
         def skip_values():
             self.operate("""lease=$(coracle ctl lease grant 600 | cut -d' ' -f2) &&
                 coracle ctl put job/state good && coracle ctl put job/owner ann --lease=$lease &&
@@ -124,21 +148,12 @@ class ManualTest(ClusterTest):
         def assert_written():
             self.assertEqual([self.value("job/state"), self.value("job/owner")], ["good", "ann"])
 
-        self.n1.run("chown coracle: /mnt/backups")
         self.follow(
-            "backups.md",
-            before={
-                "Undo a mistake": make_mistake,
-                "Write skipped values": skip_values,
-                "Restore a cluster": self.spoil_greeting,
-            },
-            after={
-                "Undo a mistake": assert_blue,
-                "Write skipped values": assert_written,
-                "Restore a cluster": assert_blue,
-            },
+            "operations/undo.md",
+            before={"Preview and apply": self.make_mistake, "Write skipped values": skip_values},
+            after={"Preview and apply": self.assert_blue, "Write skipped values": assert_written},
             # `processes::backup::long::kubernetes` runs it with a real API server.
-            left_out="A namespace of Kubernetes",
+            left_out="Restore a Kubernetes namespace",
         )
 
     def test_recover(self):
@@ -160,13 +175,13 @@ class ManualTest(ClusterTest):
         self.follow(
             "operations/recover.md",
             before={
-                "Recover from a lost majority": lose_majority,
+                "Recover from quorum loss": lose_majority,
                 "Compare data directories": copy_n1,
-                "When members differ": self.form_cluster,
+                "Data inconsistency": self.form_cluster,
             },
             after={
-                "Recover from a lost majority": assert_alone,
-                "When members differ": assert_replaced,
+                "Recover from quorum loss": assert_alone,
+                "Data inconsistency": assert_replaced,
             },
         )
 
@@ -174,7 +189,7 @@ class ManualTest(ClusterTest):
         def compare():
             self.n1.run("coracle utl diff rescued.data /var/lib/coracle && systemctl start coracle")
 
-        self.follow("operations/damage.md", after={"Rescue a damaged database": compare})
+        self.follow("operations/damage.md", after={"Salvage a corrupt database": compare})
 
     def test_space(self):
         def has_alarm():

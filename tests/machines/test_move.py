@@ -38,7 +38,7 @@ class Move:
         pass
 
     def test_there_and_back(self):
-        overview, check, switch, complete = manual.blocks(PAGE, "Move to Coracle")
+        overview, check, switch, complete = manual.blocks(PAGE, "Migrate to Coracle")
         self.start_etcd()
         with Load(self.members) as load:
             load.await_writes()
@@ -71,7 +71,7 @@ class Move:
             self.while_coracle_runs()
             load.await_writes()
 
-            way_back = manual.blocks(PAGE, "Go back to etcd")
+            way_back = manual.blocks(PAGE, "Roll back to etcd")
             self.assertRaises(Failed, self.operate, way_back[-1].text)
             for block in way_back:
                 self.paste(block)

@@ -46,7 +46,7 @@ class RecoveryTest(ClusterTest):
         self.await_backup()
         former_cluster = self.leadership()[0][0]
 
-        blocks = manual.blocks("backups.md", "Restore a cluster")
+        blocks = manual.blocks("backups.md", "Point-in-time recovery")
         check, stop, restore, start = (block.at(before) for block in blocks)
         self.assertIn("nothing was changed", self.paste(check))
         self.fails(self.n1, restore.text, "a member is running")
@@ -118,7 +118,7 @@ class RecoveryTest(ClusterTest):
     def test_a_forgotten_force_new_cluster_removes_no_member(self) -> None:
         self.form_cluster()
         self.each("systemctl stop coracle")
-        force = manual.blocks("operations/recover.md", "Recover from a lost majority")[1]
+        force = manual.blocks("operations/recover.md", "Recover from quorum loss")[1]
         # Without the block's last line, which removes the setting.
         self.n1.run("\n".join(force.text.splitlines()[:-1]))
         for member in self.n2, self.n3:

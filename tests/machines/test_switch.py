@@ -216,8 +216,8 @@ class SurroundingsTest(OneMachineTest):
             --initial-cluster=a=http://localhost:2380,b={peer}"""
         self.shell("cp /usr/local/bin/etcd /srv/etcd")
         self.shell(f"systemd-run --unit=b1 --service-type=notify /srv/etcd {flags}")
-        moved = manual.blocks(PAGE, "Move to Coracle")[-1].text
-        returned = manual.blocks(PAGE, "Go back to etcd")[-1].text
+        moved = manual.blocks(PAGE, "Migrate to Coracle")[-1].text
+        returned = manual.blocks(PAGE, "Roll back to etcd")[-1].text
         self.shell("systemctl stop b1 && coracle-from-etcd")
         self.shell(f"systemd-run --unit=b2 --service-type=notify coracle serve {flags}")
         eventually("success of the block", lambda: self.shell(moved))

@@ -96,8 +96,8 @@ impl Kubernetes {
 
 /// The commands of the manual's section.
 fn steps_of_the_manual() -> Result<String> {
-    let page = fs::read_to_string("../docs/backups.md")?;
-    let (_, section) = page.split_once("### A namespace of Kubernetes").context("the section")?;
+    let page = fs::read_to_string("../docs/operations/undo.md")?;
+    let (_, section) = page.split_once("# Restore a Kubernetes namespace").context("the title")?;
     let blocks = section.split("```bash\n").skip(1).take(2).filter_map(|it| it.split_once("\n```"));
     Ok(blocks.map(|(commands, _)| commands).collect::<Vec<_>>().join(" &&\n"))
 }
