@@ -1,4 +1,4 @@
-# Publishes the lessons and the laboratory of the main branch, after its tests have passed.
+# Publishes the lessons, the laboratory and the manual of the main branch after its tests pass.
 name: page
 
 on:
@@ -23,10 +23,11 @@ jobs:
       - uses: actions/checkout@v7
         with:
           ref: ${{ github.event.workflow_run.head_sha }}
-      - run: cargo xtask www
+      - run: cargo xtask dist site
+      - run: unzip -q target/dist/coracle-site-*.zip -d public
       - uses: actions/upload-pages-artifact@v5
         with:
-          path: www/dist
+          path: public
 
   publish:
     needs: build

@@ -32,7 +32,7 @@ use clap::ValueEnum;
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
-use crate::{containers, edge, paths, setup, texts, www};
+use crate::{containers, edge, manual, paths, setup, texts, www};
 
 /// Rust's targets, without the architecture.
 const MUSL: &str = "unknown-linux-musl";
@@ -71,7 +71,7 @@ pub(crate) struct Options {
 pub(crate) enum Part {
     /// For operators: the archive, the Debian package, the image and the Helm chart
     Server,
-    /// For teachers: the lessons and the laboratory as a ZIP, for any web server
+    /// For teachers: the lessons, the laboratory and the manual as a ZIP, for any web server
     Site,
     /// For JavaScript: the npm package, with the edge, the client and a store for tests
     Npm,
@@ -152,7 +152,8 @@ fn build_parts(options: &Options, steps: &mut Steps) -> Result<Vec<PathBuf>> {
             www::build(Build::Published)
         })?;
         if options.wants(Part::Site) {
-            packages.push(steps.step("site", "the page as a ZIP", || site(&page, &dist))?);
+            let about = "the page and the manual as a ZIP";
+            packages.push(steps.step("site", about, || site(&page, &dist))?);
         }
         if options.wants(Part::Server) {
             packages.extend(server(options, steps, &page, &dist)?);
@@ -171,7 +172,7 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
     steps.step("lay out", "binary, links, Dockerfile, units, manifests", || {
         lay_out(&binary, dist)
     })?;
-    steps.step("manual", "manual pages and completions", || manual(dist))?;
+    steps.step("manual", "manual pages and completions", || man_pages(dist))?;
     steps.step("notices", "the licences of the dependencies", || notices(target, dist))?;
     let packages = steps.step("package", "an archive and a Debian package", || package(dist))?;
     let containers =
@@ -182,9 +183,11 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
     Ok(packages.into_iter().chain(containers).collect())
 }
 
-/// Packs the folder `page` with its licences. The files are at the top of the ZIP, because a
-/// learning platform looks for `imsmanifest.xml` there.
+/// Packs the folder `page` with the manual and the licences. The files are at the top of the ZIP,
+/// because a learning platform looks for `imsmanifest.xml` there.
 fn site(page: &Path, dist: &Path) -> Result<PathBuf> {
+    let site = paths::target().join("site");
+    manual::assemble_site(page, &manual::build()?, &site)?;
     let notices = paths::target().join(texts::NOTICES);
     fs::write(&notices, texts::notices(&PAGE_PRODUCTS)?)?;
     // `zip` would keep the files of an existing archive.
@@ -192,7 +195,7 @@ fn site(page: &Path, dist: &Path) -> Result<PathBuf> {
     let archive = dist.join(format!("coracle-site-{}.zip", env!("CARGO_PKG_VERSION")));
     let zip = |flag: &str| {
         let mut zip = Command::new("zip");
-        zip.current_dir(page).args(["--quiet", "-X", "--no-dir-entries", flag]).arg(&archive);
+        zip.current_dir(&site).args(["--quiet", "-X", "--no-dir-entries", flag]).arg(&archive);
         zip
     };
     run(zip("--recurse-paths").arg("."))?;
@@ -328,7 +331,7 @@ fn notices(target: &str, dist: &Path) -> Result<()> {
 }
 
 /// Writes manual pages and completions from the binary's description of itself.
-fn manual(dist: &Path) -> Result<()> {
+fn man_pages(dist: &Path) -> Result<()> {
     let outline = paths::target().join("outline.json");
     let program = dist.join("root/usr/local/bin/coracle");
     fs::write(&outline, capture(Command::new(program).arg("outline"))?)?;

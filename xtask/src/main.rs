@@ -8,6 +8,7 @@
 //! | `cargo xtask fuzz` | searches for input that breaks the HTTP/2 server |
 //! | `cargo xtask bench` | compares the speed of Coracle and etcd |
 //! | `cargo xtask www` | builds the laboratory's page in `www/dist`, for any web server |
+//! | `cargo xtask manual` | builds the manual as a website in `target/manual` |
 //! | `cargo xtask edge` | runs a store in a Durable Object with `workerd`, until Ctrl-C |
 //! | `cargo xtask dist` | builds the packages for operators in `target/dist` |
 //! | `cargo xtask install` | installs `coracle` with its console and lessons |
@@ -35,6 +36,7 @@ mod lessons;
 mod library;
 mod libtest;
 mod machines;
+mod manual;
 mod offline;
 mod package;
 mod paths;
@@ -78,6 +80,8 @@ enum Command {
     Bench(bench::Options),
     /// Build the laboratory's page in www/dist, for any web server.
     Www(www::Options),
+    /// Build the manual as a website in target/manual, and check its links.
+    Manual(manual::Options),
     /// Run a store in a Durable Object on this machine until Ctrl-C.
     Edge(edge::Options),
     /// Build the packages for operators in target/dist.
@@ -106,6 +110,7 @@ fn execute(command: Command) -> Result<()> {
         Command::Fuzz(options) => fuzz::fuzz(&options),
         Command::Bench(options) => bench::bench(&options),
         Command::Www(options) => www::www(&options),
+        Command::Manual(options) => manual::manual(&options),
         Command::Edge(options) => edge::edge(&options),
         Command::Dist(options) => dist::dist(&options),
         Command::Install(options) => install::install(&options),

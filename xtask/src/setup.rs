@@ -68,6 +68,24 @@ pub(crate) const EXERCISE_LIBRARIES: [&str; 19] = [
     "style-mod@4.1.5",
     "w3c-keyname@2.2.8",
 ];
+/// The generator of the manual's website, and the dependencies that affect its output.
+const MKDOCS: [&str; 6] = [
+    "mkdocs==1.6.1",
+    "mkdocs-material==9.8.3",
+    "markdown==3.11.5",
+    "markdown-it-py==4.4.0",
+    "pygments==2.21.1",
+    "pymdown-extensions==14.1",
+];
+/// The libraries in the scripts of the manual's theme, whose package lacks their licences.
+const THEME_LIBRARIES: [&str; 6] = [
+    "clipboard@2.0.11",
+    "escape-html@1.0.3",
+    "focus-visible@5.2.1",
+    "lunr@2.3.9",
+    "rxjs@7.8.2",
+    "tslib@2.8.1",
+];
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
 /// Replaces Node's globals by those of a page, as the tests of applications do.
@@ -159,7 +177,7 @@ pub(crate) fn protoc() -> Result<PathBuf> {
 /// Installs Patroni, PostgreSQL and Kubernetes' API server; returns the folder with the last two.
 pub(crate) fn applications() -> Result<PathBuf> {
     python_packages()?;
-    pip_install(&[PATRONI])?;
+    pip_install(&venv(), &[PATRONI])?;
     kubernetes()
 }
 
@@ -335,8 +353,8 @@ fn python_packages() -> Result<PathBuf> {
         Ok(folder) => folder,
         Err(_) => {
             println!("    installing from PyPI into .cache/venv: {}", PYTHON_PACKAGES.join(" "));
-            make_venv()?;
-            pip_install(&PYTHON_PACKAGES)?;
+            make_venv(&venv())?;
+            pip_install(&venv(), &PYTHON_PACKAGES)?;
             probe().context("PyPI's packages are installed and do not load")?
         }
     };
@@ -348,19 +366,37 @@ fn python_packages() -> Result<PathBuf> {
     Ok(binaries)
 }
 
-fn pip_install(packages: &[&str]) -> Result<()> {
-    let mut pip = Command::new(python());
+/// Installs [`MKDOCS`] into its own virtual environment; returns the command that runs it.
+pub(crate) fn mkdocs() -> Result<Command> {
+    let venv = paths::cache().join("mkdocs");
+    let (list, wanted) = (venv.join("installed"), MKDOCS.join(" "));
+    if !fs::read_to_string(&list).is_ok_and(|installed| installed == wanted) {
+        println!("    installing from PyPI into {}: {wanted}", paths::shown(&venv));
+        make_venv(&venv)?;
+        pip_install(&venv, &MKDOCS).context("the manual needs Python 3.11 or later")?;
+        fs::write(list, wanted)?;
+    }
+    let libraries = separate_node_packages("mkdocs-libraries", &THEME_LIBRARIES)?;
+    let mut command = Command::new(venv.join("bin/python"));
+    command.args(["-m", "mkdocs"]).env("CORACLE_THEME_LIBRARIES", libraries);
+    // The theme announces its successor on every run, which does not affect the pinned versions.
+    command.env("NO_MKDOCS_2_WARNING", "1");
+    Ok(command)
+}
+
+fn pip_install(venv: &Path, packages: &[&str]) -> Result<()> {
+    let mut pip = Command::new(venv.join("bin/python"));
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(packages);
     run::run(&mut pip).context("PyPI's packages cannot be installed")
 }
 
-fn make_venv() -> Result<()> {
+fn make_venv(venv: &Path) -> Result<()> {
     if paths::program("python3").is_none() {
         apt(&["python3", "python3-venv"])?;
     }
     let create = || {
         fs::create_dir_all(paths::cache())?;
-        run::run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(venv()))
+        run::run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(venv))
     };
     // In Debian, the module `venv` is in a separate package.
     if create().is_err() {
@@ -403,7 +439,7 @@ pub(crate) fn script_checkers() -> Result<ScriptCheckers> {
         // Creates the virtual environment if it does not exist.
         python_packages()?;
         println!("    installing from PyPI into .cache/venv: {RUFF}");
-        pip_install(&[RUFF])?;
+        pip_install(&venv(), &[RUFF])?;
     }
     Ok(ScriptCheckers { tsc: programs.join("tsc"), biome: programs.join("biome"), ruff })
 }

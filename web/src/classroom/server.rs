@@ -15,7 +15,11 @@ pub(super) fn Server() -> Html {
             <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
             <p>{ words::ABOUT }</p>
             <ol class="commands">{ for words::STEPS.iter().map(step) }</ol>
-            <p>{ words::DOCUMENTATION }</p>
+            if let Some(href) = crate::dom::manual("index.html") {
+                <p>{ words::MORE }<a {href}>{ words::MANUAL }</a>{ "." }</p>
+            } else {
+                <p>{ words::MORE }{ words::MANUAL_IN_SOURCE }</p>
+            }
         </>
     }
 }

@@ -36,6 +36,13 @@ pub fn release() -> String {
     element.and_then(|element| element.get_attribute("content")).unwrap_or_default()
 }
 
+/// The address of a page of the manual, if this site contains it (`xtask/src/manual.rs`).
+pub(crate) fn manual(page: &str) -> Option<String> {
+    let element = root().query_selector("meta[name=coracle-manual]").ok().flatten()?;
+    let directory = element.get_attribute("content").filter(|it| !it.is_empty())?;
+    Some(format!("{directory}/{page}"))
+}
+
 pub fn reload() {
     let _ = window().location().reload();
 }

@@ -84,8 +84,9 @@ pub(crate) mod server {
         ("Start a single-member server:", "target/release/coracle serve --data-dir=data"),
         ("In another terminal, write a key:", "target/release/coracle ctl put greeting hello"),
     ];
-    pub(crate) const DOCUMENTATION: &str = "For clusters, backups, upgrades and migrating from \
-        etcd, see docs/operations.md in the source code.";
+    pub(crate) const MORE: &str = "For clusters, backups, upgrades and migrating from etcd, see ";
+    pub(crate) const MANUAL: &str = "the manual";
+    pub(crate) const MANUAL_IN_SOURCE: &str = "docs/README.md in the source code.";
 }
 
 pub(crate) fn step(number: usize, count: usize) -> String {

@@ -11,6 +11,7 @@ pub(crate) const GUIDE: &str = "The teacher’s guide";
 pub(crate) const TITLE: &str = "Teach Raft on a real cluster.";
 pub(crate) const ABOUT: &str = "Students need no account and install nothing. To share a step of \
                                 a lesson, copy the link from the address bar.";
+pub(crate) const MANUAL: &str = "Read more in the manual";
 
 pub(crate) const LECTURE: Link = Link {
     icon: Some(Icon::Projector),

@@ -55,6 +55,11 @@ pub(crate) fn Teach() -> Html {
                 <div>
                     <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
                     <p class="lead">{ words::ABOUT }</p>
+                    if let Some(href) = crate::dom::manual("teaching.html") {
+                        <p class="hero-progress">
+                            <a {href}>{ words::MANUAL }{ icon(Icon::Forward) }</a>
+                        </p>
+                    }
                 </div>
             </div>
             { section(words::LECTURE.title, words::ABOUT_PLAN, plan) }
