@@ -101,7 +101,7 @@ pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
     attempts.retain(|at| now.abs_diff(*at) < 3_600_000);
     attempts.push(now);
     if attempts.len() > MAX_REPAIR_ATTEMPTS {
-        crate::log!(error, "the files are damaged again after each repair; replace the disk");
+        crate::log!(error, "the files become corrupt again after each repair; replace the disk");
     }
     attempts.len() <= MAX_REPAIR_ATTEMPTS
 }

@@ -44,7 +44,7 @@ impl SetAside {
         }
         if count >= MAX_SETS_ASIDE {
             return Err(Fatal::Incomplete(format!(
-                "the files {DAMAGED_PREFIX}* in {} and in the log's folder are from {count} \
+                "the files {DAMAGED_PREFIX}* in {} and in the WAL directory are from {count} \
                  repairs, and may be the only copies of some writes. Compare them with the \
                  cluster's data, move or delete them, and start the member again",
                 disk.folder_of(DAMAGED_PREFIX)

@@ -101,16 +101,8 @@ impl BackupStatus {
     pub(crate) fn metrics(&self, page: &mut Page) {
         let Some((backup, counts)) = self.get() else { return };
         let lag = backup.lag_ms as f64 / 1e3;
-        page.gauge(
-            "coracle_backup_lag_seconds",
-            lag,
-            "The age of the oldest write that is not backed up.",
-        );
-        page.gauge(
-            "coracle_backup_revision",
-            backup.revision,
-            "The last revision that is backed up.",
-        );
+        page.gauge("coracle_backup_lag_seconds", lag, "Age of the oldest write not yet backed up.");
+        page.gauge("coracle_backup_revision", backup.revision, "Latest revision in the backup.");
         page.gauge(
             "coracle_backup_is_writer",
             u8::from(backup.is_writer),
@@ -119,7 +111,7 @@ impl BackupStatus {
         page.gauge(
             "coracle_backup_lost_files",
             backup.lost_files,
-            "On the writer: files that are missing although the retention needs them.",
+            "On the writer: files missing within the retention period.",
         );
         page.gauge(
             "coracle_backup_unrestored_generations",
@@ -127,10 +119,10 @@ impl BackupStatus {
             "On the writer: generations in the destination with data that this cluster lacks.",
         );
         for (name, count, help) in [
-            ("failures", counts.failures, "Attempts at the backup that have failed."),
-            ("gaps", counts.gaps, "Times that the log no longer had the writes for the backup."),
-            ("snapshots", counts.snapshots, "Snapshots that this member has backed up."),
-            ("written_bytes", counts.bytes, "Bytes that this member has backed up."),
+            ("failures", counts.failures, "Failed backup attempts."),
+            ("gaps", counts.gaps, "Times the log was truncated before its writes were backed up."),
+            ("snapshots", counts.snapshots, "Snapshots backed up by this member."),
+            ("written_bytes", counts.bytes, "Bytes backed up by this member."),
         ] {
             page.counter(&format!("coracle_backup_{name}_total"), count, help);
         }

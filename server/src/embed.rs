@@ -59,9 +59,7 @@ pub enum Error {
     Size(usize),
     #[error("--{0} differs between members; start each of them with `Member::start` to set it")]
     OwnFlag(&'static str),
-    #[error(
-        "a member cannot advertise port 0; leave the flags for its URLs out to get a free port"
-    )]
+    #[error("a member cannot advertise port 0; omit its URL flags to get a free port")]
     PortZero,
     #[error("the member has been permanently removed from the cluster")]
     Removed,
@@ -132,7 +130,10 @@ impl Member {
         all.extend(data.iter().map(|data| format!("--data-dir={}", data.path().display())));
         all.extend(flags.iter().map(|flag| (*flag).to_owned()));
         let Parsed::Serve(config) = config::parse(&all, &[])? else {
-            return Err(ConfigError::Usage("--help and --version start nothing".to_owned()).into());
+            return Err(ConfigError::Usage(
+                "--help and --version do not start a member".to_owned(),
+            )
+            .into());
         };
         let node = &config.node;
         let mut advertised = node.advertise_client_urls.iter().chain(&node.advertise_peer_urls);

@@ -27,21 +27,21 @@ use {coracle_tools::tcp_gateway, coracle_tools::utl};
 static ALLOCATOR: allocator::Staggered = allocator::Staggered;
 
 const COMMANDS: &str = "\
-Coracle is a key-value store with etcd's API.
+Coracle is an etcd-compatible key-value store.
 
 Commands:
-  demo            Start three members, and a page in which you can watch and break them
-  serve           Run a member, with etcd's flags
+  demo            Start a local three-member cluster with a web UI for injecting faults
+  serve           Run a cluster member (accepts etcd's flags)
   restore         Restore this member from a backup or a snapshot
-  ctl             Use a cluster, as etcdctl does
-  utl             Work on a member's files and on snapshots, as etcdutl does
+  ctl             Send requests to a cluster, like etcdctl
+  utl             Operate on data directories, snapshots and backups, like etcdutl
   gateway         Forward TCP connections to members
-  grpc-proxy      Pass calls on to members, with failover, TLS and a namespace
-  links           Make links to this program called etcd, etcdctl and etcdutl
-  check-settings  Find out whether serve would accept its settings, without starting it
-  version         Print Coracle's release, and the release of etcd whose API it has
+  grpc-proxy      Proxy gRPC calls to members, with failover, TLS and namespacing
+  links           Create etcd, etcdctl and etcdutl links to this program
+  check-settings  Validate the settings of serve without starting a member
+  version         Print the Coracle version and the etcd API version
 
-`coracle COMMAND --help` describes a command.
+Run `coracle COMMAND --help` for details.
 ";
 
 fn main() -> ExitCode {
@@ -189,7 +189,7 @@ fn ctl(invocation: Invocation, arguments: &[String], given: Vec<OsString>) -> Ex
     match utl::from_etcdctl_arguments(arguments) {
         None => coracle_tools::ctl::run(invocation, given, config::check_etcds_flags),
         Some(words) => {
-            print_error(&format!("Deprecated: this is a command of `{}` now.\n", invocation.utl()));
+            print_error(&format!("Deprecated: use `{}` for this command.\n", invocation.utl()));
             utl::run(invocation, &words)
         }
     }
@@ -228,8 +228,9 @@ fn grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
 }
 
 const REMOVED_AND_FORCED: &str = "--force-new-cluster cannot continue with a removed member. To \
-    make a new cluster of its data, run `coracle utl snapshot restore FILE --skip-hash-check \
-    --data-dir=NEW-DIRECTORY` with the file member/snap/db-* that does not end in .complete";
+                                  create a new cluster from its data, run `coracle utl snapshot \
+                                  restore FILE --skip-hash-check --data-dir=NEW-DIRECTORY` with \
+                                  the member/snap/db-* file that does not end in .complete";
 
 /// Runs the server until a signal comes or the node stops.
 fn run(config: Config) -> Result<ExitCode> {

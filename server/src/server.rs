@@ -112,18 +112,20 @@ pub enum ServeError {
     Console(io::Error),
     #[error("cannot use --limits-file: {0}")]
     Limits(String),
-    #[error("cannot open --audit-log: {0}; give a file in a directory that this user can write")]
+    #[error("cannot open --audit-log: {0}; specify a file in a directory that this user can write")]
     AuditLog(io::Error),
     #[error("cannot use --backup-to: {0:#}")]
     Backup(anyhow::Error),
-    #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
+    #[error(
+        "a file is corrupt and the disk is unresponsive; check the disk and restart the member"
+    )]
     StillWriting,
     #[error(
         "member {:x} has already been bootstrapped: its data directory is empty, but member {:x} \
-         of its cluster calls it. Is a disk not mounted? If the data is lost, start it with \
-         --initial-cluster-state=existing and all members in --initial-cluster. To begin an empty \
-         cluster instead, stop the former members, and run `coracle utl forget-cluster` with its \
-         --data-dir",
+         of its cluster is connecting to it. Is a disk not mounted? If the data is lost, start it \
+         with --initial-cluster-state=existing and all members in --initial-cluster. To bootstrap \
+         an empty cluster instead, stop the former members, and run `coracle utl forget-cluster` \
+         with its --data-dir",
         .0.to,
         .0.from
     )]
@@ -131,7 +133,7 @@ pub enum ServeError {
     #[error(
         "this member has already been bootstrapped, but its data directory is empty. Is a disk not \
          mounted? If not, start it with --join, or with --initial-cluster-state=existing and all \
-         members in --initial-cluster. It begins no cluster, because {0}"
+         members in --initial-cluster. It will not bootstrap a cluster, because {0}"
     )]
     FormerCluster(String),
     #[error("cannot start a thread: {0}")]
@@ -584,7 +586,7 @@ impl NodeThread {
         let running = stopping.clone().drop_guard();
         let run = move || run_node(&runtime, restart, secrets, peers, stopping, result);
         let thread = thread::Builder::new().name("node".to_owned()).spawn(run)?;
-        let ended = || ServeError::Thread(io::Error::other("the node's thread ended"));
+        let ended = || ServeError::Thread(io::Error::other("the node's thread exited"));
         let node = NodeThread { handle, running, thread };
         match started.await.unwrap_or_else(|_| Err(ended())) {
             Ok((member, outlook)) => Ok((node, member, outlook)),

@@ -127,7 +127,7 @@ test("a lock leads to its holder, which the operator disconnects", async (t) => 
   await shows(page, "held", /127\.0\.0\.1via ada\d+120/);
   await isUsable(page);
   assert.match(await answer(true, "disconnect"), /127\.0\.0\.1 on all members/);
-  await shows(page, "status", "ended 1 watcher");
+  await shows(page, "status", "canceled 1 watcher");
   await ended;
   await go("charts&tab=processor");
   await shows(page, "legend", /^Memory.*ada \d+ MB$/);

@@ -156,7 +156,7 @@ test("a member's console says only what it knows, and recovers from its own cras
   await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob.* and cy/);
   await shows(page, "totals", "0 watchers on 1 of 3 members");
   // Both critical findings are visible without a click, and the members stay on the screen.
-  await shows(page, "warning-leader", /^ada reaches no majority.*endpoint status/);
+  await shows(page, "warning-leader", /^ada cannot reach a majority.*endpoint status/);
   await page.getByTestId("warning-silent").getByText("bob and cy").first().waitFor();
   assert.deepEqual(await layoutFaults(page), []);
   await isAccessible(page);
@@ -168,7 +168,7 @@ test("a member's console says only what it knows, and recovers from its own cras
   await shows(page, "situation", "The current state is unknown.");
   own.start();
   second.start();
-  await shows(page, "situation", /^Writes work\. .* a majority\. cy does not answer ada\.$/);
+  await shows(page, "situation", /^Writes work\. .* a majority\. cy does not respond to ada\.$/);
   await page.getByTestId("outage").waitFor({ state: "detached" });
 });
 

@@ -6,7 +6,7 @@ from release import SECURE, MembersTest
 from support import Failed, blocks, eventually
 
 # A member reports only the first silent one.
-IS_SILENT = r" \(\S+\) has not answered that it is empty"
+IS_SILENT = r" \(\S+\) has not confirmed that it is empty"
 
 
 class ChartTest(MembersTest):

@@ -363,7 +363,8 @@ class FlagsTest(unittest.TestCase):
         packed = run("tar", "-xOf", CHART, "coracle/flags.yaml")
         run("python3", REPOSITORY / GENERATOR, "--check")
         page = (REPOSITORY / "docs/flags.md").read_text()
-        documented = set(re.findall(r"(?m)^\| `([a-z][-\w]*)`", page))
+        documented = set(re.findall(r"(?m)^\| `--([a-z][-\w]*)`", page))
+        self.assertIn("self-healing", documented)
         self.assertEqual(documented - set(re.findall(r"(?m)^([-\w]+):", packed)), set())
 
     def test_a_new_flag_of_the_server_is_noticed(self):

@@ -103,7 +103,7 @@ class RecoveryTest(ClusterTest):
         self.n1.boot()
         eventually("boot", lambda: self.n1.run("systemctl is-active multi-user.target"))
 
-        reason = "has not answered that it is empty"
+        reason = "has not confirmed that it is empty"
         self.await_status(self.n1, reason)
         self.assertIn(reason, self.n1.run("systemctl status --lines=0 coracle || [ $? = 3 ]"))
         self.assertIn(reason, self.n1.run("curl --silent http://127.0.0.1:2381/readyz"))

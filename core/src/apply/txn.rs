@@ -72,7 +72,7 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
 }
 
 fn unchecked(error: Error) -> Fatal {
-    Fatal::Invariant(format!("a checked transaction was refused halfway: {error}"))
+    Fatal::Invariant(format!("a checked transaction was rejected halfway: {error}"))
 }
 
 /// The branch that a transaction takes, and the paths of the transactions nested in it.

@@ -625,7 +625,7 @@ fn redb_failed(file: &str, error: redb::Error) -> Fatal {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData
             ) =>
         {
-            let detail = format!("the file is cut off, unreadable, or not a database ({source})");
+            let detail = format!("the file is truncated, unreadable, or not a database ({source})");
             Fatal::Corrupt { file: file.to_owned(), offset: 0, detail }
         }
         redb::Error::Io(source) => files::failed("using", file, source),

@@ -25,7 +25,7 @@ const STEP_BYTES: usize = 4 << 20;
 pub enum DefragmentError {
     /// A file other than the current database could not be written or removed. The backend works as
     /// before.
-    #[error("{0}; the data is intact: free space on the disk or repair it, and defragment again")]
+    #[error("{0}; the data is intact: free up disk space or repair the disk, and defragment again")]
     Aborted(Fatal),
     /// The backend itself has failed.
     #[error(transparent)]

@@ -75,7 +75,7 @@ impl Restorer {
             let end = length == END;
             let length = if end { 8 } else { length as usize };
             if self.ended || length > PEER_MESSAGE_BYTES {
-                return Err(damaged("it goes on after its end, or has a frame too long"));
+                return Err(damaged("it has trailing data or an oversized frame"));
             }
             if self.partial.len() < FRAME_HEADER + length {
                 break;
@@ -100,12 +100,12 @@ impl Restorer {
     fn records_of(&mut self, mut payload: Bytes) -> Result<(), Fatal> {
         while !payload.is_empty() {
             if payload.len() < RECORD_HEADER {
-                return Err(damaged("a record is cut short"));
+                return Err(damaged("a record is truncated"));
             }
             let number = payload.get_u8();
             let (key, value) = (payload.get_u32_le() as usize, payload.get_u32_le() as usize);
             if key.saturating_add(value) > payload.len() {
-                return Err(damaged("a record is cut short"));
+                return Err(damaged("a record is truncated"));
             }
             let Some(bucket) = Bucket::from_number(number) else {
                 // The checksum is correct, so the sender did mean this bucket.
@@ -189,5 +189,5 @@ fn discard(disk: &dyn Disk, number: u64) {
 }
 
 fn damaged(detail: &str) -> Fatal {
-    Fatal::Backend(format!("the received snapshot is damaged: {detail}"))
+    Fatal::Backend(format!("the received snapshot is corrupt: {detail}"))
 }

@@ -301,7 +301,7 @@ impl ValueFile {
         let offset = run.first().map_or(0, |first| first.offset);
         let file = self.file().ok_or_else(|| self.corrupt(0, "the file is missing"))?;
         file.read_exact_at(offset, buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.corrupt(offset, "a value is cut off"),
+            io::ErrorKind::UnexpectedEof => self.corrupt(offset, "a value is truncated"),
             _ => files::failed("reading", &self.name, error),
         })?;
         for locator in run {

@@ -47,7 +47,7 @@ impl Finding {
     pub fn describe(&self) -> String {
         let index = self.index;
         match self.kind() {
-            Kind::Origin => "their clusters began separately".to_owned(),
+            Kind::Origin => "their clusters were bootstrapped separately".to_owned(),
             Kind::Entries => format!("they have committed different entries at index {index}"),
             Kind::Changes => format!("the entries up to index {index} had different effects"),
             Kind::Stored => format!("their stored data is different at index {index}"),

@@ -59,7 +59,7 @@ fn members_differ_only_in_what_both_have_applied() {
         ("before the first command of a term", of("0 1 1a 1b 2"), Ok(Some(4))),
         ("empty", of(""), Ok(None)),
         ("ahead", of("0 1 1a 1b 2 2c 2d 3 3e"), Ok(Some(6))),
-        ("began separately", of("0 1 1x 1b 2 2c 2d"), differs(Kind::Origin, 1)),
+        ("were bootstrapped separately", of("0 1 1x 1b 2 2c 2d"), differs(Kind::Origin, 1)),
         ("a longer term", of("0 1 1a 1b 1x"), differs(Kind::Entries, 4)),
         ("a term with two leaders", of("0 1 1a 1b 2 2x"), differs(Kind::Entries, 5)),
         ("one leader that went back", of("0 1 1a 1b 2 2c 2x"), differs(Kind::Changes, 6)),

@@ -37,7 +37,7 @@ pub(super) fn index_of(contents: &dyn Contents) -> Result<(Index, Option<Revisio
             let change = change_of(stored_key)?;
             kv.clear();
             kv.merge(stored).map_err(|error| {
-                Fatal::Backend(format!("the value of {change} is damaged: {error}"))
+                Fatal::Backend(format!("the value of {change} is corrupt: {error}"))
             })?;
             let generation = match change.is_tombstone() {
                 true => Generation::default(),

@@ -330,12 +330,13 @@ fn stored_keys(found: &[Found]) -> Vec<StoredKey> {
 
 /// Decodes a key of the key bucket.
 pub(super) fn change_of(key: &[u8]) -> Result<Revision, Fatal> {
-    Revision::from_stored_key(key)
-        .ok_or_else(|| Fatal::Backend(format!("the key bucket holds {}, no revision", hex(key))))
+    Revision::from_stored_key(key).ok_or_else(|| {
+        Fatal::Backend(format!("the key bucket holds {}, which is not a revision", hex(key)))
+    })
 }
 
 /// Decodes `stored`, the value of `change`.
 pub(super) fn decode(change: Revision, stored: Bytes) -> Result<KeyValue, Fatal> {
     KeyValue::decode(stored)
-        .map_err(|error| Fatal::Backend(format!("the value of {change} is damaged: {error}")))
+        .map_err(|error| Fatal::Backend(format!("the value of {change} is corrupt: {error}")))
 }

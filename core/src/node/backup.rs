@@ -105,7 +105,7 @@ impl BackupSource {
                 return Ok(EndBackupResponse { history });
             }
         }
-        let text = "the backup's writer was faster each time; repeat the command";
+        let text = "the backup's writer was faster each time; retry the command";
         Err(Error::Other(Code::Unavailable, text.to_owned()))
     }
 

@@ -143,7 +143,7 @@ fn confirm_identity(
             crate::log!(
                 warn,
                 "the data directory had the identity of member {:x}; by name and peer URLs it \
-                 belongs to member {member_id:x}, which goes on with it",
+                 belongs to member {member_id:x}, which continues with it",
                 stored.member_id
             );
             Ok(MemberIdentity { member_id, ..stored })

@@ -49,7 +49,7 @@ impl HandOver {
         let leader = self.runtime.timeout(limit, moved).await.ok();
         let Some(leader) = leader.filter(|leader| successors.contains(leader)) else {
             let asked: Vec<String> = successors.iter().map(|id| format!("{id:x}")).collect();
-            let error = format!("{} did not answer, catch up and win in time", asked.join(", "));
+            let error = format!("{} did not respond, catch up and win in time", asked.join(", "));
             crate::log!(warn, local_member_id, error, "leadership transfer failed");
             return Err(Error::TimeoutLeaderTransfer);
         };

@@ -25,7 +25,7 @@ use crate::sync::Mutex;
 /// take to arrive.
 const STANDSTILL: Duration = Duration::from_secs(300);
 const NOT_CONTINUED: PeerError =
-    PeerError::SnapshotAborted("this chunk does not continue the transfer under way");
+    PeerError::SnapshotAborted("this chunk does not continue the transfer in progress");
 
 /// The current transfer, or the last one.
 #[derive(Default)]

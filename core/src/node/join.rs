@@ -82,7 +82,7 @@ pub(super) fn listed_urls(config: &NodeConfig) -> Vec<String> {
 
 fn unconfirmed(own: &Member) -> StartError {
     StartError::Join(format!(
-        "cannot fetch cluster info from peer urls: only a minority of the members answers, and it \
+        "cannot fetch cluster info from peer urls: only a minority of the members responds, and it \
          lists these peer URLs for member {:x}, which has run before and may have been removed. \
          Start this member again when it can reach a majority",
         own.id
@@ -198,7 +198,7 @@ pub(super) async fn ask_for_members(
     let request = pb::PeerRequest::of(Request::Members(pb::Members {}));
     match platform.transport().call(target, request, patience).await {
         Ok(pb::PeerResponse { response: Some(Response::Members(answer)), .. }) => Ok(answer),
-        Ok(_) => Err("an unexpected answer".to_owned()),
+        Ok(_) => Err("an unexpected response".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

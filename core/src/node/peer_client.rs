@@ -108,7 +108,7 @@ impl PeerClient {
                 Err(TransportError::Refused(Mismatch::Other(status.message)))
             }
             Some(response) => Ok(response),
-            None => Err(TransportError::Broken("an empty answer".to_owned())),
+            None => Err(TransportError::Broken("an empty response".to_owned())),
         }
     }
 

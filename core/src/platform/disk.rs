@@ -42,7 +42,7 @@ pub trait Disk: Send + Sync + 'static {
 
     /// The folder of the file `name`, for messages to an operator.
     fn folder_of(&self, _name: &str) -> String {
-        "the member's folder".to_owned()
+        "the member's directory".to_owned()
     }
 }
 

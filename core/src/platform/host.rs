@@ -151,7 +151,7 @@ pub enum TransportError {
     )]
     NoGreeting(String),
     /// The answer did not come in time; the peer may have carried the request out.
-    #[error("the peer did not answer within {} ms", .0.as_millis())]
+    #[error("the peer did not respond within {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The connection broke while waiting; the peer may have carried the request out.
     #[error("the connection to the peer broke: {0}")]

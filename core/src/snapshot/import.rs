@@ -285,7 +285,7 @@ fn check_change(key: &[u8], value: &Bytes) -> Result<Revision, String> {
 fn check_revision(key: &[u8]) -> Result<Revision, String> {
     Revision::from_stored_key(key)
         .filter(|change| (1..=LAST_NUMBER).contains(&change.main))
-        .ok_or_else(|| format!("{}, which is no revision", hex(key)))
+        .ok_or_else(|| format!("{}, which is not a revision", hex(key)))
 }
 
 fn check_lease(key: &[u8], value: &Bytes) -> Result<(), String> {

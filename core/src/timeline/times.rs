@@ -141,7 +141,8 @@ fn no_time(revision: i64) -> Error {
              jumped"
         }
     };
-    let text = format!("revision {revision} has no time, because {cause}; use revisions instead");
+    let text =
+        format!("revision {revision} has no timestamp, because {cause}; use revisions instead");
     Error::Other(Code::FailedPrecondition, text)
 }
 

@@ -96,7 +96,9 @@ fn check_start(start: &Recovered<'_>, before: Option<&Opened>) -> Result<(), Fat
     let segment = start.position.segment;
     let payload = match (start.kind, start.payload.first_chunk::<START_BYTES>()) {
         (Kind::Start, Some(payload)) => payload,
-        _ => return Err(corrupt(segment, 0u64, "the segment does not begin with its start")),
+        _ => {
+            return Err(corrupt(segment, 0u64, "the segment does not begin with its start record"));
+        }
     };
     let [a, b, c, d, e, f, g, h] = *payload;
     let format = u32::from_le_bytes([a, b, c, d]);
@@ -110,7 +112,7 @@ fn check_start(start: &Recovered<'_>, before: Option<&Opened>) -> Result<(), Fat
     let expected = u64::from(u32::from_le_bytes([e, f, g, h]));
     match before {
         Some(before) if before.tail.end != expected => {
-            let detail = format!("records are missing or damaged up to offset {expected}");
+            let detail = format!("records are missing or corrupt up to offset {expected}");
             Err(corrupt(before.number, before.tail.end, detail))
         }
         _ => Ok(()),
@@ -147,10 +149,10 @@ fn drop_unborn(
 ) -> Result<(), Fatal> {
     let orphan = before.is_none() && number > 1;
     if !newest || orphan || tail.witness.is_some() {
-        return Err(corrupt(number, 0u64, "the segment's start is damaged"));
+        return Err(corrupt(number, 0u64, "the segment's start record is corrupt"));
     }
     if let Some(before) = before.filter(|before| before.tail.dirty_to > before.tail.end) {
-        let detail = "damaged, though a later segment was begun";
+        let detail = "corrupt, although a later segment exists";
         return Err(corrupt(before.number, before.tail.end, detail));
     }
     let file = segment_name(number);
@@ -163,7 +165,7 @@ fn drop_unborn(
 fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
     let Opened { number, file, length, tail, unconfirmed } = segment;
     if let Some(witness) = tail.witness {
-        let detail = format!("damaged, but the record at {witness} proves that it was durable");
+        let detail = format!("corrupt, but the record at {witness} proves that it was durable");
         return Err(corrupt(number, tail.end, detail));
     }
     let dirty = tail.dirty_to.saturating_sub(tail.end);

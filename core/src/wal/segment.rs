@@ -14,7 +14,7 @@ use crate::set_aside::SetAside;
 use crate::sync::{Mutex, RwLock};
 
 pub(crate) const PREFIX: &str = "wal-";
-const DAMAGED: &str = "a record that was written here is damaged";
+const DAMAGED: &str = "a record that was written here is corrupt";
 
 /// The reader of the log. Clones share the segments, and any thread may read.
 #[derive(Clone, Default)]
@@ -134,7 +134,7 @@ impl Located {
         let mut bytes = vec![0; self.position.record_bytes()];
         let read = self.file.read_exact_at(u64::from(offset), &mut bytes);
         read.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => corrupt(segment, offset, "a record is cut off"),
+            io::ErrorKind::UnexpectedEof => corrupt(segment, offset, "a record is truncated"),
             _ => io_error("read", segment, error),
         })?;
         let header = Header::parse(&bytes, segment, u64::from(offset));

@@ -89,7 +89,7 @@ impl Catalog {
         all.retain(Catalog::has_data);
         ensure!(
             !all.is_empty(),
-            "there is no backup in {destination}; give the value of --backup-to"
+            "there is no backup in {destination}; specify the value of --backup-to"
         );
         all.sort_by_key(|catalog| catalog.newest().map(|newest| newest.unix_millis));
         Ok(all)
@@ -207,7 +207,7 @@ impl Catalog {
     /// A problem for each file that is missing, and for each damaged end marker.
     pub fn problems(&self) -> Vec<Problem> {
         if let Some(cause) = &self.unreadable {
-            let text = format!("the history {} cannot be read: {cause}", self.history);
+            let text = format!("the generation {} cannot be read: {cause}", self.history);
             return vec![Problem::of_history(text)];
         }
         let (history, periods) = (self.history, self.periods());
@@ -222,13 +222,13 @@ impl Catalog {
         };
         let damaged = self.damaged_ends.iter();
         let mut problems: Vec<_> = damaged
-            .map(|name| Problem::of_file(name, "is damaged").with_advice(&before(u64::MAX)))
+            .map(|name| Problem::of_file(name, "is corrupt").with_advice(&before(u64::MAX)))
             .collect();
         if let Some(first) = self.strays.first() {
             let layers = self.layers;
             let count = self.strays.len();
-            let fault = format!("is not {layers} like its history (such files: {count})");
-            problems.push(Problem::of_file(first, &fault).with_advice("move it away"));
+            let fault = format!("is not {layers} like its generation (such files: {count})");
+            problems.push(Problem::of_file(first, &fault).with_advice("move it elsewhere"));
         }
         // The empty first marker of format 2 lists no files.
         let Some(end) = self.end.as_ref().filter(|end| end.position.index > 0) else {
@@ -282,8 +282,11 @@ pub(crate) fn is_before(path: &str, index: u64) -> bool {
 pub fn last_moment(position: Option<Position>) -> String {
     match position {
         Some(last) => {
-            format!("the last moment before it is {last}, which --index={} restores", last.index)
+            format!(
+                "the last restore point before it is {last}, which --index={} restores",
+                last.index
+            )
         }
-        None => "the backup has no moment before it".to_owned(),
+        None => "the backup has no restore point before it".to_owned(),
     }
 }

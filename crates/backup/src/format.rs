@@ -192,7 +192,7 @@ impl End {
         if checksum != format!("{:08x}\n", crc32c::crc32c(text)).as_bytes() {
             return Ok(None);
         }
-        let newer = "a newer release of Coracle has written it; use that release";
+        let newer = "it was written by a newer release of Coracle; use that release";
         let json =
             [HEADER, HEADER_2].iter().find_map(|header| text.strip_prefix(header.as_bytes()));
         let end: End = serde_json::from_slice(json.context(newer)?)?;

@@ -74,7 +74,7 @@ impl Decoder {
         (&mut self.file).take(wanted.into()).read_to_end(&mut command)?;
         self.checksum =
             [&index[..], &length, &command].into_iter().fold(self.checksum, crc32c_append);
-        ensure!(self.read()? == self.checksum.to_le_bytes(), "a checksum is wrong");
+        ensure!(self.read()? == self.checksum.to_le_bytes(), "checksum mismatch");
         self.index = u64::from_le_bytes(index);
         Ok(Some((self.index, decode(command.into())?)))
     }
@@ -83,7 +83,7 @@ impl Decoder {
         let mut bytes = [0; N];
         match self.file.read_exact(&mut bytes) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                Err(anyhow!("it ends too early"))
+                Err(anyhow!("it is truncated"))
             }
             read => Ok(read.map(|()| bytes)?),
         }

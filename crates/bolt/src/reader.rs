@@ -65,7 +65,7 @@ pub enum ReadError {
     /// bbolt's own text for a file without a valid meta page.
     #[error("invalid database")]
     Invalid,
-    #[error("page {page} at offset {offset} is damaged: {detail}")]
+    #[error("page {page} at offset {offset} is corrupt: {detail}")]
     Damaged { page: u64, offset: u64, detail: String },
     #[error("reading page {page} at offset {offset}: {source}")]
     Io { page: u64, offset: u64, source: io::Error },
@@ -205,13 +205,13 @@ impl<R: ReadAt> Database<R> {
         self.file.read_exact_at(offset, &mut bytes).map_err(failed)?;
         let (id, overflow) = (u64_at(&bytes, 0), u64::from(u32_at(&bytes, 12)));
         if id != page {
-            return Err(self.damaged(page, format!("it says that it is page {id}")));
+            return Err(self.damaged(page, format!("it identifies itself as page {id}")));
         }
         let flags = u16_at(&bytes, 8);
         let largest = if flags == BRANCH { LARGEST_BRANCH } else { LARGEST_LEAF };
         let length = (overflow + 1) * page_size;
         if overflow >= self.meta.high_water - page || length > largest {
-            return Err(self.damaged(page, format!("it runs on for {overflow} pages")));
+            return Err(self.damaged(page, format!("it overflows by {overflow} pages")));
         }
         if overflow > 0 {
             bytes.resize(length as usize, 0);
@@ -303,7 +303,7 @@ impl Node {
         let value = key + number(2);
         let end = value + number(3);
         if end > self.bytes.len() as u64 {
-            return Err(format!("element {} reaches behind its end", self.next - 1));
+            return Err(format!("element {} extends past its end", self.next - 1));
         }
         let part = |from: u64, to: u64| self.bytes.slice(from as usize..to as usize);
         let entry = Entry { key: part(key, value), value: part(value, end) };
@@ -335,7 +335,7 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
                 let node = Node::new(bytes.clone(), *page);
                 let node = node.map_err(|detail| database.damaged(*page, detail))?;
                 if node.is_branch {
-                    let detail = "a branch stands in an inlined bucket".to_owned();
+                    let detail = "an inline bucket contains a branch".to_owned();
                     return Err(database.damaged(*page, detail));
                 }
                 cursor.path.push(node);
@@ -351,7 +351,7 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
         let node = self.database.node(page)?;
         let pages = node.bytes.len() as u64 / u64::from(self.database.meta.page_size);
         if !(page..page + pages).all(|page| self.seen.add(page)) {
-            return Err(self.database.damaged(page, "two others lead to it".to_owned()));
+            return Err(self.database.damaged(page, "two other pages point to it".to_owned()));
         }
         self.path.push(node);
         Ok(())

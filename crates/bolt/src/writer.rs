@@ -33,7 +33,7 @@ impl Layout {
 /// Why the writer rejects the entries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    #[error("{0} must be sorted and differ")]
+    #[error("{0} must be sorted and unique")]
     Order(&'static str),
     #[error("a key has {0} bytes; 1 to {LONGEST_KEY} are allowed")]
     Key(usize),

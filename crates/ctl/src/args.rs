@@ -186,13 +186,13 @@ pub(crate) static GLOBAL: [Flag; 22] = [
         "max-recv-bytes",
         Kind::Int64,
         "0",
-        "largest reply accepted, in bytes (0 for the default)",
+        "maximum response size in bytes (0 for the default)",
     ),
     Flag::new(
         "max-request-bytes",
         Kind::Int64,
         "0",
-        "largest request sent, in bytes (0 for the default)",
+        "maximum request size in bytes (0 for the default)",
     ),
     Flag::new(
         "password",

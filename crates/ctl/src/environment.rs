@@ -18,7 +18,7 @@ use crate::invocation::Invocation;
 
 /// The error of [`Environment::output_file`] on a terminal.
 pub const TERMINAL_OUTPUT: &str =
-    "standard output is a terminal; redirect it, or give a file name instead of -";
+    "standard output is a terminal; redirect it, or specify a file name instead of -";
 
 /// Where and how to connect: the connection flags of the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,7 +154,7 @@ pub trait Environment {
         name: &str,
     ) -> LocalBoxFuture<'_, Result<Vec<String>, String>> {
         let _ = name;
-        let failure = format!("lookup {domain}: there is no DNS here");
+        let failure = format!("lookup {domain}: DNS is not available here");
         Box::pin(std::future::ready(Err(failure)))
     }
 
@@ -191,7 +191,7 @@ pub trait Environment {
         path: &'static str,
     ) -> LocalBoxFuture<'_, Result<String, String>> {
         let _ = (connection, path);
-        Box::pin(std::future::ready(Err("nothing can be fetched by HTTP here".into())))
+        Box::pin(std::future::ready(Err("HTTP requests are not available here".into())))
     }
 
     /// The server's warnings about the command line in etcd's page `/debug/vars`, or why it would
@@ -203,7 +203,7 @@ pub trait Environment {
     /// Reads a time as the user has typed it, in milliseconds since 1970, and says on standard
     /// error how it was understood.
     fn parse_time(&self, _text: &str) -> Result<u64, String> {
-        Err("revisions have no times here; use --rev".into())
+        Err("revision timestamps are not available here; use --rev".into())
     }
 
     fn show_time(&self, unix_millis: u64) -> String {
@@ -217,7 +217,7 @@ pub trait Environment {
 
     /// Carries out the command `undo`, which reads plans and backups from files.
     fn undo<'a>(&'a self, _: Undo<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
-        let message = "nothing can be undone here".to_owned();
+        let message = "undo is not available here".to_owned();
         Box::pin(std::future::ready(Err(UndoError { message, rpc: None })))
     }
 

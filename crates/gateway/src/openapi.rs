@@ -33,10 +33,9 @@ pub fn document(version: &str) -> String {
         "openapi": "3.0.3",
         "info": {
             "title": "etcd",
-            "description": "etcd's v3 API in JSON. Integers of 64 bits are strings, bytes are \
-                            base64, and what has its default value is left out of answers. \
-                            Requests and answers of streams are any number of objects, one after \
-                            another.",
+            "description": "etcd's v3 API as JSON. 64-bit integers are strings, bytes are base64, \
+                            and fields with default values are omitted from responses. Streaming \
+                            requests and responses are sequences of objects.",
             "version": version,
         },
         "paths": paths,
@@ -64,9 +63,9 @@ fn operation(id: String, tag: &str, method: &Method) -> Value {
         }),
     };
     let (request, answer) = match (method.client_streams(), method.server_streams()) {
-        (true, _) => ("Any number of these objects.", "Any number of these objects, one a line."),
-        (false, true) => ("The request.", "Any number of these objects, one a line."),
-        (false, false) => ("The request.", "The answer."),
+        (true, _) => ("Any number of these objects.", "Any number of these objects, one per line."),
+        (false, true) => ("The request.", "Any number of these objects, one per line."),
+        (false, false) => ("The request.", "The response."),
     };
     json!({
         "operationId": id,

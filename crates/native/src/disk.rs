@@ -143,9 +143,9 @@ impl NativeDisk {
         let mut member = Folder::open(data_dir.join("member"))?;
         member.lock(&[], &format!("the data directory {}", data_dir.display()))?;
         let mut snap = Folder::open(data_dir.join("member/snap"))?;
-        snap.lock(&[&member], &format!("the folder {}", snap.path().display()))?;
+        snap.lock(&[&member], &format!("the directory {}", snap.path().display()))?;
         let mut wal = Folder::open(wal_dir.to_path_buf())?;
-        wal.lock(&[&member, &snap], &format!("the log folder {}", wal.path().display()))?;
+        wal.lock(&[&member, &snap], &format!("the WAL directory {}", wal.path().display()))?;
         let side_files = Arc::new(member.directory.reopen()?);
         Ok(NativeDisk { member, side_files, snap, wal, fsync, long_syncs: Arc::default() })
     }
@@ -427,7 +427,7 @@ mod tests {
         };
         let wal = path.join("wal");
         let held = NativeDisk::open_with_wal(&first, &wal, true).unwrap();
-        let text = format!("the log folder {} is in use by another process", wal.display());
+        let text = format!("the WAL directory {} is in use by another process", wal.display());
         assert_eq!(refused(&second, &wal), text);
         let link = path.join("link");
         std::os::unix::fs::symlink(&wal, &link).unwrap();

@@ -40,7 +40,7 @@ Flags:
   -h, --help                       help for start
       --insecure-discovery         accept insecure SRV records
       --listen-addr string         listen address (default \"127.0.0.1:23790\")
-      --retry-delay duration       delay before failed endpoints are tried again (default 1m0s)
+      --retry-delay duration       delay before retrying failed endpoints (default 1m0s)
       --trusted-ca-file string     path to the client server TLS CA file for endpoint validation
 ";
 
@@ -61,18 +61,13 @@ pub struct GatewayConfig {
 
 /// The descriptions are for the manual; `--help` prints [`usage`].
 pub static FLAGS: [Flag; 7] = [
-    Flag::new("discovery-srv", Kind::Text, "", "the domain whose SRV records name the members"),
-    Flag::new("discovery-srv-name", Kind::Text, "", "the suffix of the service in those records"),
-    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "the members, separated by commas"),
+    Flag::new("discovery-srv", Kind::Text, "", "DNS domain whose SRV records list the members"),
+    Flag::new("discovery-srv-name", Kind::Text, "", "suffix of the SRV service name"),
+    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "comma-separated member endpoints"),
     Flag::switch("insecure-discovery", "accept SRV records without TLS"),
-    Flag::new("listen-addr", Kind::Text, "127.0.0.1:23790", "the address for clients"),
-    Flag::new("retry-delay", Kind::Duration, "1m", "the time until a failed member is tried again"),
-    Flag::new(
-        "trusted-ca-file",
-        Kind::Text,
-        "",
-        "the authorities of discovered members' certificates",
-    ),
+    Flag::new("listen-addr", Kind::Text, "127.0.0.1:23790", "address to listen on for clients"),
+    Flag::new("retry-delay", Kind::Duration, "1m", "delay before retrying a failed member"),
+    Flag::new("trusted-ca-file", Kind::Text, "", "CA bundle for verifying discovered members"),
 ];
 
 /// An invalid command line, with cobra's text.

@@ -251,7 +251,7 @@ impl Audit {
 
     pub(crate) fn metrics(&self, page: &mut Page) {
         let dropped = self.status().map_or(0, |status| status.dropped_lines);
-        let help = "Lines of the audit log that could not be written.";
+        let help = "Audit log lines that could not be written.";
         page.counter("coracle_audit_dropped_lines_total", dropped, help);
     }
 }

@@ -88,7 +88,7 @@ fn a_rule_is_reported_if_earlier_ones_take_all_its_callers() {
         assert_eq!(found.len(), usize::from(is_reported), "{earlier}, {last}: {found:?}");
     }
     let found = unused::by_content(&rules_of("{user: a}, {user: '*'}, {user: b}"), true);
-    assert!(found[0].starts_with("No caller gets rule 3 (user b): "), "{found:?}");
+    assert!(found[0].starts_with("No caller matches rule 3 (user b): "), "{found:?}");
     assert!(found[0].contains("rule 2 (user *)"), "{found:?}");
     assert_eq!(unused::by_content(&rules_of(&"{user: a},".repeat(10_000)), true).len(), 10);
 }
@@ -108,5 +108,5 @@ fn a_rule_is_reported_if_no_caller_can_have_its_names() {
     let [unknown] = by_users(true).try_into().unwrap();
     assert!(unknown.contains("rule 2 (user ann ): no user has exactly this name"), "{unknown}");
     let [second, third] = by_users(false).try_into().unwrap();
-    assert!(second.contains("rule 2") && third.contains("authentication is off"), "{third}");
+    assert!(second.contains("rule 2") && third.contains("authentication is disabled"), "{third}");
 }

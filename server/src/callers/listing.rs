@@ -97,29 +97,29 @@ impl Callers {
     }
 
     pub(crate) fn metrics(&self, page: &mut Page) {
-        let help = "Open connections of clients.";
+        let help = "Open client connections.";
         page.gauge("coracle_client_connections", descriptors::client_connections(), help);
-        let help = "Connections of clients that the limit of open files allows.";
+        let help = "Maximum client connections under the open file limit.";
         page.gauge("coracle_client_connection_places", descriptors::client_places(), help);
         let is_valid = self.file.as_ref().is_none_or(|file| file.is_valid());
-        let help = "0 while the content of --limits-file is refused.";
+        let help = "0 while --limits-file is invalid.";
         page.gauge("coracle_limits_file_valid", u64::from(is_valid), help);
         let totals = &self.totals;
-        let help = "Calls that have waited for a limit.";
+        let help = "Calls delayed by a limit.";
         page.counter("coracle_limits_delayed_total", totals.enforced.delayed.load(Relaxed), help);
         let name = "coracle_limits_would_delay_total";
-        let help = "Calls that a limit in the mode report would have delayed.";
+        let help = "Calls that a limit in report mode would have delayed.";
         page.counter(name, totals.reported.delayed.load(Relaxed), help);
         for (name, effects, help) in [
             (
                 "coracle_limits_refused_total",
                 &totals.enforced,
-                "Calls, watchers and connections that a limit has refused.",
+                "Calls, watchers and connections rejected by a limit.",
             ),
             (
                 "coracle_limits_would_refuse_total",
                 &totals.reported,
-                "What a limit in the mode report would have refused.",
+                "Rejections that a limit in report mode would have caused.",
             ),
         ] {
             page.family(name, "counter", help);

@@ -50,7 +50,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Arc<Rule>>, String> {
     }
     let rules = file.limits.ok_or_else(|| {
         let line = text.lines().count().max(1);
-        format!("it ends at line {line} without a rule; write `limits: []` to have no limits")
+        format!("it ends at line {line} without a rule; write `limits: []` for no limits")
     })?;
     let mode = file.mode.unwrap_or_default();
     let with_mode = |Checked(rule)| Arc::new(Rule { mode: rule.mode.or(Some(mode)), ..rule });
@@ -219,7 +219,7 @@ impl Visitor<'_> for &mut FieldNames {
         let name = name.ok_or_else(|| E::unknown_field(written, self.known))?;
         if self.seen.contains(&name) {
             return Err(E::custom(format!(
-                "`{name}` is set twice; keep one, or begin a rule with -"
+                "`{name}` is set twice; keep one, or start a rule with -"
             )));
         }
         self.seen.push(name);
@@ -393,7 +393,7 @@ impl FromStr for Count {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Count, &'static str> {
-        spelling::whole_number(text).map(Count).ok_or("a whole number from 0 on, such as 5000")
+        spelling::whole_number(text).map(Count).ok_or("a whole number of 0 or more, such as 5000")
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn by_content(rules: &[Arc<Rule>], has_certificates: bool) -> Vec<Str
         if let Some(earlier) = earlier {
             return Some(format!(
                 "a caller gets only the first rule that matches, which is {} or one before it. \
-                 Move it above that rule, or join the two",
+                 Move it above that rule, or merge the two",
                 describe(earlier, &rules[earlier])
             ));
         }
@@ -44,8 +44,8 @@ pub(super) fn by_users(
             (user != "*" && !exists(user)).then_some(text)
         } else {
             // An exemption for root does no harm meanwhile.
-            let text = "callers have no users while authentication is off. Enable it, or name an \
-                        address";
+            let text = "callers have no users while authentication is disabled. Enable it, or \
+                        specify an address";
             rule.has_limits().then_some(text)
         };
         cause.map(str::to_owned)
@@ -58,7 +58,7 @@ fn sentences<'a>(
 ) -> Vec<String> {
     let sentence = |(place, rule): (usize, &'a Arc<Rule>)| {
         let cause = cause(place, rule)?;
-        Some(format!("No caller gets {}: {cause}.", describe(place, rule)))
+        Some(format!("No caller matches {}: {cause}.", describe(place, rule)))
     };
     rules.iter().enumerate().filter_map(sentence).take(MOST_SENTENCES).collect()
 }

@@ -9,7 +9,7 @@ use std::{env, fs};
 /// The names by which the program behaves as one of etcd's.
 const NAMES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
-const USAGE: &str = "usage: coracle links [FOLDER]";
+const USAGE: &str = "usage: coracle links [DIRECTORY]";
 
 /// Makes the links in the folder that `arguments` name, or beside the program; returns a text that
 /// lists them. Fails if another program has one of the names.
@@ -41,7 +41,8 @@ fn link_to(target: &Path, program: &Path, link: &Path) -> io::Result<()> {
         Ok(found) => {
             let is_ours = link.canonicalize().is_ok_and(|found| found == program);
             if !found.is_symlink() || link.exists() && !is_ours {
-                let text = "another program has this name: remove it, or name another folder";
+                let text =
+                    "another program already has this name: remove it or choose another directory";
                 return Err(io::Error::other(text));
             }
             // An existing link may point to a file that no longer exists.

@@ -44,31 +44,31 @@ fn outlines() -> [Outline; 4] {
     };
     let proxy = Outline {
         commands: vec![start("Starts the proxy", proxy::flags::FLAGS)],
-        ..command("grpc-proxy", "Passes calls on to members")
+        ..command("grpc-proxy", "Proxies gRPC calls to members")
     };
     let links = Outline {
-        usage: "[FOLDER]",
-        long: "Makes links to this program called etcd, etcdctl and etcdutl, in FOLDER or beside \
-               the program. By these names it behaves as etcd's programs do.",
-        ..command("links", "Makes links by the names of etcd's programs")
+        usage: "[DIRECTORY]",
+        long: "Creates the links in DIRECTORY, or next to the program. When invoked through a \
+               link, Coracle behaves like that etcd program.",
+        ..command("links", "Creates etcd, etcdctl and etcdutl links to this program")
     };
     let check = Outline {
         usage: "[FLAGS OF SERVE]",
-        long: "Reads the flags, the variables and the files that they name, as serve does, and \
-               prints the data directory. It does not open that directory, and accepts ports \
-               that are in use. Run it as the member's user.",
-        ..command("check-settings", "Finds out whether serve would accept its settings")
+        long: "Reads the flags, environment variables and referenced files as serve does, and \
+               prints the data directory. It does not open that directory, and ports may be in \
+               use. Run it as the member's user.",
+        ..command("check-settings", "Validates the settings of serve without starting a member")
     };
     let demo = Outline {
         usage: "[-- FLAGS FOR EACH MEMBER]",
         flags: vec![
             FlagOutline {
                 takes_value: true,
-                ..switch("data-dir", "Keep data and logs in this folder.")
+                ..switch("data-dir", "Keep data and logs in this directory.")
             },
-            switch("fresh", "Delete the data of an earlier demo first."),
+            switch("fresh", "Delete the previous demo's data first."),
         ],
-        ..command("demo", "Starts three members, and a page in which clicks break them")
+        ..command("demo", "Starts a local three-member cluster with a web UI for injecting faults")
     };
     let program = Outline {
         flags: vec![version],
@@ -82,10 +82,7 @@ fn outlines() -> [Outline; 4] {
             proxy.clone(),
             links,
             check,
-            command(
-                "version",
-                "Prints Coracle's release, and the release of etcd whose API it has",
-            ),
+            command("version", "Prints the Coracle version and the etcd API version"),
         ],
         ..command("coracle", "A key-value store that speaks etcd's API")
     };

@@ -44,7 +44,8 @@ pub(super) fn read(values: &mut Values) -> Result<AuthConfig, String> {
     let given = values.number("bcrypt-cost");
     let cost = if BCRYPT_COSTS.contains(&given) { given } else { DEFAULT_COST };
     if cost != given {
-        let text = format!("--bcrypt-cost={given} is not from 4 to 31: {DEFAULT_COST} is used");
+        let text =
+            format!("--bcrypt-cost={given} is outside the range 4 to 31; using {DEFAULT_COST}");
         values.warnings.push(Warning::Text(text));
     }
     Ok(AuthConfig { token, bcrypt_cost: cost as u32 })
@@ -72,7 +73,11 @@ fn parse_token(text: &str) -> Result<TokenConfig, String> {
             "priv-key" => jwt.priv_key = Some(value),
             "ttl" => match go::parse_duration(&value) {
                 Ok(ttl) if !ttl.is_zero() => jwt.ttl = ttl,
-                _ => return invalid(format!("--auth-token has ttl={value:?}, no duration")),
+                _ => {
+                    return invalid(format!(
+                        "--auth-token has ttl={value:?}, which is not a duration"
+                    ));
+                }
             },
             _ => return invalid(format!("--auth-token has the unknown option {name:?}")),
         }

@@ -31,8 +31,8 @@ pub(super) fn options(values: &Values) -> Result<Options, String> {
 
 pub(super) fn encoding(values: &Values) -> Result<EncodingFlags, String> {
     if values.is_given(KEYS) && values.get(KEYS).trim().is_empty() {
-        let text = "--backup-encrypt-to is empty; give a public key, or leave the flag out for a \
-                    backup in plain text";
+        let text = "--backup-encrypt-to is empty; specify a public key, or omit the flag for an \
+                    unencrypted backup";
         return Err(text.to_owned());
     }
     EncodingFlags::read(values.boolean("backup-compress"), &values.backup_keys, values.get(KEYS))

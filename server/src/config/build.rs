@@ -58,8 +58,8 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
     check_gates(&values)?;
     if log.outputs.iter().any(LogOutput::wants_more_than_rotation) {
         values.warnings.push(Warning::Text(
-            "compress and localtime of --log-rotation-config-json have no effect: old files keep \
-             their form, and are named in UTC"
+            "compress and localtime of --log-rotation-config-json have no effect: rotated files \
+             are uncompressed and named in UTC"
                 .to_owned(),
         ));
     }

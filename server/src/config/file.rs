@@ -42,7 +42,7 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     )));
     if documents.any(|document| !matches!(document, Ok(Yaml::Null))) {
         values.warnings.push(Warning::Text(format!(
-            "{path} has settings after `---`; as in etcd, only its first document counts"
+            "{path} has settings after `---`; as in etcd, only its first document is used"
         )));
     }
     match parsed {

@@ -61,7 +61,7 @@ impl Flag {
                 "a duration with its unit, such as 500ms, 30s, 10m, 6h or 7d",
             ),
             Kind::Urls if self.is_own && !value.is_empty() => {
-                let allowed = "it must be URLs with commas between, such as http://127.0.0.1:2390";
+                let allowed = "it must be comma-separated URLs, such as http://127.0.0.1:2390";
                 Url::parse_list(value).map(drop).map_err(|error| format!("{allowed} ({error})"))
             }
             Kind::Text | Kind::List | Kind::Ignored => Ok(()),
@@ -122,19 +122,19 @@ pub(super) const USAGE: &str = "\
 Usage:
 
   coracle serve [flags]
-    Start a member. Under the name 'etcd' the program needs no 'serve'.
+    Start a member. Omit 'serve' when the program is invoked as 'etcd'.
 
   coracle serve --version
     Show the version.
 
   coracle serve -h | --help
-    Show the help information.
+    Show this help.
 
   coracle serve --config-file
-    Path to the configuration file (YAML or JSON). All other flags and variables are ignored then.
+    Path to the configuration file (YAML or JSON). If set, other flags and variables are ignored.
 
   coracle ctl [flags] command
-    Talk to a cluster (etcdctl's commands).
+    Run etcdctl commands against a cluster.
 ";
 
 /// The flags by section, for `--help`.

@@ -36,7 +36,7 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
     })?;
     // A script whose variable is unset must not begin a cluster of its own.
     if endpoints.is_empty() && values.is_given("join") {
-        return Err("--join is empty; give a client URL, or leave the flag out".to_owned());
+        return Err("--join is empty; specify a client URL or omit the flag".to_owned());
     }
     let starts_from_backup = values.boolean("start-from-backup");
     let starts_from_snapshot = values.boolean("start-from-snapshot");
@@ -47,15 +47,19 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
         return Err("--start-from-backup needs --backup-to".to_owned());
     }
     if !values.is_default("discovery-srv") || !values.is_default("discovery-endpoints") {
-        return Err("--join, --start-from-backup and --start-from-snapshot do not work with \
-                    discovery; name the first members in --initial-cluster"
-            .to_owned());
+        return Err(
+            "--join, --start-from-backup and --start-from-snapshot do not work with discovery; \
+             list the initial members in --initial-cluster"
+                .to_owned(),
+        );
     }
     let is_secure = endpoints.iter().any(|url| url.starts_with("https:"));
     if is_secure && values.boolean("auto-tls") && tls(values)?.trusted_ca.is_none() {
-        return Err("--join cannot verify the certificates of --auto-tls; use certificates of an \
-                    authority, and name it in --trusted-ca-file or --join-cacert"
-            .to_owned());
+        return Err(
+            "--join cannot verify the certificates of --auto-tls; use CA-signed certificates, and \
+             pass the CA in --trusted-ca-file or --join-cacert"
+                .to_owned(),
+        );
     }
     let names = BTreeSet::from_iter(node.initial_cluster.iter().map(|(name, _)| name));
     let is_listed = names.contains(&node.name);
@@ -63,7 +67,7 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
         let flag = if starts_from_backup { "start-from-backup" } else { "start-from-snapshot" };
         return Err(format!(
             "with several members, --{flag} needs --join and their client URLs, so that a member \
-             which alone has lost its disk returns to the others"
+             that loses its disk can rejoin the others"
         ));
     }
     Ok(Some(JoinConfig {
@@ -86,7 +90,7 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
 
 fn tls(values: &Values) -> Result<Tls, String> {
     if values.is_default("join-cert") != values.is_default("join-key") {
-        return Err("give both --join-cert and --join-key".to_owned());
+        return Err("specify both --join-cert and --join-key".to_owned());
     }
     let first = |names: &[&str]| names.iter().map(|it| values.text(it)).find(|it| !it.is_empty());
     Ok(Tls {

@@ -12,9 +12,9 @@ pub fn outline() -> Outline {
     });
     Outline {
         name: "serve",
-        short: "Runs a member",
-        long: "Runs a member of a cluster. Each flag is also the environment variable ETCD_ and \
-               its name in capitals, with _ for -, and a key of the file that --config-file names.",
+        short: "Runs a cluster member",
+        long: "Runs a cluster member. Each flag --a-b can also be set as the environment variable \
+               ETCD_A_B, or as the key a-b in the --config-file.",
         flags: shown
             .map(|flag| FlagOutline {
                 name: flag.name,

@@ -30,7 +30,7 @@ pub(super) fn empty(source: &str, flag: &Flag) -> String {
 
 pub(super) fn repeated(flag: &Flag) -> String {
     let is_list = matches!(flag.kind, Kind::List | Kind::Urls);
-    let advice = if is_list { "; to use several, separate them by commas" } else { "" };
+    let advice = if is_list { "; to use several, separate them with commas" } else { "" };
     format!("--{} is given more than once, and only the last value counts{advice}", flag.name)
 }
 
@@ -38,7 +38,7 @@ pub(super) fn repeated(flag: &Flag) -> String {
 pub(super) fn swallowed(flag: &Flag, value: &str) -> Option<String> {
     let next = flags::find(value.strip_prefix("--")?.split('=').next()?)?.name;
     Some(format!(
-        "--{} lacks a value and takes the next argument for it, so --{next} has no effect",
+        "--{} has no value and consumes the next argument, so --{next} has no effect",
         flag.name
     ))
 }
@@ -106,7 +106,7 @@ fn without_effect(values: &Values, flag: &Flag) -> Option<&'static str> {
             Some("because --join has no https URL")
         }
         "backup-identity" if !values.boolean("start-from-backup") => {
-            Some("without --start-from-backup; --backup-encrypt-to turns encryption on")
+            Some("without --start-from-backup; --backup-encrypt-to enables encryption")
         }
         "start-from-backup" | "start-from-snapshot"
             if !lacks("join") && !is_in_initial_cluster(values) =>
@@ -147,16 +147,16 @@ fn doubt(values: &Values, flag: &Flag) -> Option<String> {
             return Some(format!("is 0, so its default {} applies", flag.default));
         }
         "backup-to" if value.starts_with('$') || value.contains("${") || value.contains("$(") => {
-            "has a variable that nothing has replaced; it is taken as a part of the name"
+            "contains an unexpanded variable, which is treated as part of the name"
         }
         "backup-to" if value.contains(" #") || value.contains("\t#") => {
-            "has a comment after its value; it is taken as a part of the name"
+            "has a comment after its value, which is treated as part of the name"
         }
         "backup-to" if value.contains(',') => {
-            "takes one destination; its comma is taken as a part of the name"
+            "takes one destination; the comma is treated as part of the name"
         }
         "join-user" if value.contains(':') && !values.get("join-password").is_empty() => {
-            "has a colon, which is taken as a part of the name because --join-password is set"
+            "contains a colon, which is treated as part of the name because --join-password is set"
         }
         "join-user" => return odd_password(value.split_once(':')?.1),
         "join-password" => return odd_password(value),
@@ -167,11 +167,11 @@ fn doubt(values: &Values, flag: &Flag) -> Option<String> {
 
 fn odd_duration(written: &str, duration: Duration) -> Option<String> {
     if written.starts_with('-') {
-        return Some("is negative, which counts as 0".to_owned());
+        return Some("is negative, which is treated as 0".to_owned());
     }
     (!duration.is_zero() && duration < SHORTEST_DURATION).then(|| {
         format!(
-            "is only {}; in the configuration file, a number without a unit counts nanoseconds",
+            "is only {}; in the configuration file, a number without a unit means nanoseconds",
             go::format_duration(duration)
         )
     })
@@ -188,5 +188,5 @@ pub(super) fn odd_password(password: &str) -> Option<String> {
     } else {
         return None;
     };
-    Some(format!("has {what}; they count as a part of it"))
+    Some(format!("has {what}, which are treated as part of it"))
 }

@@ -36,7 +36,8 @@ pub(crate) fn warn(config: &Config) {
     for folder in find(config) {
         tracing::warn!(
             folder,
-            remedy = "choose a folder outside /tmp and /var/tmp; save a snapshot before the stop",
+            remedy = "choose a directory outside /tmp and /var/tmp; save a snapshot before \
+                      stopping the service",
             "systemd deletes this folder when the service stops"
         );
     }

@@ -55,6 +55,7 @@ pub(super) enum Section {
     Logging,
     Tracing,
     Features,
+    Backup,
     Unsafe,
     Nowhere,
 }
@@ -81,6 +82,7 @@ pub(super) const SECTIONS: &[(Section, &str)] = &[
     (Section::Logging, "Logging"),
     (Section::Tracing, "Distributed tracing"),
     (Section::Features, "Features"),
+    (Section::Backup, "Backup and restore"),
     (Section::Unsafe, "Unsafe feature"),
 ];
 
@@ -92,9 +94,9 @@ impl Flag {
     pub(super) fn help_line(&self) -> String {
         match self.effect {
             Effect::Acts | Effect::Internal => self.help.to_owned(),
-            Effect::Accepted(reason) => format!("Has no effect: {reason}."),
-            Effect::Deprecated(_, reason) => format!("Deprecated, and has no effect: {reason}."),
-            Effect::Removed(reason) => format!("Gone from etcd: {reason}."),
+            Effect::Accepted(reason) => format!("No effect: {reason}."),
+            Effect::Deprecated(_, reason) => format!("Deprecated, no effect: {reason}."),
+            Effect::Removed(reason) => format!("Removed from etcd: {reason}."),
             Effect::Former(name) => format!("Use `--{name}`."),
             Effect::Gate(name) => format!("Use `--feature-gates={name}=true`."),
         }

@@ -60,7 +60,7 @@ impl Values {
             Effect::Deprecated(words, reason) => {
                 warn(format!("{words} It has no effect: {reason}"))
             }
-            Effect::Removed(reason) => warn(format!("--{name} is gone from etcd: {reason}")),
+            Effect::Removed(reason) => warn(format!("--{name} was removed from etcd: {reason}")),
             Effect::Former(today) => warn(format!("--{name} is deprecated: use --{today}")),
             Effect::Gate(gate) => {
                 warn(format!("--{name} is deprecated: use --feature-gates={gate}={value}"));

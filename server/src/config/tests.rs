@@ -405,7 +405,7 @@ fn cfg_05_former_names_and_removed_flags_are_accepted_with_a_warning() {
         "--v2-deprecation is deprecated and scheduled for removal in v3.8",
         "--max-wals has no effect",
         "--experimental-enable-lease-checkpoint is deprecated",
-        "--enable-v2 is gone from etcd",
+        "--enable-v2 was removed from etcd",
     ] {
         assert!(texts.iter().any(|text| text.starts_with(name)), "{name}: {texts:?}");
     }
@@ -416,7 +416,7 @@ fn cfg_05_flags_that_etcd_ignores_accept_any_value() {
     for (name, variable) in
         [("config", "ETCD_CONFIG"), ("v", "ETCD_V"), ("debug", "ETCD_DEBUG"), ("vv", "ETCD_VV")]
     {
-        let gone = format!("--{name} is gone from etcd");
+        let gone = format!("--{name} was removed from etcd");
         for config in [
             config(&[&format!("--{name}=7s")], &[]),
             // As for a boolean, the next argument is not its value.
@@ -756,7 +756,7 @@ fn cfg_02_a_file_is_read_as_yaml_1_1() {
     for (text, warning) in [
         ("pre-vote: off\n<<: {pre-vote: on}", "the last value counts"),
         ("pre-vote: off\npre-vote: on", "the last value counts"),
-        ("name: a\n---\npre-vote: off", "only its first document counts"),
+        ("name: a\n---\npre-vote: off", "only its first document is used"),
         ("pre-vote: []", "its default applies"),
     ] {
         let config = read(text);

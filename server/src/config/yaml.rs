@@ -42,7 +42,7 @@ impl<'de> Visitor<'de> for YamlVisitor {
     type Value = Yaml;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a number of 64 bits, a list or a mapping")
+        f.write_str("a string, a 64-bit number, a list or a mapping")
     }
 
     fn visit_unit<E>(self) -> Result<Yaml, E> {

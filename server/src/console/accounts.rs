@@ -127,5 +127,5 @@ fn permission(Grant { access, key, range_end }: Grant) -> Permission {
 
 fn lease_id(text: &str) -> Result<i64, Refusal> {
     let id = u64::from_str_radix(text, 16).map(u64::cast_signed);
-    id.map_err(|_| Refusal::new(Code::InvalidArgument, "the ID of a lease is hexadecimal"))
+    id.map_err(|_| Refusal::new(Code::InvalidArgument, "a lease ID must be hexadecimal"))
 }

@@ -53,7 +53,7 @@ impl Reporter {
             return Err(Error::PermissionDenied);
         }
         if asked.who == Who::default() {
-            return Err(invalid("name a user, a certificate or an address to disconnect"));
+            return Err(invalid("specify a user, a certificate or an address to disconnect"));
         }
         let address = asked.who.address.as_str();
         if !["", "unix socket"].contains(&address) && address.parse::<IpAddr>().is_err() {

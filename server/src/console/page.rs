@@ -16,10 +16,10 @@ pub(crate) const FOLDER: &str = "CORACLE_PAGE_DIR";
 const INDEX: &str = "/index.html";
 
 /// How to get the page, for a binary without it.
-pub(crate) const MISSING: &str = "This binary was built without the page. `cargo xtask install` \
-                                  and the packages of `cargo xtask dist` add it. Or run `cargo \
+pub(crate) const MISSING: &str = "This binary was built without the web UI. `cargo xtask install` \
+                                  and the packages of `cargo xtask dist` include it. Or run `cargo \
                                   xtask www` in Coracle's source, and set CORACLE_PAGE_DIR to its \
-                                  folder www/dist.";
+                                  www/dist directory.";
 
 /// The files by their paths, which begin with a slash, each with its checksum.
 pub(crate) struct Page(HashMap<String, (Bytes, u32)>);
@@ -41,7 +41,7 @@ impl Page {
     fn read(&mut self, folder: &Path) -> io::Result<()> {
         // A wrong folder, such as a home directory, must not be published.
         if !["index.html", "coracle.wasm"].iter().all(|file| folder.join(file).is_file()) {
-            return Err(io::Error::other("it is not a folder that `cargo xtask www` has built"));
+            return Err(io::Error::other("it is not a directory built by `cargo xtask www`"));
         }
         let mut folders = vec![(folder.to_owned(), String::new())];
         while let Some((folder, place)) = folders.pop() {

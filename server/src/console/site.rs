@@ -159,7 +159,7 @@ impl Site {
         route: impl FnOnce(Call) -> F,
     ) -> Result<Bytes, Refusal> {
         check_request(&head)?;
-        let late = |_| Refusal::new(Code::DeadlineExceeded, "the request has taken too long");
+        let late = |_| Refusal::new(Code::DeadlineExceeded, "the request timed out");
         let body = timeout(BODY_LIMIT, Limited::new(body, self.max_body_bytes).collect());
         let body = body.await.map_err(late)?.map_err(|_| Error::RequestTooLarge)?.to_bytes();
         // Logins wait in a queue that has its own bound.
@@ -171,7 +171,7 @@ impl Site {
     fn response(&self, result: Result<Bytes, Refusal>) -> Response<ResponseBody> {
         let body = result.and_then(|json| {
             let bytes = if json.len() > PIECE_BYTES { json.len().min(UNSENT_BYTES) } else { 0 };
-            let text = "other clients of the console have not read their large responses yet";
+            let text = "other console clients have not read their large responses yet";
             let permit = self.unsent.clone().try_acquire_many_owned(bytes as u32);
             Ok(in_pieces(json, permit.map_err(|_| Refusal::new(Code::ResourceExhausted, text))?))
         });
@@ -215,7 +215,8 @@ fn check_request(head: &request::Parts) -> Result<(), Refusal> {
     };
     let site = header(HeaderName::from_static("sec-fetch-site"));
     if !(header(ORIGIN).is_none_or(is_own) && site.is_none_or(|site| site == "same-origin")) {
-        let text = "the console answers only its own page; a proxy must pass the header Host on";
+        let text =
+            "the console accepts only same-origin requests; a proxy must forward the Host header";
         return Err(Refusal::new(Code::PermissionDenied, text));
     }
     let kind = header(CONTENT_TYPE).and_then(|kind| kind.split(';').next());

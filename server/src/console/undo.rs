@@ -34,7 +34,7 @@ impl Console {
                 match self.decide(by, &key, plan.revision, &mut leases).await? {
                     Decision::Unchanged => continue,
                     Decision::Change(_) if is_denied(&key) => {
-                        (UndoAction::Skip, Some("you may not write it".to_owned()), 0)
+                        (UndoAction::Skip, Some("you lack permission to write it".to_owned()), 0)
                     }
                     Decision::Change(step) => (step.action(), None, step.seen),
                     Decision::Skip(reason) => (UndoAction::Skip, Some(reason.to_owned()), 0),

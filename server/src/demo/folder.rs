@@ -37,20 +37,27 @@ impl Folder {
             Some(path) => (path.to_owned(), None),
             None => {
                 let made = TempDir::with_prefix("coracle-demo-");
-                let made = made.context("cannot create a temporary folder; set --data-dir")?;
+                let made = made.context("cannot create a temporary directory; set --data-dir")?;
                 (made.path().to_owned(), Some(made))
             }
         };
         let lock = fs::create_dir_all(&path).and_then(|()| File::create(path.join(LOCK)));
-        let lock = lock.with_context(|| format!("cannot use the folder {}", path.display()))?;
+        let lock = lock.with_context(|| format!("cannot use the directory {}", path.display()))?;
         lock.try_lock().map_err(|_| {
-            anyhow!("another demo uses {}; end it, or choose another --data-dir", path.display())
+            anyhow!(
+                "another demo is using {}; stop it or choose another --data-dir",
+                path.display()
+            )
         })?;
         let folder = Folder { path, temporary, _lock: lock };
         // A release without the file of the identity has left logs beside the data.
         let is_demos = folder.path.join(IDENTITY).exists() || folder.log(0).exists();
         if let Some(data) = (0..MEMBERS).map(|index| folder.data(index)).find(|it| it.exists()) {
-            ensure!(is_demos, "{} is not from a demo; choose another --data-dir", data.display());
+            ensure!(
+                is_demos,
+                "{} was not created by a demo; choose another --data-dir",
+                data.display()
+            );
         }
         if fresh {
             let data = (0..MEMBERS).map(|index| folder.data(index));
@@ -92,8 +99,8 @@ impl Folder {
         let listen = |port: &u16| {
             ports.listen_on(*port).with_context(|| {
                 format!(
-                    "the members in {} reach each other at port {port}, which is in use. Stop the \
-                     program that uses it, or start over with --fresh or another --data-dir",
+                    "the members in {} communicate on port {port}, which is in use. Stop the \
+                     program using it, or start over with --fresh or another --data-dir",
                     self.path.display()
                 )
             })
@@ -121,8 +128,8 @@ pub(super) fn name(index: usize) -> String {
 impl fmt::Display for Folder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fate = match self.temporary {
-            Some(_) => "They are deleted at the end; --data-dir keeps them",
-            None => "The data stays for the next demo; --fresh deletes it first",
+            Some(_) => "They are deleted on exit; use --data-dir to keep them",
+            None => "The data is kept for the next demo; use --fresh to start over",
         };
         writeln!(f, "Data and logs are in {}. {fate}.", self.path.display())?;
         write!(f, "The members keep a backup in {}.", self.path.join(BACKUP).display())

@@ -74,8 +74,8 @@ impl Demo {
         let given = call.header(DEMO_TOKEN).unwrap_or_default().as_bytes();
         if aws_lc_rs::constant_time::verify_slices_are_equal(given, self.token.as_bytes()).is_err()
         {
-            let text = "the token is missing or of an earlier demo; open the address that \
-                        `coracle demo` has printed";
+            let text = "the token is missing or belongs to an earlier demo; open the address that \
+                        `coracle demo` printed";
             return Err(Refusal::new(Code::PermissionDenied, text));
         }
         match call.name.as_str() {
@@ -220,12 +220,12 @@ impl Demo {
         match timeout(limit, asked).await {
             Ok(Ok((200, body))) => Ok(body),
             Ok(Ok((_, body))) => Err(serde_json::from_slice(&body)
-                .map_or_else(|_| failed(Code::Internal, "has sent an invalid response"), Refusal)),
+                .map_or_else(|_| failed(Code::Internal, "sent an invalid response"), Refusal)),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 Err(failed(Code::Unavailable, "is not running"))
             }
-            Ok(Err(_)) => Err(failed(Code::Unavailable, "has ended before it answered")),
-            Err(_) => Err(failed(Code::DeadlineExceeded, "has not answered in time")),
+            Ok(Err(_)) => Err(failed(Code::Unavailable, "exited before responding")),
+            Err(_) => Err(failed(Code::DeadlineExceeded, "did not respond in time")),
         }
     }
 }
@@ -267,7 +267,7 @@ impl Handler for Demo {
         _: &str,
         call: call::Call,
     ) -> Result<BoxFuture<'static, ()>, (call::Call, Status)> {
-        Err((call, Status::new(Code::Unimplemented, "this is the port of the console")))
+        Err((call, Status::new(Code::Unimplemented, "this is the console's port")))
     }
 
     async fn http(self: &Arc<Self>, _: Settings, request: Request<RequestBody>) -> Answer {
@@ -278,7 +278,9 @@ impl Handler for Demo {
 /// The index of the member with this number.
 fn index(number: u8) -> Result<usize, Refusal> {
     let index = usize::from(number).checked_sub(1).filter(|index| *index < MEMBERS);
-    index.ok_or_else(|| Refusal::new(Code::InvalidArgument, "the demo has the members 1 to 3"))
+    index.ok_or_else(|| {
+        Refusal::new(Code::InvalidArgument, "the demo's members are numbered 1 to 3")
+    })
 }
 
 /// Sends a request of HTTP/1.0, whose response is never chunked; returns the status and the body.

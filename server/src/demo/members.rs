@@ -67,7 +67,7 @@ impl Members {
         // The first fails where `/proc` is not mounted. A member then finds the program as the
         // shell did.
         let program = env::current_exe().ok().or_else(|| env::args_os().next().map(PathBuf::from));
-        let program = program.context("cannot find this program's file")?;
+        let program = program.context("cannot find this program's executable")?;
         let mut members = Members { program, ports: <_>::default(), members: Mutex::default() };
         let is_usual = ports.reserve_all(&CLIENT_PORTS);
         for (index, usual) in CLIENT_PORTS.into_iter().enumerate() {
@@ -143,7 +143,7 @@ impl Members {
                 let Member { name, arguments, log, .. } = &*member;
                 let (log, program) = (log.display(), self.program.display());
                 say(&format!(
-                    "\n{name} has ended ({status}); its log is {log}.\n\
+                    "\n{name} has exited ({status}); its log is {log}.\n\
                      Restart it in the console, or with:\n  {program} {}",
                     arguments.join(" ")
                 ));
@@ -155,7 +155,7 @@ impl Members {
     pub(super) fn failure(&self) -> Option<String> {
         self.lock().iter_mut().find_map(|member| {
             let status = member.reap().filter(|status| !status.success())?;
-            Some(format!("{} has ended ({status}): {}", member.name, last_message(&member.log)))
+            Some(format!("{} has exited ({status}): {}", member.name, last_message(&member.log)))
         })
     }
 
@@ -206,7 +206,7 @@ impl fmt::Display for Members {
             let (name, port) = (name(index), self.ports[index].client);
             match self.process(index) {
                 Process::Running(id) => writeln!(f, "{name}: 127.0.0.1:{port}, process {id}"),
-                _ => writeln!(f, "{name}: has ended"),
+                _ => writeln!(f, "{name}: has exited"),
             }
         })
     }

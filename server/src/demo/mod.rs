@@ -40,16 +40,16 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 pub const USAGE: &str = "\
-Starts three members on this machine, and a page with their console, lessons and a laboratory.
-In the console, clicks crash, pause and disconnect the members. Ctrl-C ends everything.
+Starts a local three-member cluster and a web UI with its console, lessons and a laboratory.
+Use the console to crash, pause and disconnect members. Press Ctrl-C to stop the demo.
 
 Usage:
-  coracle demo [--data-dir FOLDER [--fresh]] [-- FLAGS]
+  coracle demo [--data-dir DIR [--fresh]] [-- FLAGS]
 
 Flags:
-  --data-dir FOLDER  Keep data and logs there. Otherwise they are deleted at the end.
-  --fresh            Delete the data of an earlier demo in that folder first.
-  -- FLAGS           Further flags for each member, such as --quota-backend-bytes=10000000.
+  --data-dir DIR  Keep data and logs in DIR. By default they are deleted on exit.
+  --fresh         Delete the previous demo's data in DIR first.
+  -- FLAGS        Extra flags for each member, such as --quota-backend-bytes=10000000.
 ";
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -68,10 +68,10 @@ pub fn parse(arguments: &[String]) -> Result<Option<Options>> {
             ("--fresh", None) => options.fresh = true,
             ("--data-dir", value) => {
                 let folder = value.or_else(|| arguments.next()).filter(|it| !it.is_empty());
-                options.data_dir = Some(folder.context("--data-dir needs a folder")?.into());
+                options.data_dir = Some(folder.context("--data-dir needs a directory")?.into());
             }
             ("--", None) => options.member_flags.extend(arguments.by_ref().map(str::to_owned)),
-            _ => bail!("unknown argument {argument:?}; flags for the members follow `--`"),
+            _ => bail!("unknown argument {argument:?}; put member flags after `--`"),
         }
     }
     Ok(Some(options))
@@ -146,11 +146,11 @@ fn introduce(members: &Members, folder: &Folder, console: Option<&str>) {
     };
     say(&format!(
         "{members}\n{folder}\n\n\
-         Try this in another terminal; etcdctl and other clients of etcd work too:\n  \
+         Try this in another terminal; etcdctl and other etcd clients work too:\n  \
            {ctl} put greeting hello\n  \
            {ctl} watch --prefix gr\n  \
            {ctl} endpoint status --cluster --write-out=table\n\n\
-         Ctrl-C ends the demo.\n\n\
+         Press Ctrl-C to stop the demo.\n\n\
          endpoints: {all}"
     ));
     match console {

@@ -40,7 +40,7 @@ impl From<http::Response<ResponseBody>> for Answer {
 
 /// The sender stopped in the middle of a body.
 #[derive(Debug, thiserror::Error)]
-#[error("the body broke off: {0}")]
+#[error("the request body was interrupted: {0}")]
 pub(crate) struct BrokenOff(pub(crate) String);
 
 /// A body that is complete already.

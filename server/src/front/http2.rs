@@ -190,7 +190,7 @@ impl<H: Handler> Driver<H> {
     /// Reads, runs the calls and writes, in turn; ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         if self.pinger.poll(cx, &mut self.connection.lock(), self.reads).is_ready() {
-            let reason = "it did not answer a ping within --grpc-keepalive-timeout";
+            let reason = "it did not respond to a ping within --grpc-keepalive-timeout";
             report_disconnected(self.remote.address, reason);
             return Poll::Ready(End::Closed);
         }
@@ -280,7 +280,7 @@ impl<H: Handler> Driver<H> {
         if let Err(reason) = connection.receive(bytes, now) {
             let text = match reason {
                 Reason::EnhanceYourCalm => "it sent too many resets, control frames or headers",
-                _ => "it broke the rules of HTTP/2",
+                _ => "it violated the HTTP/2 protocol",
             };
             report_disconnected(self.remote.address, &format!("{text} ({reason:?})"));
             return false;

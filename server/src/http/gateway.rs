@@ -125,7 +125,9 @@ impl Gateway {
         let first = match call.next().await {
             Some(Ok(first)) => first,
             Some(Err(status)) => return self.error(&status),
-            None => return self.error(&Status::new(Code::Internal, "the call gave no answer")),
+            None => {
+                return self.error(&Status::new(Code::Internal, "the call returned no response"));
+            }
         };
         if first.is_last {
             return match method.reply(&first.bytes) {

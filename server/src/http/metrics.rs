@@ -76,7 +76,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
 
 fn features(page: &mut Page, gates: &FeatureGates) {
     let name = "etcd_server_feature_enabled";
-    page.family(name, "gauge", "Whether a feature gate is on.");
+    page.family(name, "gauge", "Whether a feature gate is enabled.");
     for (gate, enabled) in gates.list() {
         let labels = [("name", gate.name), ("stage", gate.stage.label())];
         page.sample(name, &labels, u64::from(enabled));
@@ -85,7 +85,7 @@ fn features(page: &mut Page, gates: &FeatureGates) {
 
 fn dry_runs(page: &mut Page, failures: &DryRuns) {
     let name = "coracle_dry_run_failing";
-    page.family(name, "gauge", "Whether --join or --start-from-backup would fail after a loss.");
+    page.family(name, "gauge", "Whether --join or --start-from-backup would fail after data loss.");
     for (check, failure) in [("join", &failures.join), ("backup", &failures.backup)] {
         page.sample(name, &[("check", check)], u64::from(failure.is_some()));
     }
@@ -93,10 +93,26 @@ fn dry_runs(page: &mut Page, failures: &DryRuns) {
 
 fn watch_sends(page: &mut Page, sends: &WatchSends) {
     for (name, distribution, help) in [
-        ("watch_stream_duration_seconds", &sends.events, "Sending a response with events."),
-        ("watch_stream_duration_per_event_seconds", &sends.per_event, "The same, per event."),
-        ("control_stream_duration_seconds", &sends.control, "Sending what became of a watcher."),
-        ("progress_duration_seconds", &sends.progress, "Sending how far a watcher has come."),
+        (
+            "watch_stream_duration_seconds",
+            &sends.events,
+            "Time spent sending watch responses with events.",
+        ),
+        (
+            "watch_stream_duration_per_event_seconds",
+            &sends.per_event,
+            "Time spent sending watch responses, per event.",
+        ),
+        (
+            "control_stream_duration_seconds",
+            &sends.control,
+            "Time spent sending watch control responses.",
+        ),
+        (
+            "progress_duration_seconds",
+            &sends.progress,
+            "Time spent sending watch progress notifications.",
+        ),
     ] {
         let name = format!("etcd_debugging_server_watch_send_loop_{name}");
         page.durations(&name, &distribution.histogram(), help);
@@ -111,8 +127,16 @@ fn process(page: &mut Page, process: &Process) {
         ("process_open_fds", process.open_fds, "Number of open file descriptors."),
         ("process_resident_memory_bytes", process.resident_bytes, "Resident memory in bytes."),
         ("process_virtual_memory_bytes", process.virtual_bytes, "Virtual memory in bytes."),
-        ("process_virtual_memory_max_bytes", process.virtual_max_bytes, "Its limit in bytes."),
-        ("process_start_time_seconds", process.start_seconds, "Start, in Unix seconds."),
+        (
+            "process_virtual_memory_max_bytes",
+            process.virtual_max_bytes,
+            "Virtual memory limit in bytes.",
+        ),
+        (
+            "process_start_time_seconds",
+            process.start_seconds,
+            "Process start time, in Unix seconds.",
+        ),
         ("os_fd_used", process.open_fds, "The number of used file descriptors."),
         ("os_fd_limit", process.max_fds, "The file descriptor limit."),
     ] {

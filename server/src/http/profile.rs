@@ -22,7 +22,7 @@ const INDEX: &str = "\
 /debug/pprof/
 
 cmdline: the command line of this process
-profile: the processor's time of each thread; ?seconds=N says for how long, 30 if it does not
+profile: CPU time per thread; ?seconds=N sets the duration (default 30)
 ";
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const DEFAULT_SECONDS: u64 = 30;

@@ -84,7 +84,7 @@ impl JwtSigner {
         let private = read(&config.priv_key).transpose()?;
         let public = read(&config.pub_key).transpose()?;
         let unfit = |what: &str| {
-            let what = format!("the {what} is no key for {} in PEM form", config.sign_method);
+            let what = format!("the {what} is not a PEM-encoded key for {}", config.sign_method);
             format!("--auth-token: {what}")
         };
         if method.is_secret() {
@@ -92,7 +92,8 @@ impl JwtSigner {
             let secret = private.as_ref().filter(|secret| !secret.is_empty());
             let keys = secret.and_then(|secret| method.secret(secret));
             let (sign, verify) = keys.ok_or_else(|| {
-                "--auth-token: missing key data: priv-key is the file of the secret".to_owned()
+                "--auth-token: missing key data: priv-key must name the file with the secret"
+                    .to_owned()
             })?;
             return Ok(JwtSigner { method, sign: Some(sign), verify, ttl: config.ttl });
         }
@@ -103,7 +104,7 @@ impl JwtSigner {
             // The private key contains the public one.
             (None, Some(sign)) => sign.public_key().ok_or_else(|| unfit("priv-key"))?,
             (None, None) => {
-                let text = "--auth-token: missing key data: give pub-key, priv-key or both";
+                let text = "--auth-token: missing key data: specify pub-key, priv-key or both";
                 return Err(text.to_owned());
             }
         };
@@ -122,7 +123,7 @@ impl JwtSigner {
         let (message, signature) = token.rsplit_once('.').unwrap_or_default();
         match self.is_signed(message, signature) {
             true => Ok(()),
-            false => Err("--auth-token: priv-key and pub-key do not belong together".to_owned()),
+            false => Err("--auth-token: priv-key and pub-key do not match".to_owned()),
         }
     }
 
@@ -151,7 +152,8 @@ impl TokenSigner for JwtSigner {
         let message =
             [header, body.to_string().into_bytes()].map(|part| URL_SAFE_NO_PAD.encode(part));
         let message = message.join(".");
-        let signature = key.sign(message.as_bytes()).ok_or_else(|| failed("the key refused"))?;
+        let signature =
+            key.sign(message.as_bytes()).ok_or_else(|| failed("the key could not sign"))?;
         Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 

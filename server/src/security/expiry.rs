@@ -56,10 +56,14 @@ impl Expiries {
             return;
         }
         let name = "coracle_certificate_expiry_timestamp_seconds";
-        page.family(name, "gauge", "The earliest expiry in the file of a flag, in Unix seconds.");
+        page.family(
+            name,
+            "gauge",
+            "Earliest certificate expiry in the flag's file, in Unix seconds.",
+        );
         all.iter().for_each(|it| page.sample(name, &[("flag", &it.flag)], it.expires));
         let name = "coracle_certificate_lifetime_seconds";
-        page.family(name, "gauge", "For how long that certificate was issued.");
+        page.family(name, "gauge", "Total validity period of that certificate.");
         all.iter().for_each(|it| page.sample(name, &[("flag", &it.flag)], it.expires - it.begins));
     }
 }

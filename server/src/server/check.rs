@@ -31,7 +31,7 @@ pub fn check_settings(config: &Config) -> Result<String> {
     }
     backup::destination(config).map_err(ServeError::Backup)?;
     // `--auto-tls` writes its certificates into the data directory.
-    let scratch = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
     let elsewhere = Config { data_dir: scratch.path().to_owned(), ..config.clone() };
     Security::new(&elsewhere).map_err(ServeError::Tls)?;
     check_addresses(config)?;

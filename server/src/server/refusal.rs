@@ -43,21 +43,21 @@ fn with_causes(error: &anyhow::Error) -> String {
 /// What the operator can do, unless the error itself says it.
 fn remedy(error: &ServeError) -> Option<&'static str> {
     let folder = |kind| match kind {
-        ErrorKind::WouldBlock => {
-            Some("stop the process that uses the folder, or choose another one with --data-dir")
-        }
+        ErrorKind::WouldBlock => Some(
+            "stop the process that is using the directory, or choose another one with --data-dir",
+        ),
         ErrorKind::PermissionDenied => Some(
-            "make the folder and all that is in it the property of the user that runs this \
-             program (chown -R), or choose another one with --data-dir",
+            "give the user that runs this program ownership of the directory and its contents \
+             (chown -R), or choose another one with --data-dir",
         ),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            Some("free space on the disk of the data directory")
+            Some("free up space on the data directory's disk")
         }
         ErrorKind::ReadOnlyFilesystem => {
-            Some("mount the disk of the data directory for writing, or choose another --data-dir")
+            Some("mount the data directory's disk read-write, or choose another --data-dir")
         }
         ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
-            Some("remove the file that stands in the folder's place, or choose another --data-dir")
+            Some("remove the file that is in the directory's place, or choose another --data-dir")
         }
         _ => None,
     };
@@ -69,8 +69,8 @@ fn remedy(error: &ServeError) -> Option<&'static str> {
                 Some("stop the process that listens there, or choose another port")
             }
             ErrorKind::AddrNotAvailable => Some(
-                "listen on an address that this machine has, or on 0.0.0.0; others are told where \
-                 this member is by --advertise-client-urls and --initial-advertise-peer-urls",
+                "listen on an address that this machine has, or on 0.0.0.0; the addresses that \
+                 others use are set by --advertise-client-urls and --initial-advertise-peer-urls",
             ),
             ErrorKind::PermissionDenied => {
                 Some("choose a port above 1023, or allow the program to bind lower ones")
@@ -94,7 +94,7 @@ mod tests {
         let refusal = anyhow::Error::from(ServeError::from(StartError::from(fatal)));
         assert_eq!(with_causes(&refusal), "write wal-1: no storage space");
         let remedy = refusal.downcast_ref().and_then(remedy);
-        assert_eq!(remedy, Some("free space on the disk of the data directory"));
+        assert_eq!(remedy, Some("free up space on the data directory's disk"));
         let signals = anyhow::Error::from(io::Error::other("none")).context("cannot watch signals");
         assert_eq!(with_causes(&signals), "cannot watch signals: none");
     }

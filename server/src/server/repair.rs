@@ -12,7 +12,7 @@ use crate::scheduling::TurnRuntime;
 use crate::secrets::Secrets;
 
 const REPAIRING: &str = "fetching this member's data from another member, which needs a majority \
-                         without it. If that lasts, start the other members";
+                         without it. If this persists, start the other members";
 
 /// Returns whether it has repaired the cause of `error`.
 pub(super) async fn run(error: &StartError, restart: &Restart) -> Result<bool, ServeError> {

@@ -57,7 +57,7 @@ impl Handler for Probes {
             "/livez" => only_get(request.method(), || content(TEXT, "ok\n")),
             _ => {
                 let text =
-                    format!("the member waits for its cluster or its data\n{}", self.0.get());
+                    format!("the member is waiting for its cluster or its data\n{}", self.0.get());
                 error(StatusCode::SERVICE_UNAVAILABLE, text.trim_end())
             }
         };

@@ -141,7 +141,7 @@ impl Waiting {
         let is_present = member.id == self.own.member_id
             || peer.heard.is_some_and(|heard| heard.elapsed() < FRESH);
         let cause = match &peer.error {
-            None => "no answer yet",
+            None => "no response yet",
             // etcd's HTTP server accepts the connection, and waits for a request or refuses ours.
             Some(TransportError::NoGreeting(_)) => "it seems to run etcd",
             Some(error) => &error.to_string(),

@@ -169,7 +169,7 @@ fn peer_table<'a>(flags: &Flags, learned: &'a Learned, of: &Table) -> Result<&'a
         Some(PeerAnswer::Silent(cause)) => Some(format!("{}: {cause}", describe(member))),
         _ => None,
     });
-    let outside = || "a peer URL leads to a process outside the cluster".to_owned();
+    let outside = || "a peer URL points to a process outside the cluster".to_owned();
     Err(wait(Reason::NoPeer(causes.next().unwrap_or_else(outside))))
 }
 

@@ -94,12 +94,12 @@ impl<'a> DryRun<'a> {
         {
             Some(Reason::Refused(cause.clone()).to_string())
         } else if self.learned.majorities().any(is_own) {
-            Some("--join also leads to another cluster".to_owned())
+            Some("--join also points to another cluster".to_owned())
         } else {
             let given = answers().filter(|(url, _)| self.flags.join_urls.contains(url));
             let cause = given.filter_map(|(_, it)| it.cause()).max_by_key(|cause| cause.len());
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
-            Some(format!("no other member of its cluster answers at the URLs of --join{cause}"))
+            Some(format!("no other member of its cluster responds at the --join URLs{cause}"))
         }
     }
 

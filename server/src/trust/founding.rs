@@ -94,7 +94,7 @@ fn other_flags(flags: &Flags, founder: &Member, answer: &Newcomer) -> Option<Str
     if answer.name != founder.name {
         Some(format!("has --name={}", answer.name))
     } else if answer.founders != flags.cluster_id {
-        Some("has another --initial-cluster or --initial-cluster-token".to_owned())
+        Some("has a different --initial-cluster or --initial-cluster-token".to_owned())
     } else if answer.starts_from_snapshot != flags.starts_from_snapshot {
         Some("differs from this member in --start-from-snapshot".to_owned())
     } else {

@@ -10,19 +10,20 @@ use super::{Flags, Witness};
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Reason {
-    #[error("no member with a majority answers ({0}). Start the cluster, or correct --join")]
+    #[error("no member with a majority responds ({0}). Start the cluster, or correct --join")]
     NoMember(String),
     #[error(
-        "no member with a majority answers ({0}), and no cluster is bootstrapped while a URL of \
-         --join hangs. Make it reachable; if it has no member, remove it"
+        "no member with a majority responds ({0}), and no cluster is bootstrapped while a --join \
+         URL hangs. Make it reachable; if it has no member, remove it"
     )]
     UrlHangs(String),
-    #[error("no member with a majority answers ({cause}). If that lasts, run `{diagnose}`")]
+    #[error("no member with a majority responds ({cause}). If this persists, run `{diagnose}`")]
     NoLeader { cause: String, diagnose: String },
     /// The only reason that names `--force-new-cluster`.
     #[error(
-        "{survivors} has data, but no majority without {missing}. If that data is lost for good, \
-         restart {chosen} once with --force-new-cluster (if it still has that flag, first without)"
+        "{survivors} has data, but no majority without {missing}. If that data is permanently \
+         lost, restart {chosen} once with --force-new-cluster (if it still has that flag, first \
+         without)"
     )]
     LostMajority { survivors: String, missing: String, chosen: String },
     #[error(
@@ -30,20 +31,20 @@ pub(crate) enum Reason {
          incomplete restore, also stop this member, and run the same `coracle restore` on both"
     )]
     PartlyRestored { one: String, other: String },
-    #[error("only members that refuse clients answer. Run `{diagnose}`")]
+    #[error("only members that reject clients respond. Run `{diagnose}`")]
     OnlyRefusing { diagnose: String },
     #[error(
-        "{0}; joining needs a user with the role root: give --join-user and --join-password, \
+        "{0}; joining needs a user with the root role: specify --join-user and --join-password, \
          --root-password-file, or that user's --join-cert and --join-key"
     )]
     Refused(String),
     #[error(
-        "two clusters answer: {one}, and {other}. Leave only the right one in --join, and stop the \
-         other if it lists this member"
+        "two clusters respond: {one}, and {other}. Leave only the right one in --join, and stop \
+         the other if it lists this member"
     )]
     TwoClusters { one: String, other: String },
     #[error(
-        "--join leads to {0}, which has no other member of --initial-cluster. Correct --join, or \
+        "--join points to {0}, which has no other member of --initial-cluster. Correct --join, or \
          remove --initial-cluster to join that cluster"
     )]
     Unrelated(String),
@@ -53,18 +54,18 @@ pub(crate) enum Reason {
     )]
     FormerCluster { witnesses: String, data_dir: String },
     #[error(
-        "{0} has data and calls this member, but --join leads to no majority of its cluster. Add \
-         its client URL to --join, or stop it if it is from another cluster"
+        "{0} has data and is connecting to this member, but --join reaches no majority of its \
+         cluster. Add its client URL to --join, or stop it if it is from another cluster"
     )]
     Called(String),
     #[error(
-        "the cluster lists {0}, but has not connected to this process. Make that URL lead here \
-         from the other members"
+        "the cluster lists {0}, but has not connected to this process. Make that URL reach this \
+         member from the other members"
     )]
     NotCalled(String),
     #[error(
-        "no member answers at its peer URL ({0}). Check the firewall and the peer certificates; \
-         Coracle cannot join a cluster of etcd"
+        "no member responds at its peer URL ({0}). Check the firewall and the peer certificates; \
+         Coracle cannot join an etcd cluster"
     )]
     NoPeer(String),
     #[error(
@@ -83,7 +84,7 @@ pub(crate) enum Reason {
     )]
     OtherName { member: String, name: String },
     #[error(
-        "other machines cannot call this member at {DEFAULT_PEER_URL}; set \
+        "other machines cannot reach this member at {DEFAULT_PEER_URL}; set \
          --initial-advertise-peer-urls and --listen-peer-urls"
     )]
     DefaultPeerUrl,
@@ -98,24 +99,24 @@ pub(crate) enum Reason {
     )]
     LearnerInTheWay { member: String, remove: String },
     #[error(
-        "the cluster adds no member while {member} is down. Start it; if it is gone for good, run \
-         `{remove}`"
+        "the cluster cannot add a member while {member} is down. Start it; if it is gone for good, \
+         run `{remove}`"
     )]
     VoterDown { member: String, remove: String },
-    #[error("the cluster has not added this member ({cause}). If that lasts, run `{diagnose}`")]
+    #[error("the cluster has not added this member ({cause}). If this persists, run `{diagnose}`")]
     NotAdded { cause: String, diagnose: String },
 
     #[error(
-        "{member} has not answered that it is empty ({cause}). Start it; if it is gone for good, \
+        "{member} has not confirmed that it is empty ({cause}). Start it; if it is gone for good, \
          remove it from --initial-cluster on all members"
     )]
     NotEmpty { member: String, cause: String },
     #[error("{member} {difference}. Set the same value on all members")]
     OtherFlags { member: String, difference: String },
-    #[error("{member} waits for {awaited}, which may have data. Follow the step in its log")]
+    #[error("{member} is waiting for {awaited}, which may have data. Follow the step in its log")]
     FounderWaits { member: String, awaited: String },
     #[error(
-        "{0} has data, but no majority of its cluster answers. Start the other members, and open \
+        "{0} has data, but no majority of its cluster responds. Start the other members, and open \
          their client ports to this one"
     )]
     HasData(String),
@@ -138,13 +139,14 @@ pub(crate) enum Reason {
     EtcdsData(String),
     #[error(
         "all members are empty, and --start-from-snapshot needs a snapshot. Run `coracle restore \
-         SOURCE --data-dir={data_dir}` beside this member; - reads a snapshot from standard input"
+         SOURCE --data-dir={data_dir}` where this member runs; - reads a snapshot from standard \
+         input"
     )]
     NeedsSnapshot { data_dir: String },
-    #[error("the backup has disappeared. Bring it back, or restart this member to start empty")]
+    #[error("the backup has disappeared. Put it back, or restart this member to start empty")]
     BackupDisappeared,
     #[error(
-        "the backup lists another member, which may have newer data: {member} does not answer \
+        "the backup lists another member, which may have newer data: {member} does not respond \
          ({cause}). Start it with --join; if it is gone for good, run `{restore}`"
     )]
     BackupLists { member: String, cause: String, restore: String },

@@ -64,13 +64,13 @@ fn a_founder_follows_only_if_all_answer_and_none_knows_an_earlier_life() {
     let other_list = PeerAnswer::Empty(Newcomer { founders: 8, ..newcomer("b") });
     for (case, answers, expected) in [
         ("all are empty", [empty("a"), empty("b")], "bootstraps the cluster"),
-        ("one is silent", [empty("a"), silent()], "has not answered"),
+        ("one is silent", [empty("a"), silent()], "has not confirmed"),
         ("two URLs lead to one process", [empty("a"), empty("a")], "has --name=a"),
         ("only one would restore", [empty("a"), restoring], "in --start-from-backup"),
         ("only one would import", [empty("a"), importing], "in --start-from-snapshot"),
-        ("the lists differ", [empty("a"), other_list], "another --initial-cluster"),
+        ("the lists differ", [empty("a"), other_list], "a different --initial-cluster"),
         ("the first has begun", [running(id, &all), empty("b")], "forms"),
-        ("the first may be outdated", [running(id, &all), silent()], "has not answered"),
+        ("the first may be outdated", [running(id, &all), silent()], "has not confirmed"),
         ("the first is outdated", [running(id, &all), running(id, &has_run)], "has data"),
         ("this member was removed", [running(id, &all), running(id, &all[..2])], "has data"),
         ("a follower has restarted", [running(9, &all), running(9, &[])], "is listed"),
@@ -257,7 +257,7 @@ fn a_dry_run_names_the_flag_that_would_keep_the_member_out() {
     let lone = Flags { founders: Vec::new(), ..joining.clone() };
     for (flags, answer_of_others, expected) in [
         (joining.clone(), majority.clone(), None),
-        (lone, majority.clone(), Some("at the URLs of --join (gone)")),
+        (lone, majority.clone(), Some("at the --join URLs (gone)")),
         (Flags { name: "renamed".into(), ..joining.clone() }, majority, Some("its --name")),
         (joining, ClientAnswer::Refused("denied".into()), Some("denied; joining needs a user")),
     ] {

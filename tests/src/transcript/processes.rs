@@ -19,7 +19,7 @@ use crate::wait::DEADLINE;
 
 /// The beginning of the note that `coracle ctl` prints when the server only offers the JSON
 /// gateway.
-const NO_GRPC: &str = "The server speaks no gRPC";
+const NO_GRPC: &str = "The server does not support gRPC";
 
 /// The servers that the commands connect to.
 pub(super) trait Servers {

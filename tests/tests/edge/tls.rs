@@ -86,7 +86,7 @@ async fn commands_reach_a_store_behind_tls() -> Result<()> {
         ] {
             let (printed, complaint) = run(&[&[&*authority], arguments].concat())?;
             ensure!(printed == expected, "{protocols:?} {arguments:?}: {printed}{complaint}");
-            assert_eq!(complaint, "The server speaks no gRPC: this uses its JSON gateway.\n");
+            assert_eq!(complaint, "The server does not support gRPC; using its JSON gateway.\n");
         }
         let (printed, complaint) = run(&["get", "greeting", "--command-timeout=5s"])?;
         ensure!(printed.is_empty() && complaint.contains("certificate"), "{printed}{complaint}");

@@ -154,7 +154,7 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
     let (code, found) = diagnose(&cluster.endpoint(0), "")?;
     assert!(code == Some(3) && found["error"].to_string().contains("with --user"), "{found}");
     let (_, found) = diagnose(&cluster.endpoint(0), "--user=alice:secret")?;
-    assert!(found["unchecked"].to_string().contains("needs the role root"), "{found}");
+    assert!(found["unchecked"].to_string().contains("requires the root role"), "{found}");
     Ok(())
 }
 
@@ -243,7 +243,7 @@ async fn a_watcher_that_does_not_read_is_named_until_it_leaves() -> Result<()> {
     assert_eq!(first(&all).watches[1].behind_seconds, 0);
     let (code, found) = diagnose(&cluster.endpoint(0), "")?;
     assert!(
-        code == Some(1) && found.to_string().contains("its watch of hot too slowly"),
+        code == Some(1) && found.to_string().contains("its watch on hot too slowly"),
         "{found}"
     );
     drop(unread);

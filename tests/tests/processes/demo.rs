@@ -170,7 +170,7 @@ async fn data_stays_in_its_folder_and_no_member_outlives_a_killed_demo() -> Resu
     let demo = Demo::start(folder.path(), &kept[..2])?;
     demo.console.ask(&create("a")).await?;
     let second = command(folder.path(), &kept)?.output()?;
-    assert!(error(&second).contains("another demo uses kept"), "{second:?}");
+    assert!(error(&second).contains("another demo is using kept"), "{second:?}");
     demo.console.ask(&Fault::Pause(2)).await?;
     let processes = demo.processes().await?;
     demo.end(Signal::KILL)?;
@@ -239,9 +239,9 @@ fn help_and_wrong_arguments_are_short_and_name_the_way_out() -> Result<()> {
     let _ports = hold_usual_ports()?;
     fs::create_dir_all(folder.path().join("own/member-2"))?;
     for (arguments, text) in [
-        (&["--quota-backend-bytes=1"][..], "flags for the members follow `--`"),
-        (&["--data-dir=own", "--fresh"], "own/member-2 is not from a demo"),
-        (&["--data-dir"], "--data-dir needs a folder"),
+        (&["--quota-backend-bytes=1"][..], "put member flags after `--`"),
+        (&["--data-dir=own", "--fresh"], "own/member-2 was not created by a demo"),
+        (&["--data-dir"], "--data-dir needs a directory"),
         (&["--", "--unheard-of"], "flag provided but not defined: -unheard-of"),
     ] {
         let error = error(&command(folder.path(), arguments)?.output()?);

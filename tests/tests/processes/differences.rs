@@ -70,14 +70,17 @@ fn the_only_copy_stays_until_the_operator_gives_it_up() -> Result<()> {
     expect_page(&cluster, 2, "/health", "DATA DIFFERS")?;
     ctl_until(&cluster, 2, "get old --consistency=s --command-timeout=1m", "data differs")?;
     ctl_until(&cluster, 2, "endpoint status -w json", "raftTerm")?;
-    ctl_until(&cluster, 0, "diagnose", "n3 has other data than n1 and n2")?;
+    ctl_until(&cluster, 0, "diagnose", "n3 has diverged from n1 and n2")?;
     ctl_until(&cluster, 1, "put later 1", "OK")?;
     assert_eq!(ctl(&cluster, 0, "alarm list")?, "");
 
     cluster.stop(2)?;
     ctl_until(&cluster, 0, "snapshot save cluster.db", "Snapshot saved")?;
     let described = utl(&cluster, "inspect n3.data")?;
-    ensure!(described.contains("their clusters began separately; no majority"), "{described}");
+    ensure!(
+        described.contains("their clusters were bootstrapped separately; no majority"),
+        "{described}"
+    );
     let listed = utl(&cluster, "diff n3.data cluster.db")?;
     ensure!(["old", "new", "later"].iter().all(|key| listed.contains(key)), "{listed}");
 
@@ -155,7 +158,7 @@ fn the_wiped_first_member_of_a_grown_cluster_begins_no_cluster_of_its_own() -> R
     cluster.add_flags(&["--former-peers-wait=1m"]);
     cluster.restart(0)?;
     ensure!(!cluster.wait_for_exit(0)?.success());
-    ensure!(cluster.log(0).contains("of its cluster calls it"), "{}", cluster.log(0));
+    ensure!(cluster.log(0).contains("of its cluster is connecting to it"), "{}", cluster.log(0));
 
     // This is the remedy in the error.
     cluster.kill(0)?;

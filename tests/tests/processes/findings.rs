@@ -38,7 +38,7 @@ async fn a_store_full_of_history_is_told_to_compact_and_its_failures_are_named()
         let request = PutRequest { value: vec![0; 50_000].into(), ..put("state") };
         refused += u32::from(kv.put(request).await.is_err());
     }
-    let text = diagnosis_with(&cluster.endpoint(0), "Most got the code ResourceExhausted")?;
+    let text = diagnosis_with(&cluster.endpoint(0), "Most failed with the code ResourceExhausted")?;
     assert!(text.contains("% of the data is history") && !text.contains("Delete"), "{text}");
     assert!(text.contains("--auto-compaction-mode"), "{text}");
     Ok(())
@@ -62,10 +62,10 @@ async fn the_holder_of_leaked_watchers_is_named_listed_and_disconnected() -> Res
     })
     .await?;
     assert!(ctl(endpoint, "caller list")?.contains(" 10000 "));
-    assert!(ctl(endpoint, "caller disconnect")?.contains("give at least one"));
+    assert!(ctl(endpoint, "caller disconnect")?.contains("specify at least one"));
     assert!(ctl(endpoint, "caller disconnect --name= --address=127.0.0.1")?.contains("is empty"));
     let text = ctl(endpoint, "caller disconnect --address=127.0.0.1")?;
-    assert!(text.contains("ended 10000 watchers"), "{text}");
+    assert!(text.contains("canceled 10000 watchers"), "{text}");
     assert!(responses.message().await.is_err());
     Ok(())
 }

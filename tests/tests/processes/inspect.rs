@@ -122,8 +122,8 @@ fn a_killed_member_is_described_with_the_writes_that_only_its_log_has() -> Resul
         folder,
         &format!("killed {running} --first-wal-dir={log} --second-wal-dir={log}"),
     )?;
-    expect_refusal(folder, "inspect killed", 1, "Give the member's --wal-dir")?;
-    expect_refusal(folder, "diff killed killed", 2, "Give the member's --wal-dir")?;
+    expect_refusal(folder, "inspect killed", 1, "Pass the member's --wal-dir")?;
+    expect_refusal(folder, "diff killed killed", 2, "Pass the member's --wal-dir")?;
     let after = [stored(&folder.join("killed"))?, stored(elsewhere.path())?];
     ensure!(before == after, "the files have changed");
     Ok(())
@@ -209,7 +209,7 @@ different: keys only in first 1, only in second 1, different 2, equal 1; other d
     fs::write(folder.join("damaged.db"), damaged)?;
     expect_refusal(folder, "diff old damaged.db", 2, "expected sha256")?;
     expect_refusal(folder, "diff old nothing", 2, "no such file")?;
-    expect_refusal(folder, "diff old .", 2, "it has no folder member")?;
+    expect_refusal(folder, "diff old .", 2, "it has no member subdirectory")?;
     expect_refusal(folder, "diff old old --bogus", 2, "unknown flag")?;
     expect_refusal(folder, "diff old", 128, "exactly two arguments")
 }

@@ -109,7 +109,7 @@ fn a_rule_that_no_caller_gets_is_loaded_and_reported_until_it_applies() -> Resul
     fs::write(&file, "limits: [{user: ann, leases: 1}, {address: '*'}, {address: '::1'}]")?;
     let flag = format!("--limits-file={}", file.path().display());
     let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag, "--bcrypt-cost=4"])?;
-    assert!(cluster.log(0).contains("No caller gets rule 3"));
+    assert!(cluster.log(0).contains("No caller matches rule 3"));
     let ctl = |lines| crate::backup::ctl(&cluster, lines);
     let diagnosis = |login: &[&str]| {
         let mut command = commands::coracle_ctl()?;
@@ -117,17 +117,20 @@ fn a_rule_that_no_caller_gets_is_loaded_and_reported_until_it_applies() -> Resul
         anyhow::Ok(String::from_utf8(command.output()?.stdout)?)
     };
     let text = diagnosis(&[])?;
-    assert!(text.contains("authentication is off") && text.contains("gets rule 3"), "{text}");
+    assert!(
+        text.contains("authentication is disabled") && text.contains("matches rule 3"),
+        "{text}"
+    );
     ctl("user add root:r; user grant-role root root; user add bob:b; auth enable")?;
     assert!(diagnosis(&["--user=root:r"])?.contains("no user has exactly this name"));
     let text = diagnosis(&["--user=bob:b"])?;
     assert!(
-        !text.is_empty() && !text.contains("No caller gets"),
+        !text.is_empty() && !text.contains("No caller matches"),
         "only administrators see the rules: {text}"
     );
     ctl("--user=root:r user add ann:a")?;
     let text = diagnosis(&["--user=root:r"])?;
-    assert!(!text.contains("gets rule 1") && text.contains("gets rule 3"), "{text}");
+    assert!(!text.contains("matches rule 1") && text.contains("matches rule 3"), "{text}");
     Ok(())
 }
 
@@ -179,7 +182,7 @@ async fn root_ends_a_deleted_users_watches_at_another_member() -> Result<()> {
     let deletion = with_token(AuthUserDeleteRequest { name: "alice".into() }, root.clone());
     coracle_tests::grpc::AuthClient::new(first).user_delete(deletion).await?;
     let console = console.with("authorization", root.as_ref().unwrap().to_str()?);
-    assert!(console.refusal(&Disconnect::default()).await?.contains("name a user"));
+    assert!(console.refusal(&Disconnect::default()).await?.contains("specify a user"));
     let who = Who { user: "alice".into(), ..Who::default() };
     let ended = console.ask(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
     assert_eq!([ended.connections, ended.shared_connections, ended.watchers], [1, 1, 2]);

@@ -87,7 +87,8 @@ fn two_members_do_not_share_a_log_folder() -> Result<()> {
     let mut cluster = Cluster::new(Kind::Coracle, 2, "http", &[&flag])?.spawned()?;
     eventually("the exit of a member", || Ok(cluster.has_exited(0)? || cluster.has_exited(1)?))?;
     let logs = cluster.logs();
-    let text = format!("the log folder {} is in use by another process", folder.path().display());
+    let text =
+        format!("the WAL directory {} is in use by another process", folder.path().display());
     ensure!(logs.contains(&text), "it does not say why:\n{logs}");
     Ok(())
 }

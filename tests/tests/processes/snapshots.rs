@@ -533,7 +533,10 @@ async fn mnt_07_a_damaged_snapshot_causes_etcdutls_error() -> Result<()> {
     let told = String::from_utf8_lossy(&output.stderr);
     let summary = "Error: snapshot file integrity check failed. 1 errors found.\npage ";
     ensure!(output.status.code() == Some(1), "{output:?}");
-    ensure!(told.starts_with(summary) && told.ends_with(": two others lead to it\n"), "{told}");
+    ensure!(
+        told.starts_with(summary) && told.ends_with(": two other pages point to it\n"),
+        "{told}"
+    );
     Ok(())
 }
 

@@ -320,7 +320,7 @@ async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
     cluster.replace_program(1, Kind::Coracle);
     cluster.restart(1)?;
     ensure!(cluster.wait_healthy().is_err(), "the removed member serves");
-    ensure!(cluster.log(1).contains("cannot be taken over"), "{}", cluster.log(1));
+    ensure!(cluster.log(1).contains("cannot be migrated"), "{}", cluster.log(1));
     // The flags still name both members.
     ensure!(refusal(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log(0));
     etcdctl(&cluster, "put a 1")?;
@@ -362,7 +362,7 @@ fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Resu
             ensure!(refusal(&mut cluster, Kind::Etcd)?.is_none());
             etcdctl(&cluster, "put a etcd")?;
             let running = cluster.convert_to_etcd(0).err().context("etcd's lock is ignored")?;
-            ensure!(running.to_string().contains("etcd still runs"), "{running}");
+            ensure!(running.to_string().contains("etcd is still running"), "{running}");
             cluster.stop(0)?;
             let log = refusal(&mut cluster, Kind::Coracle)?.context("a history is dropped")?;
             ensure!(log.contains("has writes that Coracle's lacks"), "{log}");

@@ -82,8 +82,8 @@ fn a_silent_member_is_not_called_dead() {
     silence(&mut cluster, 3);
     assert_eq!(
         caption(&cluster),
-        "Writes work. m1 leads in term 2, and reaches 2 of 3 voting members, a majority. \
-         m3 does not answer m1."
+        "Writes work. m1 leads in term 2, and reaches 2 of 3 voting members, a majority. m3 does \
+         not respond to m1."
     );
     assert_eq!(only_warning(&cluster).commands.len(), 1, "m2 may still reach it");
     report(&mut cluster, 2).unreachable = vec![3];
@@ -123,10 +123,10 @@ fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
     assert_eq!(
         caption(&cluster),
         "Writes through m1 may fail. It reaches only 1 of 3 voting members, which is not a quorum, \
-         and cannot tell whether the others still work. m2 and m3 do not answer m1."
+         and cannot tell whether the others still work. m2 and m3 do not respond to m1."
     );
     let found = warnings(&observe(&cluster));
-    assert_eq!(found[0].title, "m1 reaches no majority");
+    assert_eq!(found[0].title, "m1 cannot reach a majority");
     assert!(found.iter().flat_map(|it| &it.commands).all(|it| !it.contains("remove")));
 }
 
@@ -195,7 +195,7 @@ fn the_speed_of_a_disk_is_that_of_its_recent_syncs() {
 fn a_full_quota_comes_with_the_commands_that_free_it() {
     let mut cluster = cluster(1);
     report(&mut cluster, 1).disk.size = 8_500;
-    assert_eq!(only_warning(&cluster).title, "m1 uses 85 % of its quota");
+    assert_eq!(only_warning(&cluster).title, "m1 is using 85 % of its quota");
     report(&mut cluster, 1).alarms = vec![(1, "NOSPACE".into())];
     cluster.members[0].client_urls = vec!["http://m1/$(id)".into()];
     let commands = ["compact --physical 90", "defrag --cluster", "alarm disarm"];

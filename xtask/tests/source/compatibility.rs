@@ -193,12 +193,11 @@ fn sources() -> Result<Vec<(String, String)>> {
 fn render(requirements: &[Requirement]) -> String {
     let mut text = String::from(
         "# Compatibility with etcd\n\n\
-         This page lists etcd's behaviour, and whether tests compare Coracle with it.\n\
-         The tests may cover only some cases of a requirement, and a tested requirement can still \
-         differ from etcd in details, such as an error code or a limit. \
-         [Differences](../differences.md) lists all known ones.\n\
-         The names of the tests contain the labels, as in `kv_07_…`. A test generates the page \
-         from these names and `tests/data/requirements.txt`.\n\n",
+         This page lists the etcd behaviour that Coracle must match, and whether it is tested.\n\
+         Tests may cover only some cases, so details such as an error code or a limit can still \
+         differ; see the [known differences](../differences.md).\n\
+         Test names contain the labels, as in `kv_07_…`. The page is generated from those names \
+         and `tests/data/requirements.txt`.\n\n",
     );
     let count = |status: &str| requirements.iter().filter(|one| one.status() == status).count();
     // Writing to a string cannot fail.

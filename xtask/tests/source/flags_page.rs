@@ -18,17 +18,18 @@ use self::table::FLAGS;
 /// The text of `docs/flags.md`.
 fn markdown() -> String {
     let mut text = String::from(
-        "# Flags\n\nA test generates this page from `server/src/config/table.rs`.\nEvery flag \
-         `--a-b` can also be set as the environment variable `ETCD_A_B`, and as the key `a-b` in \
-         the file that `--config-file` names.\nFlags that are not in etcd also take `yes` and \
-         `no`, sizes such as `512MiB`, and durations such as `7d`.\nThe log warns if one of them \
-         is empty, repeated or without effect.\n",
+        "<a id=\"flags\"></a>\n\n# Configuration flags\n\nThese are the flags of `coracle serve`.\n\
+         Each flag `--a-b` can also be set as the environment variable `ETCD_A_B`, or as the key \
+         `a-b` in the `--config-file`.\nFlags marked \"not in etcd\" also accept `yes` and `no`, \
+         sizes such as `512MiB`, and durations such as `7d`.\nA warning is logged if one of them \
+         is empty, repeated or has no effect.\n\n\
+         A test generates this page from `server/src/config/table.rs`.\n",
     );
     let mut table = |title: &str, flags: &mut dyn Iterator<Item = &Flag>| {
-        _ = write!(text, "\n## {title}\n\n| flag | default | |\n|---|---|---|\n");
+        _ = write!(text, "\n## {title}\n\n| flag | default | description |\n|---|---|---|\n");
         for flag in flags {
             let default = if flag.default.is_empty() { "" } else { &format!("`{}`", flag.default) };
-            _ = writeln!(text, "| `{}` | {default} | {} |", flag.name, flag.help_line());
+            _ = writeln!(text, "| `--{}` | {default} | {} |", flag.name, flag.help_line());
         }
     };
     for (section, title) in SECTIONS {
@@ -47,8 +48,8 @@ fn markdown() -> String {
 fn gates() -> String {
     let mut text = String::from(
         "\n## Feature gates\n\nSet them as `--feature-gates=A=true,B=false`. `AllAlpha` and \
-         `AllBeta` set all gates of a stage that are not named themselves.\n\n\
-         | gate | stage | default | |\n|---|---|---|---|\n",
+         `AllBeta` set the remaining gates of that stage.\n\n\
+         | gate | stage | default | description |\n|---|---|---|---|\n",
     );
     for Gate { name, stage, default, effect } in GATES {
         let effect = match effect {

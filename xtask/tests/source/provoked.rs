@@ -18,8 +18,8 @@ const PAGE: &str = "docs/results/errors.md";
 const INTRODUCTION: &str = "\
 # Errors
 
-These are the errors of etcd's API, by their gRPC codes. A test causes each of them, unless its \
-line says otherwise; `tests/data/errors.txt` names these tests.
+This page lists the error messages of etcd's API by gRPC status code. Unless noted, each is \
+triggered by a test named in `tests/data/errors.txt`.
 ";
 
 /// The name, code and text of each error. They are read from the source text, because compiling

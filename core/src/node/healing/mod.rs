@@ -101,7 +101,7 @@ impl Healing {
             );
             return self.stop.stop(StopReason::Damaged(fatal.to_string()));
         }
-        crate::log!(error, %fatal, "the member stops");
+        crate::log!(error, %fatal, "the member is stopping");
         self.stop.stop(StopReason::Fatal(fatal.to_string()));
     }
 

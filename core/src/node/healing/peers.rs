@@ -37,7 +37,7 @@ pub(super) struct Answer {
 /// Why a peer provides no data that this member can use. The texts are for the operator.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("it does not answer")]
+    #[error("it does not respond")]
     Silent,
     #[error(transparent)]
     Transport(TransportError),
@@ -46,7 +46,7 @@ pub(super) enum Refusal {
     #[error("it runs an older release")]
     OlderRelease,
     #[error(
-        "it sends no state during the alarm CORRUPT. Once the member that the alarm names is \
+        "it sends no state during the CORRUPT alarm. Once the member that the alarm names is \
          stopped and its data is moved aside, run `coracle ctl alarm disarm`"
     )]
     Corrupt,

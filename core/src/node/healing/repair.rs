@@ -381,7 +381,7 @@ impl Repair {
         assert_eq!(gives_up, self.new_ledger.is_some(), "other data ends the old differences");
         if keeps_log {
             assert!(!gives_up, "a log is kept only with the data that it belongs to");
-            assert_ne!(self.cause, Cause::Damage(Damage::Log), "a damaged log is not kept");
+            assert_ne!(self.cause, Cause::Damage(Damage::Log), "a corrupt log is not kept");
         } else {
             let own = self.applied.as_ref().map_or(0, |own| own.applied);
             assert!(own <= applied.index, "the state has all that this member has applied");

@@ -45,8 +45,10 @@ impl Scrubber {
             let begun = self.healing.clock.now();
             pause = match self.scrub().await {
                 Ok(bytes) => {
-                    let text =
-                        format!("read {} of its files and found no damage", humanize_bytes(bytes));
+                    let text = format!(
+                        "read {} of its files and found no corruption",
+                        humanize_bytes(bytes)
+                    );
                     journal::record(platform, Action::Scrub, text);
                     interval.saturating_sub(self.healing.clock.since(begun))
                 }

@@ -233,7 +233,9 @@ impl LeaseService {
             // The request arrived when this member had become the leader; see `hear_renewal`.
             Ok(PeerAnswer::LeaseTimeToLive(_)) => Err(Error::NotLeader),
             Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
-            Ok(_) => Err(Error::Other(Code::Internal, "unexpected answer of the leader".into())),
+            Ok(_) => {
+                Err(Error::Other(Code::Internal, "unexpected response from the leader".into()))
+            }
             // Renewing twice does no harm, so the request is repeated after a lost answer.
             Err(_) => Err(Error::NotLeader),
         }
@@ -413,7 +415,9 @@ impl LeaseService {
         match self.peers.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseTimeToLive(reply)) => Ok(reply),
             Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
-            Ok(_) => Err(Error::Other(Code::Internal, "unexpected answer of the leader".into())),
+            Ok(_) => {
+                Err(Error::Other(Code::Internal, "unexpected response from the leader".into()))
+            }
             Err(TransportError::Timeout(_)) => Err(Error::Timeout),
             Err(_) => Err(Error::NotLeader),
         }

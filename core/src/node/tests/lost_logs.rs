@@ -183,8 +183,8 @@ fn a_log_that_does_not_fit_the_database_is_refused() {
         refused.unwrap_or_default()
     };
     for (prefix, copy, expected) in [
-        (LOG, &nothing, "there is no log in the member's folder, and the database"),
-        (LOG, &old, "the log in the member's folder ends at entry"),
+        (LOG, &nothing, "there is no log in the member's directory, and the database"),
+        (LOG, &old, "the log in the member's directory ends at entry"),
         (LOG, &others, "are not of the same member"),
         (LOG, &whole, ""),
         // The log has everything that an older or missing database lacks.

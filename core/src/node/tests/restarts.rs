@@ -134,7 +134,7 @@ fn a_replacement_does_not_take_the_removed_id_from_a_member_that_lags() {
         cluster.replace(replaced, former, leader);
         if has_run {
             let refused = cluster.try_start(replaced).unwrap_err().to_string();
-            assert!(refused.contains("only a minority of the members answers"), "{refused}");
+            assert!(refused.contains("only a minority of the members responds"), "{refused}");
         }
         cluster.start(replaced);
         assert_ne!(cluster.nodes[&replaced].member_id(), former);

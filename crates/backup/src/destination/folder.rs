@@ -30,7 +30,7 @@ impl Folder {
     }
 
     fn write(&self, path: &Path, pieces: Pieces<'_>) -> Result<()> {
-        let folder = path.parent().context("a file is in a folder")?;
+        let folder = path.parent().context("a file is in a directory")?;
         let partial = folder.with_file_name("partial");
         // The history's folder is not made again: it is missing while a mount is absent.
         create_folder(folder)?;

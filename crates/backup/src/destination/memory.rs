@@ -84,7 +84,7 @@ impl Destination for Memory {
         ensure!(!self.has(Fault::WriteOnce) || !files.contains_key(name), "it exists");
         files.insert(name.to_owned(), content);
         *self.versions.lock().entry(name.to_owned()).or_default() += 1;
-        ensure!(!self.has(Fault::LosesAnswers), "no answer");
+        ensure!(!self.has(Fault::LosesAnswers), "no response");
         Ok(())
     }
 

@@ -122,7 +122,7 @@ impl Address {
                     prefix: prefix.trim_matches('/').to_owned(),
                 })
             }
-            _ => bail!("a backup is in a folder or at s3://BUCKET/PREFIX"),
+            _ => bail!("a backup must be in a directory or at s3://BUCKET/PREFIX"),
         }
     }
 

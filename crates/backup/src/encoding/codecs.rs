@@ -80,8 +80,8 @@ fn recipient(key: &str) -> Result<Box<dyn age::Recipient>> {
         Ok(Box::new(post_quantum))
     } else {
         bail!(
-            "give the whole public key that `age-keygen` prints, which begins with age1, or a \
-               file of such keys"
+            "specify the whole public key that `age-keygen` prints, which starts with age1, or a \
+             file of such keys"
         )
     }
 }
@@ -97,7 +97,7 @@ impl PrivateKeys {
         File::open(path)?.take(IDENTITY_BYTES).read_to_end(&mut bytes)?;
         let text = coracle_api::text::decode(&bytes);
         let file = IdentityFile::from_buffer(text.trim_ascii())
-            .map_err(|error| anyhow!("{error}; give the file that `age-keygen -o` has written"))?;
+            .map_err(|error| anyhow!("{error}; specify the file written by `age-keygen -o`"))?;
         let mut public = Vec::new();
         ensure!(file.write_recipients_file(&mut public).is_ok(), "it contains no private key");
         let public = String::from_utf8(public)?.lines().map(str::to_owned).collect();

@@ -123,9 +123,9 @@ impl Layers {
         };
         match identity {
             _ if !self.is_encrypted => Ok(()),
-            None => bail!("it is encrypted{named}; give the private key with --identity=FILE"),
+            None => bail!("it is encrypted{named}; pass the private key with --identity=FILE"),
             Some(identity) if fits(identity) => Ok(()),
-            Some(_) => bail!("it is encrypted{named}, and --identity has another key"),
+            Some(_) => bail!("it is encrypted{named}, and --identity has a different key"),
         }
     }
 }
@@ -150,7 +150,7 @@ impl Identity {
     pub fn read(path: &str) -> Result<Identity> {
         ensure!(
             !path.contains("AGE-SECRET-KEY"),
-            "--identity takes the name of a file, because other users can see a command line"
+            "--identity takes a file name, because other users can see a command line"
         );
         let keys = PrivateKeys::read(Path::new(path));
         Ok(Identity { keys: keys.with_context(|| format!("cannot use --identity={path}"))? })

@@ -45,15 +45,15 @@ pub fn parse(text: &str) -> Result<Understood, String> {
 fn read(text: &str, now: Timestamp, local: &Result<TimeZone, String>) -> Result<Timestamp> {
     let is_wrapping = |letter: char| letter.is_whitespace() || "\"'`“”‘’".contains(letter);
     let bare = text.trim_matches(is_wrapping);
-    let no_time = || format!("{text:?} is no time; {EXAMPLES}");
-    if let Some(age) = age::parse(bare).with_context(|| format!("{text:?} is unclear"))? {
+    let no_time = || format!("{text:?} is not a valid time; {EXAMPLES}");
+    if let Some(age) = age::parse(bare).with_context(|| format!("{text:?} is ambiguous"))? {
         let oldest = Duration::from_millis(now.as_millisecond() as u64);
         return Ok(now.checked_sub(age.min(oldest))?);
     }
     if let Some(time) = unix_time(bare)? {
         return Ok(time);
     }
-    let fields = Fields::parse(bare).with_context(|| format!("{text:?} is unclear"))?;
+    let fields = Fields::parse(bare).with_context(|| format!("{text:?} is ambiguous"))?;
     let time = fields.with_context(no_time)?.resolve(now, local);
     time.with_context(|| format!("cannot use the time {text:?}"))
 }
@@ -73,8 +73,8 @@ fn unix_time(text: &str) -> Result<Option<Timestamp>> {
         // A date without separators.
         8 | 12 | 14 if whole.starts_with("20") => return Ok(None),
         _ => bail!(
-            "{text:?} is unclear: add a unit for an age, such as {whole}s or {whole}m; a revision \
-             goes into --rev"
+            "{text:?} is ambiguous: add a unit for an age, such as {whole}s or {whole}m; for a \
+             revision, use --rev"
         ),
     };
     let nanos = format!("{whole}{fraction:0<missing_digits$.missing_digits$}");

@@ -39,7 +39,7 @@ pub(super) struct Zone {
 pub(super) fn local() -> Result<TimeZone, String> {
     TimeZone::try_system().or_else(|_| match std::env::var_os("TZ") {
         Some(name) => Err(format!(
-            "TZ={} is no known time zone; correct it, or add the zone, such as +02:00 or UTC",
+            "TZ={} is not a known time zone; correct it, or add the zone, such as +02:00 or UTC",
             name.display()
         )),
         None => Ok(TimeZone::UTC),
@@ -84,7 +84,7 @@ impl Zone {
             }
             ensure!(
                 abbreviated(name).is_some(),
-                "{name} is no zone, or stands for several; write an offset such as +02:00, or a \
+                "{name} is an unknown or ambiguous time zone; write an offset such as +02:00, or a \
                  name such as Europe/Berlin"
             );
         }
@@ -97,12 +97,13 @@ impl Zone {
         match found.offset() {
             AmbiguousOffset::Unambiguous { .. } => Ok(found.unambiguous()?),
             AmbiguousOffset::Fold { before, after } => bail!(
-                "the clocks were set back, and showed it twice; write {} for the first time, or {}",
+                "the clocks were set back, so it occurred twice; write {} for the first time, or \
+                 {}",
                 with(before),
                 with(after)
             ),
             AmbiguousOffset::Gap { before, after } => bail!(
-                "the clocks were set forward, and never showed it; write {} or {}",
+                "the clocks were set forward, so it never occurred; write {} or {}",
                 with(before),
                 with(after)
             ),

@@ -18,8 +18,8 @@ use crate::succession::{Earlier, Relation, relate};
 const OTHER_FLAGS: &str = "give all members the same --backup-encrypt-to and --backup-compress; \
                            to change them, run `coracle ctl backup end` afterwards";
 
-const NO_KEY: &str = "--backup-encrypt-to is given but names no key, so no backup begins; set it \
-                      to the output of `age-keygen -y`, or remove it for a backup in plain text";
+const NO_KEY: &str = "--backup-encrypt-to is given but names no key, so no backup is started; set \
+                      it to the output of `age-keygen -y`, or remove it for an unencrypted backup";
 
 pub(super) struct Claimant {
     writer: Arc<Writer>,
@@ -69,8 +69,8 @@ impl Claimant {
                 let turn = self.begin(mark)?;
                 if turn.is_some() {
                     tracing::warn!(%history, files = %layers_of(mark),
-                        "the backup begins a new history for its new flags; the earlier one is \
-                         never deleted, so delete it when you no longer need it");
+                        "the backup is starting a new generation for its new flags; the earlier \
+                         one never expires, so delete it when you no longer need it");
                 }
                 Ok(turn)
             }
@@ -80,9 +80,11 @@ impl Claimant {
 
     pub(super) fn refusal(&self, history: History, layers: Layers) -> anyhow::Error {
         match self.writer.encoding.wanted.layers() {
-            own if own == layers => anyhow!("the history {history} has other keys; {OTHER_FLAGS}"),
+            own if own == layers => {
+                anyhow!("the generation {history} has different keys; {OTHER_FLAGS}")
+            }
             own => anyhow!(
-                "the history {history} is {layers}, but this member's files would be {own}; \
+                "the generation {history} is {layers}, but this member's files would be {own}; \
                  {OTHER_FLAGS}"
             ),
         }
@@ -156,8 +158,9 @@ impl Claimant {
             }
             ensure!(
                 !layers.iter().any(|layers| layers.is_encrypted),
-                "{destination} has the encrypted history {history}, but this member has no \
-                 --backup-encrypt-to; add it, or permit plain files with `coracle ctl backup end`"
+                "{destination} has the encrypted generation {history}, but this member has no \
+                 --backup-encrypt-to; add it, or permit unencrypted files with `coracle ctl backup \
+                 end`"
             );
         }
         Ok(())
@@ -234,7 +237,7 @@ impl Claimant {
             let text = "Two clusters have continued this history. Each now has a new one.\n";
             writer.put(&history.end(FORKED), &mut once(Ok(text.into())))?;
             tracing::warn!(%history,
-                "a copy of this cluster has written to its backup; beginning a new history");
+                "a copy of this cluster has written to its backup; starting a new generation");
             let mut turn = self.begin(seen)?;
             turn.iter_mut().for_each(|turn| turn.end.forked_from = Some(history.0));
             return Ok(turn);

@@ -46,7 +46,10 @@ impl Writer {
                 return Ok(None);
             }
             let commands = self.source.commands(rest.clone());
-            ensure!(!commands.is_empty(), "the destination is slower than the clients write");
+            ensure!(
+                !commands.is_empty(),
+                "the destination cannot keep up with the clients' writes"
+            );
             for (command, index) in commands.into_iter().zip(&mut rest) {
                 if decode(command.clone()).is_ok_and(|decoded| is_backed_up(&decoded)) {
                     encoder.push(index, &command);
@@ -85,7 +88,7 @@ impl Writer {
             }
             file.rewind()?;
             let next = || {
-                ensure!(!self.is_stopping(), "the member stops");
+                ensure!(!self.is_stopping(), "the member is stopping");
                 let mut piece = Vec::with_capacity(PIECE_BYTES as usize);
                 let read = (&file).take(PIECE_BYTES).read_to_end(&mut piece)?;
                 Ok((read > 0).then(|| piece.into()))
@@ -114,7 +117,7 @@ struct Exported<'a> {
 impl Exported<'_> {
     fn piece(&mut self) -> Result<Option<Bytes>> {
         while let Some(export) = &mut self.export {
-            ensure!(!self.writer.is_stopping(), "the member stops");
+            ensure!(!self.writer.is_stopping(), "the member is stopping");
             self.writer.note_progress();
             match export().context("cannot read the state for a snapshot")? {
                 Piece::Measuring => {}

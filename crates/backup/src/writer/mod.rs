@@ -252,22 +252,22 @@ impl Writer {
     fn unused_keys(&self) -> Option<String> {
         let used = schedule::continued_encoding(self.source.mark()?, &self.encoding)?;
         if self.encoding.names_no_key {
-            let text = "--backup-encrypt-to is given but names no key, so the backup goes on in \
-                        plain text; set it to the output of `age-keygen -y`, or remove it";
+            let text = "--backup-encrypt-to is given but names no key, so the backup continues \
+                        unencrypted; set it to the output of `age-keygen -y`, or remove it";
             return Some(text.to_owned());
         }
         let (used, wanted) = (used.public_keys.len(), self.encoding.wanted.public_keys.len());
         let unusable = self.encoding.unusable;
         if used < wanted {
             return Some(format!(
-                "the backup's history began with {used} of the {wanted} keys that the settings for \
-                 --backup-encrypt-to now name together; to begin one with all, give all members \
-                 these settings and this release, and run `coracle ctl backup end`"
+                "the backup's generation started with {used} of the {wanted} keys that the \
+                 settings for --backup-encrypt-to now name together; to start one with all, give \
+                 all members these settings and this release, and run `coracle ctl backup end`"
             ));
         }
         (unusable > 0).then(|| {
             format!(
-                "an overridden setting for --backup-encrypt-to has entries that are no keys, or \
+                "an overridden setting for --backup-encrypt-to has entries that are not keys, or \
                  that age cannot combine with the others (entries: {unusable}); correct it"
             )
         })

@@ -58,8 +58,8 @@ impl Place {
         let is_same = is_steady && self.seen.as_ref().is_some_and(|it| it.root == root);
         ensure!(
             has_files || is_same || !self.knows(destination, history),
-            "{destination} is no longer the folder that has the history {history}; mount that \
-             again, or begin a new history with `coracle ctl backup end`"
+            "{destination} is no longer the directory that holds the generation {history}; mount \
+             that again, or start a new generation with `coracle ctl backup end`"
         );
         Ok(())
     }

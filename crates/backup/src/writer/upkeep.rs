@@ -193,7 +193,7 @@ impl Upkeep {
                 let error = deletion.err().map(|error| writer.failed(&error));
                 writer.state().errors.audit = error;
                 if !is_restorable && !turn.is_broken {
-                    let lost = anyhow!("files are lost that the newest writes need");
+                    let lost = anyhow!("files needed for the newest writes are lost");
                     let error = writer.failed(&lost);
                     writer.state().errors.snapshot = Some(error);
                     turn.is_broken = true;
@@ -304,7 +304,9 @@ fn audit(
     let retention = options.retention_millis();
     let deletion = match is_restorable {
         true => retention::delete_before(&*writer.destination, &catalog, oldest, retention)
-            .context("expired files stay; permit deletions, or set --backup-retention=0"),
+            .context(
+                "expired files cannot be deleted; permit deletions, or set --backup-retention=0",
+            ),
         false => Ok(()),
     };
     Ok(Audit { is_restorable, expired_before, losses, deletion })

@@ -8,15 +8,15 @@ use crate::args::Command;
 pub(super) const COMMAND: Command = Command {
     name: "backup",
     usage: "<subcommand>",
-    short: "Commands for the continuous backup (not in etcd)",
+    short: "Continuous backup commands (not in etcd)",
     long: "",
     flags: &[],
     subcommands: &[Command {
         name: "end",
         usage: "",
-        short: "Declares that the backup's history has ended",
-        long: "Members without --backup-to stop warning about the backup. Members with it begin a\n\
-               new history, with their current flags. No file is deleted.",
+        short: "Ends the backup's current generation",
+        long: "Members without --backup-to stop warning about the backup. Members with it start a\n\
+               new generation using their current flags. No files are deleted.",
         flags: &[],
         subcommands: &[],
         run: Some(|context| Box::pin(end(context))),
@@ -31,13 +31,13 @@ async fn end(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let ended = context.within_timeout(client.end_backup(EndBackupRequest {})).await;
     let ended = ended.map_err(|error| match error.code {
-        UNIMPLEMENTED => Failure::new(Exit::Error, "this server has no backup that could be ended"),
+        UNIMPLEMENTED => Failure::new(Exit::Error, "this server has no backup to end"),
         _ => error.into(),
     })?;
     context.print(&match ended.history {
-        Some(history) => format!("The history {history:016x} has ended, and its files stay."),
+        Some(history) => format!("The generation {history:016x} has ended; its files are kept."),
         None => "The cluster had no backup.".to_owned(),
     });
-    context.print("Members that have --backup-to begin a new history.");
+    context.print("Members with --backup-to will start a new generation.");
     Ok(())
 }

@@ -13,22 +13,22 @@ use crate::findings::words::{caller, disconnected, limited, part_name, plural, u
 pub(super) const COMMAND: Command = Command {
     name: "caller",
     usage: "<subcommand>",
-    short: "Commands for the connected clients (not in etcd)",
+    short: "Commands for connected clients (not in etcd)",
     long: "",
     flags: &[],
     subcommands: &[
         Command {
             name: "disconnect",
             usage: "[options]",
-            short: "Ends the connections and watches of callers at all members",
-            long: "It needs the role root, and one of --name, --certificate and --address.\n\
-                   Leases stay, and the clients may connect again.",
+            short: "Closes callers' connections and cancels their watches on all members",
+            long: "Requires the root role and one of --name, --certificate or --address.\n\
+                   Leases are kept, and clients may reconnect.",
             flags: NAMES,
             subcommands: &[],
             run: Some(|context| Box::pin(disconnect(context))),
         },
         command!(
-            "list" "[options]" "Lists the callers with their connections, watchers and leases"
+            "list" "[options]" "Lists callers with their connections, watchers and leases"
             NAMES, list
         ),
     ],
@@ -39,11 +39,11 @@ pub(super) const COMMAND: Command = Command {
 const NAMES: &[Flag] = &[
     Flag::new("address", Kind::Text, "", "Only callers at this IP address"),
     Flag::new("certificate", Kind::Text, "", "Only callers whose certificate has this common name"),
-    Flag::new("name", Kind::Text, "", "Only callers that are logged in as this user"),
+    Flag::new("name", Kind::Text, "", "Only callers logged in as this user"),
 ];
 
 fn chosen(context: &Context<'_>) -> Result<Who, Failure> {
-    context.no_arguments("choose callers with --name, --certificate or --address")?;
+    context.no_arguments("select callers with --name, --certificate or --address")?;
     let text = |flag| match context.parsed.text(flag) {
         // An unset variable in a script must not choose more callers.
         "" if context.parsed.is_set(flag) => Err(Failure::arguments(format!("--{flag} is empty"))),
@@ -69,7 +69,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
         };
         if list.omitted > 0 {
             let omitted = plural(list.omitted, "smaller caller");
-            context.complain(&format!("{} has left out {omitted}.", part_name(part)));
+            context.complain(&format!("{} omitted {omitted}.", part_name(part)));
         }
         states.extend(list.callers.iter().map(|state| (part, state)));
     }
@@ -83,7 +83,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
     let heading = ["CALLER", "MEMBER", "CONNECTIONS", "WATCHERS", "LEASES", "WAITING", "LIMIT"];
     print_rows(context, &heading, rows.collect());
     if all.is_restricted {
-        context.complain("Only the role root sees other users.");
+        context.complain("Only the root role can see other users.");
     }
     Ok(())
 }
@@ -91,7 +91,9 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
 async fn disconnect(context: &Context<'_>) -> Result<(), Failure> {
     let who = chosen(context)?;
     if who == Who::default() {
-        return Err(Failure::arguments("give at least one of --name, --certificate and --address"));
+        return Err(Failure::arguments(
+            "specify at least one of --name, --certificate and --address",
+        ));
     }
     let is_json = wants_json(context)?;
     let client = context.client().await?;

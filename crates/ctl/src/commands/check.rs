@@ -208,13 +208,13 @@ async fn resident_memory(context: &Context<'_>) -> Result<f64, String> {
     let connection = context
         .connection()
         .await
-        .map_err(|failure| failure.message.unwrap_or_else(|| "no endpoint is given".to_owned()))?;
+        .map_err(|failure| failure.message.unwrap_or_else(|| "no endpoint specified".to_owned()))?;
     let connection = connection.to(&connection.endpoints[0]);
     let metrics = context.environment.fetch(connection, "/metrics").await?;
     let mut lines = metrics.lines();
     let value = lines.find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
-    let value = value.ok_or("the member does not tell it in its metrics")?;
-    value.trim().parse().map_err(|error| format!("{value:?} is no number: {error}"))
+    let value = value.ok_or("the member does not report it in its metrics")?;
+    value.trim().parse().map_err(|error| format!("{value:?} is not a number: {error}"))
 }
 
 /// Connects `count` times. Fails if there are keys below `prefix`; `way_out` is the command that

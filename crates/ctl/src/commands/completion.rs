@@ -9,7 +9,7 @@ pub(super) const COMMAND: Command = Command {
     name: "completion",
     usage: "[bash|zsh|fish|powershell]",
     short: "Generate completion script",
-    long: "Load it into the running shell, or into every new one:\n\n\
+    long: "Load it in the current shell, or from your shell's profile:\n\n\
            bash:        source <(etcdctl completion bash)\n\
            zsh:         source <(etcdctl completion zsh)\n\
            fish:        etcdctl completion fish | source\n\
@@ -23,8 +23,8 @@ fn completion(context: &Context<'_>) -> Result<(), Failure> {
     let shell = context.only_argument("")?;
     let Some(script) = completion_script(&outline(), &shell) else {
         let message = format!(
-            "invalid argument \"{shell}\" for \"{} completion\": \
-             it is bash, zsh, fish or powershell",
+            "invalid argument \"{shell}\" for \"{} completion\": expected bash, zsh, fish or \
+             powershell",
             context.environment.invocation().ctl()
         );
         return Err(Failure::arguments(message));

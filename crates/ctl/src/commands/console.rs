@@ -17,8 +17,8 @@ pub(super) async fn ask<R: Route>(
 ) -> Result<R::Response, Failure> {
     let reply = client.console(path, effect, json(request).into_bytes());
     let answer = context.within_timeout(reply).await.map_err(|error| {
-        let text = "this endpoint makes no reports: it is etcd, a proxy, the edge, or an older \
-                    release of Coracle";
+        let text = "this endpoint does not provide reports: it is etcd, a proxy, the edge, or an \
+                    older release of Coracle";
         if error.code == UNIMPLEMENTED { Failure::new(Exit::Error, text) } else { error.into() }
     })?;
     serde_json::from_slice(&answer)
@@ -38,7 +38,10 @@ pub(super) fn wants_json(context: &Context<'_>) -> Result<bool, Failure> {
     match context.format()? {
         Format::Json => Ok(true),
         Format::Simple | Format::Table => Ok(false),
-        _ => Err(Failure::new(Exit::BadFeature, "this command prints only simple, table and json")),
+        _ => Err(Failure::new(
+            Exit::BadFeature,
+            "this command supports only simple, table and json output",
+        )),
     }
 }
 

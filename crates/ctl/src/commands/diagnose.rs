@@ -18,10 +18,10 @@ use crate::format::Format;
 pub(super) const COMMAND: Command = Command {
     name: "diagnose",
     usage: "",
-    short: "Prints what is wrong with the cluster, and what to do (not in etcd)",
-    long: "One endpoint is enough, because its member asks the others. -w json prints JSON.\n\
-           The exit code is 0 without warnings, 1 with warnings, 2 if one is critical,\n\
-           and 3 if the cluster cannot be asked.",
+    short: "Reports cluster problems and how to fix them (not in etcd)",
+    long: "One endpoint is enough: that member queries the others. Use -w json for JSON.\n\
+           Exits with 0 if there are no warnings, 1 if there are any, 2 if one is critical,\n\
+           and 3 if the cluster cannot be queried.",
     flags: &[],
     subcommands: &[],
     run: Some(|context| Box::pin(diagnose(context))),
@@ -35,7 +35,12 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
     let is_json = match context.format()? {
         Format::Simple => false,
         Format::Json => true,
-        _ => return Err(Failure::new(Exit::BadFeature, "diagnose prints only simple and json")),
+        _ => {
+            return Err(Failure::new(
+                Exit::BadFeature,
+                "diagnose supports only simple and json output",
+            ));
+        }
     };
     let seen = match observe(context).await {
         Ok(seen) => seen,
@@ -88,10 +93,10 @@ fn advice(context: &Context<'_>, error: &RpcError) -> &'static str {
     } else if !error.is_deadline() {
         ""
     } else if context.parsed.text("user").is_empty() {
-        "; the member is down or cannot be reached. Try another with --endpoints"
+        "; the member is down or unreachable. Try another with --endpoints"
     } else {
-        "; the member has no leader to confirm the login, or is down. Its /health needs no login; \
-         or try another member with --endpoints"
+        "; the member has no leader to confirm the login, or is down. Check its /health, which \
+         needs no login, or try another member with --endpoints"
     }
 }
 
@@ -111,13 +116,13 @@ async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {
 fn unchecked(seen: &Observation) -> Vec<String> {
     let mut all = Vec::new();
     if seen.cluster.is_restricted {
-        all.push("Other users' requests were not checked: that needs the role root.".to_owned());
+        all.push("Other users' requests were not checked: that requires the root role.".to_owned());
     }
     let without: Vec<_> =
         seen.reports().filter(|it| it.1.recent.is_none()).map(|it| it.0).collect();
     if !without.is_empty() {
         all.push(format!(
-            "The clients and the processor of {} were not checked: an older release, or \
+            "The clients and CPU usage of {} were not checked: an older release, or \
              --activity-history=false.",
             names(&without)
         ));
@@ -126,7 +131,7 @@ fn unchecked(seen: &Observation) -> Vec<String> {
     let older: Vec<_> = older.map(|(member, _)| member).collect();
     if !older.is_empty() {
         all.push(format!(
-            "The connections, watchers, leases and failed requests at {} were not checked: an \
+            "The connections, watchers, leases and failed requests on {} were not checked: an \
              older release.",
             names(&older)
         ));

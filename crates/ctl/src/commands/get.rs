@@ -42,7 +42,7 @@ pub(super) static FLAGS: [Flag; 16] = [
     Flag::switch("print-value-only", "Only write values when using the \"simple\" output format"),
     Flag::new("rev", Kind::Int64, "0", "Specify the kv revision"),
     Flag::new("sort-by", Kind::Text, "", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
-    Flag::switch("stream", "Read the range in pieces, however long it is"),
+    Flag::switch("stream", "Stream the range in chunks, regardless of its size"),
     revision::TIME,
 ];
 

@@ -29,7 +29,7 @@ async fn locks(context: &Context<'_>) -> Result<(), Failure> {
         false => print_rows(context, &HEADING, found.locks.iter().flat_map(rows).collect()),
     }
     if found.has_more {
-        context.complain("There are more. Give a prefix to see them.");
+        context.complain("There are more results. Specify a prefix to see them.");
     }
     Ok(())
 }

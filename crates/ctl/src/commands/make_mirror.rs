@@ -66,7 +66,7 @@ static FLAGS: [Flag; 11] = [
         "",
         "Destination username[:password] for authentication (prompt if password is not supplied)",
     ),
-    Flag::new("max-txn-ops", Kind::Int64, "128", "Maximum number of operations of a transaction"),
+    Flag::new("max-txn-ops", Kind::Int64, "128", "Maximum number of operations per transaction"),
     Flag::switch("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
     Flag::new("prefix", Kind::Text, "", "Key-value prefix to mirror"),
     Flag::new("rev", Kind::Int64, "0", "Specify the kv revision to start to mirror"),
@@ -173,7 +173,7 @@ impl Mirror<'_> {
                 return Err(Failure::new(super::Exit::Error, message));
             }
         }
-        let message = "the watch of the source was canceled by the server";
+        let message = "the source watch was canceled by the server";
         Err(Failure::new(super::Exit::Interrupted, message))
     }
 

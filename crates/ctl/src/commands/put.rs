@@ -14,18 +14,14 @@ pub(super) const COMMAND: Command = Command {
     name: "put",
     usage: "[options] <key> <value> (<value> can also be given from stdin)",
     short: "Puts the given key into the store",
-    long: "Puts the given key into the store.\n\
-           \n\
-           A <value> that begins with '-' is taken for a flag.\n\
-           Insert '--' before it:\n\
-           \n\
+    long: "Puts the given key into the store.\n\n\
+           A <value> that begins with '-' is parsed as a flag.\n\
+           Insert '--' before it:\n\n\
            $ put <key> -- <value>\n\
-           $ put -- <key> <value>\n\
-           \n\
+           $ put -- <key> <value>\n\n\
            If <value> isn't given as a command line argument and '--ignore-value' is not \
            specified,\n\
-           this command reads the value from standard input:\n\
-           \n\
+           this command reads the value from standard input:\n\n\
            $ cat file | put <key>\n\
            will store the content of the file to <key>.",
     flags: &FLAGS,

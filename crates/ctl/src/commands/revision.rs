@@ -9,7 +9,7 @@ use crate::format::Format;
 
 pub(super) const COMMAND: Command = command!(
     "revision" "[revision | --time=TIME]"
-    "Prints when a revision was made, or which was current at a time (not in etcd)"
+    "Maps a revision to its timestamp, or a time to its revision (not in etcd)"
     &[TIME], revision
 );
 
@@ -17,7 +17,8 @@ pub(super) const TIME: Flag = Flag::new(
     "time",
     Kind::Text,
     "",
-    "Use the revision of a time: 2027-01-31T14:05:00Z, 14:05, or an age such as 10m (not in etcd)",
+    "Use the revision at this time: 2027-01-31T14:05:00Z, 14:05, or an age such as 10m (not in \
+     etcd)",
 );
 
 async fn revision(context: &Context<'_>) -> Result<(), Failure> {
@@ -28,7 +29,7 @@ async fn revision(context: &Context<'_>) -> Result<(), Failure> {
         _ => None,
     };
     let revision =
-        revision.ok_or_else(|| Failure::arguments("give either one revision or --time"))?;
+        revision.ok_or_else(|| Failure::arguments("specify either one revision or --time"))?;
     let request = MomentRequest { revision, unix_millis, serializable: false };
     let Moment { revision, unix_millis } = ask(context, &*context.client().await?, request).await?;
     context.print(&match (
@@ -45,7 +46,7 @@ async fn revision(context: &Context<'_>) -> Result<(), Failure> {
 /// The value of [`TIME`], if it is given.
 pub(super) fn time(context: &Context<'_>, parsed: &Parsed) -> Result<Option<u64>, Failure> {
     if parsed.is_set("time") && parsed.is_set("rev") {
-        return Err(Failure::arguments("give only one of --rev and --time"));
+        return Err(Failure::arguments("specify only one of --rev and --time"));
     }
     let time = parsed.is_set("time").then(|| context.environment.parse_time(parsed.text("time")));
     time.transpose().map_err(Failure::arguments)
@@ -69,7 +70,7 @@ async fn ask(
 ) -> Result<Moment, Failure> {
     context.within_timeout(client.moment(request)).await.map_err(|error| match error.code {
         UNIMPLEMENTED => {
-            Failure::new(Exit::Error, "this server has no times of revisions; use --rev")
+            Failure::new(Exit::Error, "this server does not record revision timestamps; use --rev")
         }
         _ => error.into(),
     })

@@ -36,8 +36,9 @@ pub(super) const COMMAND: Command = Command {
     name: "txn",
     usage: "[options]",
     short: "Txn processes all the requests in one transaction",
-    long: "Reads three sections from standard input, each ended by an empty line: the compares,\n\
-           the requests if all of them hold, and the requests otherwise.\n\
+    long: "Reads three sections from standard input, each terminated by an empty line: the \
+           compares,\n\
+           the requests to run if all of them hold, and the requests to run otherwise.\n\
            Write one compare or request per line, and quote values that contain spaces.\n\
            Any other text is an error, except for a trailing # comment.",
     flags: &FLAGS,
@@ -265,7 +266,7 @@ fn operation_words(line: &Line) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rest = line.text.as_slice();
     while !is_end_of_operation(&words, rest) {
         let word = first_word(rest.trim_ascii_start())?;
-        let unclosed = || line.rejected("a quote is not closed; close it on the same line");
+        let unclosed = || line.rejected("unterminated quote; close it on the same line");
         words.push(word.value.ok_or_else(unclosed)?);
         rest = word.rest;
     }

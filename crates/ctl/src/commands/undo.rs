@@ -11,19 +11,18 @@ const PLAN: &str = "undo.plan";
 pub(super) const COMMAND: Command = Command {
     name: "undo",
     usage: "[options] <key> [range_end]",
-    short: "Brings keys back to an earlier revision or time (not in etcd)",
-    long: "Shows what would bring the keys back, and saves that as a plan. `undo --apply` carries\n\
-           the plan out. It leaves keys alone that were written since, and saves their lines in\n\
-           a file beside the plan.",
+    short: "Reverts keys to an earlier revision or time (not in etcd)",
+    long: "Previews the changes and saves them as a plan, which `undo --apply` executes.\n\
+           Keys modified since the preview are skipped and saved in a file next to the plan.",
     flags: &[
-        Flag::switch("apply", "Carry out the saved plan"),
+        Flag::switch("apply", "Apply the saved plan"),
         Flag::new("from-backup", Kind::Text, "", "Read the earlier keys from this backup"),
-        Flag::new("history", Kind::Text, "", "Which history of that backup to read"),
-        Flag::new("identity", Kind::Text, "", "The file with that backup's private key"),
-        Flag::switch("overwrite", "With --apply: also bring back keys that were written since"),
-        Flag::new("plan", Kind::Text, PLAN, "The file of the plan"),
-        Flag::switch("prefix", "Bring back all keys with this prefix"),
-        Flag::new("rev", Kind::Int64, "0", "The revision to go back to"),
+        Flag::new("history", Kind::Text, "", "Backup generation to read"),
+        Flag::new("identity", Kind::Text, "", "Private key file for the backup"),
+        Flag::switch("overwrite", "With --apply, also revert keys modified since the preview"),
+        Flag::new("plan", Kind::Text, PLAN, "Path to the plan file"),
+        Flag::switch("prefix", "Revert all keys with this prefix"),
+        Flag::new("rev", Kind::Int64, "0", "Revision to revert to"),
         revision::TIME,
     ],
     subcommands: &[],
@@ -59,12 +58,12 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
     if parsed.is_on("apply") {
         if has_moment || !parsed.arguments.is_empty() {
             return Err(Failure::arguments(
-                "run this without --apply to see the plan, and then only `undo --apply`",
+                "run this without --apply to preview the plan, then run just `undo --apply`",
             ));
         }
     } else if !has_moment || !(1..=2).contains(&parsed.arguments.len()) {
         return Err(Failure::arguments(
-            "undo needs a key and --rev or --time, such as: undo --prefix app/ --time=10m",
+            "undo needs a key and --rev or --time, for example: undo --prefix app/ --time=10m",
         ));
     }
     let client = &*context.client().await?;

@@ -14,10 +14,10 @@ const RECENT_DENIAL_MS: u64 = 60_000;
 pub(super) fn dropped_lines(member: &Member, report: &Report) -> Option<Warning> {
     let log = report.audit_log.as_ref().filter(|log| log.dropped_lines > 0)?;
     let title =
-        format!("The audit log of {} has dropped {} lines", name(member), log.dropped_lines);
+        format!("The audit log on {} has dropped {} lines", name(member), log.dropped_lines);
     let advice = format!(
-        "The last one was dropped {} ago: {}. Check the destination of --audit-log. Once it works, \
-         a line with the event gap marks the place.",
+        "The last line was dropped {} ago: {}. Check the destination of --audit-log. Once it \
+         recovers, a gap event marks the missing lines.",
         duration(log.dropped_ago_ms / 1_000),
         log.cause
     );
@@ -43,10 +43,11 @@ pub(super) fn failing_clients(seen: &Observation) -> Vec<Warning> {
             Some(Error::PermissionDenied) => {
                 ("keeps being denied", "Grant the permission, or fix the client.")
             }
-            Some(Error::UserEmpty) => {
-                ("keeps calling without credentials", "Give it a user and a password.")
-            }
-            _ => ("keeps using an invalid auth token", "It must log in again; restart it."),
+            Some(Error::UserEmpty) => (
+                "keeps sending requests without credentials",
+                "Configure it with a user name and password.",
+            ),
+            _ => ("keeps using an invalid auth token", "Restart it so that it logs in again."),
         };
         let advice = format!(
             "{} has rejected {} of its calls in {}, the last one {} ago. {remedy}",

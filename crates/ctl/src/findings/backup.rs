@@ -42,18 +42,19 @@ fn failure(seen: &Observation) -> Option<Warning> {
     let is_behind = newest.lag_ms > newest.max_lag_ms;
     if lacking == all().count() && (is_behind || lacking == seen.members().count()) {
         let advice = format!(
-            "{unsaved} Start the members with --backup-to again. If the backup has ended on \
-             purpose, run coracle ctl backup end."
+            "{unsaved} Restart the members with --backup-to. If you stopped the backup on purpose, \
+             run coracle ctl backup end."
         );
-        return Some(warning("backup", "No member continues the backup".to_owned(), advice));
+        return Some(warning("backup", "No member is running the backup".to_owned(), advice));
     }
     let failed = all().filter(|(_, it)| it.error.is_some()).max_by_key(|(_, it)| it.is_writer);
     let title = if is_behind {
         format!("The backup is {} behind", duration(newest.lag_ms / 1_000))
     } else {
-        format!("The backup fails on {}", name(failed.filter(|(_, it)| it.is_writer)?.0))
+        format!("The backup is failing on {}", name(failed.filter(|(_, it)| it.is_writer)?.0))
     };
-    let mut advice = "Check that the destination of --backup-to answers and has room.".to_owned();
+    let mut advice =
+        "Check that the --backup-to destination is reachable and has free space.".to_owned();
     if is_behind {
         advice = format!("{unsaved} {advice}");
     }
@@ -65,9 +66,9 @@ fn failure(seen: &Observation) -> Option<Warning> {
 
 fn earlier_backup(seen: &Observation) -> Option<Warning> {
     let writer = writers(seen).find(|backup| !backup.orphans.is_empty())?;
-    let title = "This cluster has begun without the data of an earlier backup".to_owned();
+    let title = "This cluster was bootstrapped without the data of an earlier backup".to_owned();
     let advice = format!(
-        "The destination of --backup-to also has the history {}. If the members have lost their \
+        "The --backup-to destination also contains the generation {}. If the members lost their \
          disks, restore it with coracle restore --history; --start-from-backup does that \
          automatically. Otherwise move its directory out of the destination.",
         writer.orphans.join(" and ")
@@ -79,9 +80,9 @@ fn rival_backup(seen: &Observation) -> Option<Warning> {
     let writer = writers(seen).find(|backup| !backup.rivals.is_empty())?;
     let title = "The backup has writes that this cluster lacks".to_owned();
     let advice = format!(
-        "Another cluster has written the history {} to the destination of --backup-to. If the \
-         members have started on outdated disks, restore it with coracle restore --history. \
-         Otherwise give that cluster its own destination, and move the directory there.",
+        "Another cluster has written the generation {} to the --backup-to destination. If the \
+         members started from outdated disks, restore it with coracle restore --history. Otherwise \
+         give that cluster its own destination and move the directory there.",
         writer.rivals.join(" and ")
     );
     Some(warning("rival-backup", title, advice))
@@ -89,10 +90,10 @@ fn rival_backup(seen: &Observation) -> Option<Warning> {
 
 fn sharers(seen: &Observation) -> Option<Warning> {
     let writer = writers(seen).find(|backup| !backup.sharers.is_empty())?;
-    let title = "Another cluster has the same destination for its backup".to_owned();
+    let title = "Another cluster uses the same backup destination".to_owned();
     let advice = format!(
-        "While its history {} is there, a restore needs --history, and --start-from-backup waits. \
-         Give each cluster its own --backup-to, and move that directory.",
+        "While its generation {} is there, a restore needs --history, and --start-from-backup \
+         waits. Give each cluster its own --backup-to and move that directory.",
         writer.sharers.join(" and ")
     );
     Some(warning("shared-backup", title, advice).note_if(true))
@@ -102,20 +103,21 @@ fn fork(seen: &Observation) -> Option<Warning> {
     let history = writers(seen).find_map(|backup| backup.forked.as_ref())?;
     let title = "A copy of this cluster has written to its backup".to_owned();
     let advice = format!(
-        "The last writes of the history {history} may be those of either cluster, so this one has \
-         begun a new history. Stop the copy, or give it its own --backup-to. Then run coracle ctl \
-         backup end, which ends this warning."
+        "The last writes in the generation {history} may come from either cluster, so this cluster \
+         has started a new generation. Stop the copy or give it its own --backup-to. Then run \
+         coracle ctl backup end to clear this warning."
     );
     Some(warning("forked-backup", title, advice))
 }
 
 fn lost_files(seen: &Observation) -> Option<Warning> {
     let loss = writers(seen).find_map(|backup| backup.loss.as_deref())?;
-    let title = "The backup has lost files that its retention needs".to_owned();
+    let title = "The backup has lost files within its retention period".to_owned();
     let advice = format!(
-        "The first loss: {}. coracle utl backup list shows which moments remain. Find what deletes \
-         files in the destination, such as a bucket's rule or a clean-up job. This warning ends \
-         when the files are back or have expired, or after coracle ctl backup end.",
+        "The first loss: {}. Run coracle utl backup list to see what can still be restored. Find \
+         out what is deleting files from the destination, such as a bucket lifecycle rule or a \
+         cleanup job. This warning clears when the files reappear or expire, or after coracle ctl \
+         backup end.",
         visible(loss)
     );
     Some(warning("lost-backup-files", title, advice))
@@ -124,7 +126,7 @@ fn lost_files(seen: &Observation) -> Option<Warning> {
 fn unused_keys(seen: &Observation) -> Option<Warning> {
     let (member, cause) =
         reports(seen).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
-    let title = format!("The backup is not encrypted as the settings of {} ask", name(member));
+    let title = format!("The backup's encryption does not match the settings of {}", name(member));
     Some(warning("backup-keys", title, format!("Its log says: {}.", visible(cause))))
 }
 
@@ -139,10 +141,10 @@ fn retentions(seen: &Observation) -> Option<Warning> {
         0 => format!("0 (no limit) on {}", names(members)),
         _ => format!("{} on {}", format_duration(Duration::from_millis(*millis)), names(members)),
     };
-    let title = "The members differ in --backup-retention".to_owned();
+    let title = "The members disagree on --backup-retention".to_owned();
     let advice = format!(
-        "It is {}. The longest retention counts until all members have a shorter one. Give all \
-         members the same.",
+        "It is {}. The longest retention wins until all members have a shorter one. Set the same \
+         value on every member.",
         list(&Vec::from_iter(groups.iter().map(describe)))
     );
     (groups.len() > 1).then(|| warning("backup-retention", title, advice))

@@ -85,17 +85,17 @@ fn crowded(seen: &Observation, member: &Member, list: &Callers) -> Option<Warnin
     }
     let places = count(list.connection_places);
     let mut title = match percent {
-        100.. => format!("{} has used up its {places} connections", name(member)),
-        _ => format!("{} uses {percent} % of its {places} connections", name(member)),
+        100.. => format!("{} has reached its limit of {places} connections", name(member)),
+        _ => format!("{} is using {percent} % of its {places} connections", name(member)),
     };
     let most = list.callers.iter().max_by_key(|it| it.connections);
     let holder = most.filter(|it| it.connections >= list.connections / 4);
     let remedy = match holder {
         Some(CallerState { who, connections, .. }) => {
             title += &format!(", and {} holds {}", caller(who), count(*connections));
-            "Let that client reuse one connection, or limit its connections with --limits-file."
+            "Make that client reuse one connection, or limit its connections with --limits-file."
         }
-        None => "Raise the member's limit of open files, or spread the clients over the members.",
+        None => "Raise the member's open file limit, or spread the clients across the members.",
     };
     let advice = format!("When all are in use, only a few new clients can connect. {remedy}");
     let found = warning("client-connections", title, advice);
@@ -107,8 +107,8 @@ fn many_connections(seen: &Observation) -> impl Iterator<Item = Warning> {
     let connections = |it: &CallerState| unplanned(it.connections, it.allowed.connections);
     largest(seen, CONNECTIONS, connections).map(|(who, held)| {
         let title = format!("{} holds {} connections", subject(who), count(held));
-        let advice = "Each takes memory and an open file. Unless it is a proxy, let it reuse one \
-                      connection, or limit its connections with --limits-file.";
+        let advice = "Each uses memory and a file descriptor. Unless the client is a proxy, make \
+                      it reuse one connection, or limit its connections with --limits-file.";
         with_commands(seen, warning("client-connections", title, advice), Some(who))
     })
 }
@@ -170,8 +170,8 @@ fn watchers_of(seen: &Observation, who: &Who, watching: &Watching, all: u64) -> 
     let title = format!("{} holds {least}{} watchers", subject(who), count(held));
     if !watching.is_leak() {
         let advice = format!(
-            "They are spread over {}, as those of many clients behind a load balancer are. If you \
-             expect that, allow this caller enough watchers in --limits-file.",
+            "They are spread across {}, which is typical of many clients behind a load balancer. \
+             If this is expected, allow this caller enough watchers in --limits-file.",
             plural(watching.connections, "connection")
         );
         return with_commands(seen, warning("many-watchers", title, advice).note_if(true), None);
@@ -184,8 +184,8 @@ fn watchers_of(seen: &Observation, who: &Who, watching: &Watching, all: u64) -> 
         format!("That is {} % of all", held * 100 / all.max(held))
     };
     let advice = format!(
-        "{share}, and each takes memory. Check that it cancels the watches that it no longer \
-         needs, let it watch a prefix, or limit its watchers with --limits-file."
+        "{share}, and each uses memory. Check that it cancels watches it no longer needs, have it \
+         watch a prefix, or limit its watchers with --limits-file."
     );
     with_commands(seen, warning("many-watchers", title, advice), (!is_shared).then_some(who))
 }
@@ -204,7 +204,7 @@ fn many_leases(seen: &Observation) -> impl Iterator<Item = Warning> {
         let title = match rates[who] {
             rate @ STORM_RATE.. => {
                 format!(
-                    "{} grants {} leases a second, and holds {leases}",
+                    "{} grants {} leases per second and holds {leases}",
                     subject(who),
                     count(rate)
                 )
@@ -212,8 +212,8 @@ fn many_leases(seen: &Observation) -> impl Iterator<Item = Warning> {
             _ if excess[who] >= LEASES => format!("{} holds {leases} leases", subject(who)),
             _ => return None,
         };
-        let advice = "Each grant and each expiry is a write. Let it attach many keys to one lease, \
-                      and renew that one, or limit its new leases with --limits-file.";
+        let advice = "Every grant and expiry is a write. Have the client attach many keys to one \
+                      lease and keep it alive, or limit its lease grants with --limits-file.";
         let found = warning("many-leases", title, advice).note_if(held[who] < STORM_LEASES);
         Some(with_commands(seen, found, None))
     })
@@ -224,8 +224,8 @@ fn unclaimed_leases(seen: &Observation) -> Option<Warning> {
     let all = seen.newest()?.leases;
     let known: u64 = sums(seen, |it| it.leases).values().sum();
     let title = format!("The cluster has {} leases", count(all));
-    let advice = "They belong to many callers, or are older than the members' last start. If you \
-                  expect fewer, look at their keys.";
+    let advice = "They belong to many callers or predate the members' last restart. If you expect \
+                  fewer, inspect their keys.";
     (all.saturating_sub(known) >= LEASES)
         .then(|| warning("many-leases", title, advice).note_if(true))
 }
@@ -237,12 +237,12 @@ fn limited(member: &Member, state: &CallerState) -> Option<Warning> {
         (0, false) => "delays",
         (0, true) => "would delay",
         (_, false) => "refuses",
-        (_, true) => "would refuse",
+        (_, true) => "would reject",
     };
-    let title = format!("A limit of {} {verb} calls of {}", name(member), caller(&state.who));
+    let title = format!("A limit on {} {verb} calls from {}", name(member), caller(&state.who));
     let advice = format!(
-        "In the last {} s, the rule “{}” {} {} and refused {}. Correct that client, or raise the \
-         limit in --limits-file.",
+        "In the last {} s, the rule “{}” {} {} and rejected {}. Fix that client or raise the limit \
+         in --limits-file.",
         state.recent_ms.div_ceil(1_000),
         state.rule,
         if state.is_report_only { "would have delayed" } else { "delayed" },
@@ -256,10 +256,10 @@ fn limited(member: &Member, state: &CallerState) -> Option<Warning> {
 fn refused_file(member: &Member, list: &Callers) -> Option<Warning> {
     let error = list.limits.as_ref()?.error.as_ref()?;
     let advice = format!(
-        "The last good rules stay in force. Correct the file before the member restarts. The \
+        "The last valid rules remain in effect. Fix the file before the member restarts. The \
          error: {error}"
     );
-    Some(warning("limits-file", format!("{} refuses its --limits-file", name(member)), advice))
+    Some(warning("limits-file", format!("{} has rejected its --limits-file", name(member)), advice))
 }
 
 /// One finding for all members whose files have the same faults.
@@ -272,7 +272,7 @@ fn unused_rules(seen: &Observation) -> impl Iterator<Item = Warning> {
     }
     by_faults.into_iter().map(|(faults, members)| {
         let members = names(&members);
-        let title = format!("A rule in the --limits-file of {members} applies to no caller");
+        let title = format!("A rule in the --limits-file of {members} matches no caller");
         warning("limits-file", title, visible(&faults.join(" ")))
     })
 }

@@ -60,16 +60,17 @@ fn slow_links(seen: &Observation) -> Option<Warning> {
         _ => format!("Slow links: a round trip takes {}", list(&slow)),
     };
     let remedy = match seen.is_demo() {
-        _ if are_explained => "The likely cause is the busy processor, not the network.",
+        _ if are_explained => "The likely cause is CPU load, not the network.",
         true => "Click the link and choose “Repair”.",
         false => {
-            "Check the network between these members. If they are meant to be this far apart, set \
+            "Check the network between these members. If this latency is expected, set \
              --heartbeat-interval to more than two round trips, and --election-timeout to ten \
              times that."
         }
     };
     let advice = format!(
-        "A write waits for the round trips to the leader and from there to a majority. {}{remedy}",
+        "Each write waits for a round trip to the leader and another from the leader to a \
+         majority. {}{remedy}",
         write_time(seen)
     );
     Some(warning("slow-link", title, advice).note_if(are_explained).see(Details::Charts))
@@ -86,8 +87,8 @@ fn uneven_link(seen: &Observation) -> Option<Warning> {
         name(from),
         name(seen.member(trip.peer)?)
     );
-    let advice = "If that goes on, look for lost packets on this link, and for a busy processor at \
-                  either end.";
+    let advice =
+        "If this continues, check for packet loss on the link and for high CPU load at either end.";
     let found = warning("uneven-link", title, advice).note_if(true).see(Details::Charts);
     (trip.long.count >= LONG_TRIPS_MIN).then_some(found)
 }
@@ -120,8 +121,8 @@ fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Opt
     let [waiting, node, all] =
         [sample.node_wait_us, sample.node_cpu_us, sample.cpu_us / cores.max(&1)].map(percent);
     let evidence = match () {
-        () if all >= 90 => format!("It uses {all} % of its {}", plural(*cores, "core")),
-        () if node >= 90 => format!("Its thread for Raft works {node} % of the time"),
+        () if all >= 90 => format!("It is using {all} % of its {}", plural(*cores, "core")),
+        () if node >= 90 => format!("Its Raft thread is busy {node} % of the time"),
         () if waiting >= 50 => format!("It waits for a free core {waiting} % of the time"),
         () => return None,
     };
@@ -133,7 +134,7 @@ fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Opt
         "{evidence}{effect}. Move other programs off its machine, raise its CPU limit, or reduce \
          the busiest clients' requests."
     );
-    let title = format!("The processor of {} is busy", name(member));
+    let title = format!("CPU load is high on {}", name(member));
     Some(warning("busy-processor", title, advice).see(Details::Charts))
 }
 
@@ -166,9 +167,8 @@ fn large_lists(seen: &Observation, Load { who, prefix, counts }: &Load) -> Optio
     }
     let title = format!("{} keeps listing all keys{}", subject(who), below(prefix));
     let advice = format!(
-        "It has read {} lists of {} each in the last {:.0} s{}. They take processor time and \
-         memory from other requests. Let it read in pages (--limit), or list once and then \
-         watch.",
+        "It has read {} lists of {} each in the last {:.0} s{}. These compete with other requests \
+         for CPU time and memory. Have it paginate (--limit), or list once and then watch.",
         count(counts.lists),
         size(counts.list_bytes / counts.lists),
         load_seconds(seen),
@@ -200,21 +200,22 @@ fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Opti
     let slow_ms = SLOW_MS + 2.0 * distance;
     let delays = all > counts.writes && slowest_writes(seen).is_some_and(|it| it.1 >= slow_ms);
     let mut advice = format!(
-        "It makes {} a second{}, {:.0} % of all. ",
+        "It makes {} per second{}, {:.0} % of the total. ",
         plural(rate.ceil() as u64, "write"),
         from_port(counts.port),
         share * 100.0
     );
     if let Some(quota) = filled {
         let left = duration((quota.saturating_sub(disk.size_in_use) as f64 / bytes) as u64);
-        advice += &format!("Without a compaction, it fills the quota in {left}. ");
+        advice += &format!("Without compaction, it will fill the quota in {left}. ");
     }
     let is_harmless = filled.is_none() && !delays;
     advice += &write_time(seen);
     if !is_harmless {
-        advice += "Check whether it writes in a loop, and limit its rate with --limits-file.";
+        advice += "Check whether it is writing in a loop, and rate-limit it with --limits-file.";
     }
-    let title = format!("{} writes {} a second{}", subject(who), size(bytes as u64), below(prefix));
+    let title =
+        format!("{} writes {} per second{}", subject(who), size(bytes as u64), below(prefix));
     Some(
         warning("heavy-writer", title, advice.trim_end())
             .note_if(is_harmless)
@@ -227,10 +228,10 @@ fn slow_watcher(seen: &Observation) -> Option<Warning> {
         seen.recents().flat_map(|(member, it)| it.slow_watches.iter().map(move |it| (member, it)));
     let (member, watch) = all.max_by_key(|(_, watch)| watch.behind_seconds)?;
     let keys = if watch.key.is_empty() { "all keys".into() } else { text(&watch.key) };
-    let title = format!("{} reads its watch of {keys} too slowly", subject(&watch.who));
+    let title = format!("{} is consuming its watch on {keys} too slowly", subject(&watch.who));
     let advice = format!(
-        "Its stream at {}{} has been behind for {}. It sees changes late, and a compaction can \
-         cancel the watch. Check that client and its network, or let it watch fewer keys.",
+        "Its stream on {}{} has been behind for {}. It sees changes late, and a compaction can \
+         cancel the watch. Check that client and its network, or have it watch fewer keys.",
         name(member),
         from_port(watch.port),
         duration(watch.behind_seconds)
@@ -249,8 +250,8 @@ fn elections(seen: &Observation) -> Option<Warning> {
         plural(all.len() as u64, "election"),
         duration(ages().min()? / 1_000)
     );
-    let advice = "Writes wait during an election. Look for a restart, a slow disk, a slow link or \
-                  a busy processor at that time.";
+    let advice = "Writes stall during an election. Check for a restart, a slow disk, a slow link \
+                  or high CPU load at that time.";
     let are_few = ages().filter(|age| *age < ELECTIONS_MS).count() < ELECTIONS_MIN;
     Some(warning("elections", title, advice).note_if(are_few).see(Details::Charts))
 }
@@ -264,8 +265,8 @@ fn crashes(seen: &Observation) -> Option<Warning> {
     };
     let all: Vec<_> = seen.recents().filter_map(started).collect();
     let title = format!("Restarted after a crash or a kill: {}", list(&all));
-    let advice = "Read the member's log before that time, and check whether its machine has \
-                  restarted or run out of memory.";
+    let advice = "Read the member's log leading up to that time, and check whether its machine \
+                  rebooted or ran out of memory.";
     (!all.is_empty()).then(|| warning("crash", title, advice).note_if(true).see(Details::Charts))
 }
 
@@ -286,11 +287,13 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
         let before = it.revision - 1;
         let is_kept = seen.newest().is_some_and(|report| report.compact_revision <= before);
         let advice = match is_kept {
-            true => format!("Revision {before} still has them, until it is compacted."),
-            false if before < 0 => "Earlier revisions have them, until they are compacted.".into(),
+            true => format!("They remain readable at revision {before} until it is compacted."),
+            false if before < 0 => {
+                "They remain readable at earlier revisions until those are compacted.".into()
+            }
             false => format!(
-                "Revision {before} had them, but is compacted. If they are still missing, and \
-                 you have a backup, coracle ctl undo reads them from it with --from-backup."
+                "Revision {before} had them but has been compacted. If they are still missing and \
+                 you have a backup, recover them with coracle ctl undo --from-backup."
             ),
         };
         // Without a shared prefix, a `get` would read the whole store, and an undo would take back
@@ -307,9 +310,9 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
             note = note.command(&contact(seen), &format!("get {keys}"));
             note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
         } else if can_undo {
-            note.advice += " If they are still missing, coracle ctl undo brings them back.";
+            note.advice += " If they are still missing, recover them with coracle ctl undo.";
         } else if is_kept {
-            note.advice += " The command lists them and all later changes, until you interrupt it.";
+            note.advice += " The command lists them and all later changes until you interrupt it.";
             let watch = format!("watch --prefix --rev={} '{}'", it.revision, text(&it.prefix));
             note = note.command(&contact(seen), &watch);
         }

@@ -8,9 +8,9 @@ use super::words::{duration, name, names};
 
 /// Clocks may differ by this much, as in etcd.
 const DRIFT_MS: u64 = 1_000;
-const ADVICE: &str = "Check the time service, as with timedatectl. Leases and elections do not \
-                      depend on the time of day, but certificates, JWT tokens, logs and the times \
-                      of revisions do.";
+const ADVICE: &str = "Check time synchronization, for example with timedatectl. Leases and \
+                      elections do not depend on wall-clock time, but certificates, JWTs, logs and \
+                      revision timestamps do.";
 
 /// How far each member's clock is ahead of that of the member that knows most clocks.
 fn offsets(seen: &Observation) -> BTreeMap<u64, i64> {

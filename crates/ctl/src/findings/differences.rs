@@ -35,14 +35,14 @@ pub(super) fn concerns(seen: &Observation, member: &Member) -> bool {
 
 fn outvoted(seen: &Observation, reporter: &Member, found: &Difference) -> Warning {
     let other = name_of(seen, found);
-    let title = format!("{other} has other data than {}", side(seen, reporter, found));
+    let title = format!("{other} has diverged from {}", side(seen, reporter, found));
     let unlisted = match seen.member(found.member) {
         Some(_) => "",
-        None => " It is not a member of this cluster, so this warning ends once it is stopped.",
+        None => " It is not a member of this cluster, so this warning clears once it is stopped.",
     };
     let advice = format!(
-        "{} {other} refuses reads and writes and keeps its files, which may have writes that the \
-         others lack. Stop it, and compare its directory with a snapshot of the cluster. If the \
+        "{} {other} rejects reads and writes and keeps its files, which may contain writes that \
+         the others lack. Stop it and compare its directory with a snapshot of the cluster. If the \
          cluster has the right data, the last command makes {other} set its files aside and fetch \
          that data.{unlisted}",
         evidence(seen, found)
@@ -62,15 +62,16 @@ fn refusing(
 ) -> Warning {
     let others: Vec<String> = open.iter().map(|it| name_of(seen, it)).collect();
     let title = format!(
-        "{} refuses clients: its data differs from that of {}",
+        "{} is rejecting clients: its data has diverged from {}",
         name(member),
         list(&others)
     );
     let advice = format!(
-        "{} Only {} can confirm its data, which is no majority. Also run diagnose at the other \
-         members, and start those that are down. If the others serve and have the right data, the \
-         last command makes this member fetch it. If no side has a majority, stop the members, \
-         compare their directories, and continue from the right one with --force-new-cluster.",
+        "{} Only {} can confirm its data, which is not a majority. Also run diagnose on the other \
+         members, and start those that are down. If the others are serving clients and have the \
+         right data, the last command makes this member fetch it. If no side has a majority, stop \
+         the members, compare their directories, and continue from the right one with \
+         --force-new-cluster.",
         evidence(seen, first),
         side(seen, member, first)
     );
@@ -130,10 +131,10 @@ mod tests {
 
     #[test]
     fn only_a_majority_decides_which_member_is_named() {
-        assert_eq!(titles(true), ["c has other data than a and b"]);
+        assert_eq!(titles(true), ["c has diverged from a and b"]);
         let both = [
-            "a refuses clients: its data differs from that of c",
-            "c refuses clients: its data differs from that of a",
+            "a is rejecting clients: its data has diverged from c",
+            "c is rejecting clients: its data has diverged from a",
         ];
         assert_eq!(titles(false), both);
     }

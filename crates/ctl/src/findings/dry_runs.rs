@@ -7,7 +7,7 @@ use super::warnings::{Warning, warning};
 use super::words::name;
 
 /// A member checks the settings that it was started with.
-const RESTART: &str = "After correcting a setting, restart the member.";
+const RESTART: &str = "Restart the member after correcting a setting.";
 
 pub(super) fn of(member: &Member, report: &Report) -> Option<Warning> {
     let cause = report.dry_runs.join.as_ref()?;
@@ -40,10 +40,10 @@ fn unequal_flags(seen: &Observation) -> Option<Warning> {
     } else {
         "--initial-cluster or its token"
     };
-    let title = format!("{} and {} differ in {flag}", name(one), name(other));
+    let title = format!("{} and {} disagree on {flag}", name(one), name(other));
     let advice = format!(
-        "After the loss of all disks they would wait instead of restoring. Set the same value on \
-         all members. {RESTART}"
+        "If all disks were lost, they would wait instead of restoring. Set the same value on all \
+         members. {RESTART}"
     );
     Some(warning("bootstrap-flags", title, advice))
 }

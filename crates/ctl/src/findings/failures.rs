@@ -34,19 +34,21 @@ fn failed_calls(member: &Member, recent: &Recent) -> Option<Warning> {
     let all = recent.minute.failed_calls.iter().filter(matters);
     let FailedCalls { method, code, share } = all.max_by_key(|it| it.share.count)?;
     let title =
-        format!("{} {method} requests at {} failed in the last minute", part(*share), name(member));
+        format!("{} {method} requests on {} failed in the last minute", part(*share), name(member));
     let cause = match code.as_str() {
         "ResourceExhausted" => {
-            "The quota is full, a message is too large, or a limit refuses them."
+            "The quota is exhausted, a message is too large, or a limit rejected them."
         }
         "Unavailable" => "The member had no leader, or a write was not committed in time.",
-        "DeadlineExceeded" => "They took longer than their clients allow.",
+        "DeadlineExceeded" => "They exceeded their clients' deadlines.",
         "FailedPrecondition" => {
-            "They do not fit the state, as when a lease or user exists already."
+            "They conflict with the current state, for example because a lease or user already \
+             exists."
         }
-        _ => "The logs of the member and of the client have the error.",
+        _ => "See the member's and the client's logs for the error.",
     };
-    let found = warning("failed-requests", title, format!("Most got the code {code}. {cause}"));
+    let found =
+        warning("failed-requests", title, format!("Most failed with the code {code}. {cause}"));
     // Scripts that create what may exist already get this code from a healthy cluster.
     let is_harmless = recent.sample.failed == 0 || code == "FailedPrecondition";
     Some(found.note_if(is_harmless).see(Details::Clients))
@@ -55,8 +57,8 @@ fn failed_calls(member: &Member, recent: &Recent) -> Option<Warning> {
 fn failed_proposals(member: &Member, recent: &Recent) -> Option<Warning> {
     let failed = Some(recent.minute.failed_proposals).filter(|it| *it >= FAILURES_MIN)?;
     let title =
-        format!("{} proposals of {} failed in the last minute", count(failed), name(member));
-    let advice = "These writes timed out, and may still take effect. Look for a missing leader, a \
+        format!("{} proposals on {} failed in the last minute", count(failed), name(member));
+    let advice = "These writes timed out but may still take effect. Check for a lost leader, a \
                   slow disk or a slow link at that time.";
     let found = warning("failed-proposals", title, advice);
     Some(found.note_if(recent.sample.failed == 0).see(Details::Charts))
@@ -69,8 +71,8 @@ pub(super) fn long_syncs(member: &Member, report: &Report) -> Option<Warning> {
         name(member),
         part(long)
     );
-    let advice = "Writes wait for these syncs. Move other programs off this disk, or give the log \
-                  a faster one with --wal-dir.";
+    let advice = "Writes wait for these syncs. Move other programs off this disk, or put the WAL \
+                  on a faster one with --wal-dir.";
     Some(warning("slow-disk", title, advice).note_if(long.count < LONG_MIN).see(Details::Charts))
 }
 
@@ -82,8 +84,8 @@ fn long_commits(member: &Member, recent: &Recent) -> Option<Warning> {
         name(member),
         part(long)
     );
-    let advice = "Writes slow down if the commits cannot keep up. Check the disk of --data-dir \
-                  with iostat -x, and move other programs off it.";
+    let advice = "Writes slow down if commits cannot keep up. Check the --data-dir disk with \
+                  iostat -x, and move other programs off it.";
     let are_few = long.count < LONG_MIN || !long.exceeds(50);
     Some(warning("slow-commits", title, advice).note_if(are_few))
 }
@@ -92,10 +94,9 @@ fn long_commits(member: &Member, recent: &Recent) -> Option<Warning> {
 pub(super) fn slow_percentile(seen: &Observation) -> Option<Warning> {
     let all = seen.recents().filter_map(|(member, it)| Some((member, it.sample.p99_ms()?)));
     let (member, p99_ms) = all.max_by(|(_, one), (_, other)| one.total_cmp(other))?;
-    let title =
-        format!("Slow requests at {}: the 99th percentile is {}", name(member), millis(p99_ms));
-    let advice = "That is of the reads and writes of the last ten seconds. If it lasts, compare it \
-                  with the charts of the disks, the links and the processors.";
+    let title = format!("Slow requests on {}: p99 latency is {}", name(member), millis(p99_ms));
+    let advice = "This covers reads and writes in the last ten seconds. If it persists, compare it \
+                  with the disk, network and CPU charts.";
     let found = warning("slow-requests", title, advice).note_if(true).see(Details::Charts);
     (p99_ms > SLOW_P99_MS).then_some(found)
 }

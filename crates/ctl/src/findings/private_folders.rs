@@ -10,10 +10,10 @@ pub(super) fn of(member: &Member, report: &Report) -> Option<Warning> {
     if report.private_folders.is_empty() {
         return None;
     }
-    let title = format!("A stop of {} deletes its data or its backup", name(member));
+    let title = format!("Stopping {} will delete its data or its backup", name(member));
     let advice = format!(
-        "It has {}. systemd gives the service a /tmp and a /var/tmp of its own, and deletes them \
-         at each stop or restart. Save a snapshot now, and then choose another folder.",
+        "It has {}. systemd gives the service a private /tmp and /var/tmp and deletes them on \
+         every stop or restart. Save a snapshot now, then choose another directory.",
         visible(&list(&report.private_folders))
     );
     Some(warning("private-folder", title, advice).command(&[member], "snapshot save backup.db"))

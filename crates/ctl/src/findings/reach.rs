@@ -53,7 +53,7 @@ pub(super) fn since(seen: &Observation, member: &Member) -> String {
         Some(DAY_MS..) => time,
         Some(_) => format!("{time}, since {:02}:{:02} UTC", minute / 60, minute % 60),
     };
-    format!(" {} has not answered for {time}.", name(member))
+    format!(" {} has not responded for {time}.", name(member))
 }
 
 /// The members that do not answer for an unknown reason.
@@ -65,21 +65,21 @@ pub(super) fn silence(seen: &Observation) -> Option<Warning> {
     let first = silent.first()?;
     let times: String = silent.iter().map(|member| since(seen, member)).collect();
     let before = format!(
-        "A member may be down, overloaded or cut off.{times} Check its process, its log and the \
-         network. "
+        "A member may be down, overloaded or isolated by a network partition.{times} Check its \
+         process, its log and the network. "
     );
     let (label, error) = (format!("The error for {}: ", name(first)), first.error.clone()?);
     let lost = silent.iter().find(|member| is_lost_to_majority(seen, member));
     let after = match (lost, &connected(seen, first)[..]) {
         (Some(lost), _) => {
             format!(
-                "A majority does not reach {}. Remove it only if it is lost for good.",
+                "A majority cannot reach {}. Remove it only if it is permanently lost.",
                 name(lost)
             )
         }
         (None, []) => String::new(),
         (None, others) => {
-            format!("It is still connected to {}, so it may be a dead link.", names(others))
+            format!("It is still connected to {}, so a single link may be down.", names(others))
         }
     };
     let advice = format!("{before}{label}{error}. {after}");
@@ -129,8 +129,8 @@ pub(super) fn connections(seen: &Observation, member: &Member) -> Option<Warning
     let remedy = match seen.is_demo() {
         true => "Click a cut or slow link and choose “Repair”, or use “Repair everything”.",
         false => {
-            "These members run. Check the network, the firewall, any proxy between them, and the \
-             certificates of their peer URLs."
+            "These members are running. Check the network, the firewall, any proxy between them, \
+             and the certificates of their peer URLs."
         }
     };
     let title = format!("{} has no connection to {}", name(member), names(&others));
@@ -148,7 +148,10 @@ fn danger(seen: &Observation, member: &Member, others: &[&Member]) -> Option<Str
     let ends = others.iter().copied().chain([member]);
     let leaderless: Vec<_> = ends.filter(|end| is_dead_link(seen, end, leader)).collect();
     if !leaderless.is_empty() {
-        return Some(format!("Requests through {} reach no leader, and fail.", names(&leaderless)));
+        return Some(format!(
+            "Requests through {} fail because they cannot reach a leader.",
+            names(&leaderless)
+        ));
     }
     let needed = voters(seen).find(|voter| runs(seen, voter) && !can_elect_without(seen, voter))?;
     Some(format!(

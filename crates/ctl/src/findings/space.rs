@@ -21,7 +21,7 @@ pub(super) fn free_space(member: &Member, report: &Report) -> Option<Warning> {
     let free = report.disk.free.filter(|free| *free < needed)?;
     let title = format!("The disk of {} has only {} free", name(member), size(free));
     let advice = format!(
-        "The member stops if a write fails. Delete other files or enlarge the disk: the log and a \
+        "The member stops if a write fails. Delete other files or enlarge the disk: the WAL and \
          defragmentation need about {}.",
         size(needed)
     );
@@ -34,12 +34,12 @@ pub(super) fn quota(seen: &Observation) -> Option<Warning> {
     let content = content(seen, report);
     let remedy = remedy(seen, &report.disk, content);
     let mut found = if is_raised {
-        let title = "The quota is used up (NOSPACE): puts are refused";
-        warning("nospace", title.into(), remedy + " The last command ends the alarm.").critical()
+        let title = "The quota is exhausted (NOSPACE): puts are rejected";
+        warning("nospace", title.into(), remedy + " The last command disarms the alarm.").critical()
     } else {
         let percent = percent_of_quota(report).filter(|_| is_nearly_full(report))?;
-        let title = format!("{} uses {percent} % of its quota", name(member));
-        warning("quota", title, format!("At 100 %, puts are refused. {remedy}"))
+        let title = format!("{} is using {percent} % of its quota", name(member));
+        warning("quota", title, format!("At 100 %, puts are rejected. {remedy}"))
     };
     let contact = contact(seen);
     let newest = seen.newest()?;
@@ -81,22 +81,22 @@ fn is_mostly_unused(disk: &Disk) -> bool {
 fn remedy(seen: &Observation, disk: &Disk, content: Content) -> String {
     match content {
         Content::Unused => format!(
-            "Only {} of {} are in use, and a defragmentation frees the rest.",
+            "Only {} of {} are in use; defragment to free the rest.",
             size(disk.size_in_use),
             size(disk.size)
         ),
         Content::History { percent } => format!(
-            "About {percent} % of the data is history. The commands discard it and free its space. \
-             {}",
+            "About {percent} % of the data is history. The commands compact it and reclaim the \
+             space. {}",
             lasting_remedy(seen)
         ),
         Content::Keys { percent } => format!(
-            "About {percent} % of the data is current values. Delete the keys that you do not \
-             need, or raise --quota-backend-bytes. Then discard the history and free its space. \
-             After a deletion, read this warning again: compact needs the new revision."
+            "About {percent} % of the data is current values. Delete keys you do not need, or \
+             raise --quota-backend-bytes. Then compact and defragment. After deleting keys, check \
+             this warning again: compact needs the new revision."
         ),
         Content::Unknown => format!(
-            "Discard the history and free its space. {} If the current keys need the space, raise \
+            "Compact the history and defragment. {} If the current keys need the space, raise \
              --quota-backend-bytes.",
             lasting_remedy(seen)
         ),
@@ -140,10 +140,12 @@ fn growth(seen: &Observation) -> Option<Warning> {
     });
     let (left, growth) =
         all.min_by_key(|(left, _)| *left).filter(|(left, _)| *left < FULL_SECONDS)?;
-    let title =
-        format!("At its rate of growth, the database fills the quota in {}", duration(left));
+    let title = format!(
+        "At its current growth rate, the database will fill the quota in {}",
+        duration(left)
+    );
     let advice = format!(
-        "It has grown by {} a second for {}. Look at who writes most. {}",
+        "It has grown by {} per second for {}. Check which clients write the most. {}",
         size(growth.bytes_per_second),
         duration(growth.seconds),
         lasting_remedy(seen)
@@ -162,8 +164,8 @@ fn fragmentation(seen: &Observation) -> Option<Warning> {
         size(disk.size_in_use),
         size(disk.size)
     );
-    let advice = "Later writes reuse the rest, and a defragmentation frees it. With \
-                  --self-healing, members defragment by themselves, at most once an hour.";
+    let advice = "Later writes reuse the rest, and defragmentation frees it. With --self-healing, \
+                  members defragment automatically, at most once an hour.";
     let found = warning("fragmentation", title, advice).command(&contact(seen), "defrag --cluster");
     (unused(disk) >= FRAGMENTED_BYTES).then(|| found.note_if(disk.size_in_use <= FRAGMENTED_BYTES))
 }

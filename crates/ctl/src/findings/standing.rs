@@ -54,7 +54,7 @@ pub fn asker(seen: &Observation) -> String {
 
 pub fn no_answer(seen: &Observation, silent: &[&Member]) -> String {
     let verb = if silent.len() == 1 { "does" } else { "do" };
-    format!("{} {verb} not answer {}", names(silent), asker(seen))
+    format!("{} {verb} not respond to {}", names(silent), asker(seen))
 }
 
 /// Whether `from` says that it cannot reach `to`.

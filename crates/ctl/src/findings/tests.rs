@@ -74,7 +74,7 @@ fn a_link_is_slow_only_if_all_its_round_trips_are() {
 #[test]
 fn one_report_shows_a_slow_disk() {
     let title = only(|it| it.sample.syncs = Timing { count: 10, micros: 800_000 }).title;
-    assert_eq!(title, "The disk of a takes 80 ms for a sync");
+    assert_eq!(title, "The disk of a takes 80 ms per sync");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn many_writes_cause_a_warning_only_if_they_do_harm() {
     assert_eq!(distant.severity, Severity::Note);
     let filling = only(|it| it.writers = writes(300, 1_000_000));
     assert_eq!(filling.severity, Severity::Warning);
-    assert!(filling.advice.contains("fills the quota in 3 min"), "{filling:?}");
+    assert!(filling.advice.contains("will fill the quota in 3 min"), "{filling:?}");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn failed_calls_warn_from_a_hundredth_and_only_while_they_go_on() {
         })
     };
     assert_eq!(failing(10_000, 1), []);
-    assert_eq!(failing(100, 1)[0].title, "20 of 100 Put requests at a failed in the last minute");
+    assert_eq!(failing(100, 1)[0].title, "20 of 100 Put requests on a failed in the last minute");
     assert_eq!(
         [1, 0].map(|now| failing(100, now)[0].severity),
         [Severity::Warning, Severity::Note]
@@ -189,7 +189,7 @@ fn what_a_mean_hides_is_named() {
         it.sample.longest_us = 200_000;
         it.sample.durations.note(200_000);
     });
-    assert_eq!(slow.title, "Slow requests at a: the 99th percentile is 200 ms");
+    assert_eq!(slow.title, "Slow requests on a: p99 latency is 200 ms");
 }
 
 #[test]

@@ -186,13 +186,15 @@ pub(super) fn contact(seen: &Observation) -> Vec<&Member> {
 fn leadership(seen: &Observation) -> Option<Warning> {
     let title = match standing(seen) {
         Standing::Led(..) => return None,
-        Standing::Minority(_) if seen.is_demo() => "No majority of the members answers".into(),
-        Standing::Minority(_) => format!("{} reaches no majority", asker(seen)),
+        Standing::Minority(_) if seen.is_demo() => {
+            "Quorum lost: no majority of the members responds".into()
+        }
+        Standing::Minority(_) => format!("{} cannot reach a majority", asker(seen)),
         Standing::Unconfirmed(leader) if reach::is_cut_from_asker(seen, leader) => {
-            let title = format!("{} does not reach the leader {}", asker(seen), name(leader));
+            let title = format!("{} cannot reach the leader {}", asker(seen), name(leader));
             let others = reach::witnesses(seen, leader);
             let advice = format!(
-                "The leader still answers {}. Send clients there, and repair the link.",
+                "The leader still responds to {}. Send clients there and repair the link.",
                 names(&others)
             );
             return Some(warning("leader", title, advice).critical());
@@ -201,13 +203,13 @@ fn leadership(seen: &Observation) -> Option<Warning> {
     };
     if seen.is_demo() {
         let advice = "An election takes a few seconds. It needs a majority of the voting members, \
-                      and fails over cut or very slow links. “Repair everything” ends all \
-                      faults.";
+                      and cannot succeed across cut or very slow links. “Repair everything” clears \
+                      all faults.";
         return Some(warning("leader", title, advice).critical());
     }
-    let advice = "Ask each member directly. Start those that are down, and check the network \
-                  between their peer URLs. Restore a snapshot only if a majority is lost for \
-                  good.";
+    let advice = "Query each member directly. Start those that are down, and check the network \
+                  between their peer URLs. Restore a snapshot only if a majority is permanently \
+                  lost.";
     let all: Vec<_> = seen.cluster.members.iter().collect();
     Some(warning("leader", title, advice).critical().command(&all, "endpoint status -w table"))
 }
@@ -215,29 +217,29 @@ fn leadership(seen: &Observation) -> Option<Warning> {
 /// A member without a report, if the reason is known.
 pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
     let name = name(member);
-    let again = "Click it in the picture, and choose “Restart”.";
+    let again = "Click it in the diagram and choose “Restart”.";
     let mut found = match (&member.process, &member.error) {
         (Some(Process::Removed), _) => return None,
         (Some(Process::Killed), _) => warning("down", format!("{name} was killed"), again),
         (Some(Process::Stopped(line)), _) => {
             let advice = format!("{again} The last line of its log: {line}");
-            warning("down", format!("{name} has stopped by itself"), advice)
+            warning("down", format!("{name} has exited unexpectedly"), advice)
         }
         (Some(Process::Paused(_)), _) => {
-            let advice = "Click it in the picture, and choose “Continue”.";
+            let advice = "Click it in the diagram and choose “Continue”.";
             warning("down", format!("{name} is paused"), advice)
         }
         (_, None) => {
-            let advice = "It answers, but either its release has no console, or its list of \
-                          members differs. Upgrade it in the first case. In the second, replace it \
-                          unless it catches up: it may run on an old copy of its data.";
+            let advice = "It responds, but either its release has no console or its member list \
+                          differs. In the first case, upgrade it. In the second, replace it unless \
+                          it catches up: it may be running on an old copy of its data.";
             let found = warning("release", format!("{name} sends no report"), advice);
             let found = found.command(&[member], "endpoint status -w table");
             return Some(found.command(&[member], "member list"));
         }
         (None, Some(_)) if member.name.is_empty() => {
             let advice = "Start it with --initial-cluster-state=existing, or remove it.";
-            let title = format!("{name} was added, but has never started");
+            let title = format!("{name} was added but has never started");
             match contact(seen)[..] {
                 [] => {
                     warning("unstarted", title, "Start it with --initial-cluster-state=existing.")
@@ -253,11 +255,12 @@ pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
 
 fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
     let name = name(member);
-    let title = format!("The --join of {name} leads to another cluster");
+    let title = format!("--join on {name} points to another cluster");
     let advice = format!(
-        "That cluster answers at {}. A member with data keeps it, and joins no other cluster. If \
-         {name} should be a member there, stop it, move its data aside, and start it again. \
-         Otherwise correct --join and restart {name}, which needs that flag after a lost disk.",
+        "That cluster responds at {}. A member that has data keeps it and never joins another \
+         cluster. If {name} belongs in that cluster, stop it, move its data aside, and start it \
+         again. Otherwise correct --join and restart {name}, which needs that flag to rejoin after \
+         losing its disk.",
         list(&report.foreign_join_urls)
     );
     (!report.foreign_join_urls.is_empty()).then(|| warning("foreign-join", title, advice))
@@ -266,8 +269,8 @@ fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
 fn lag(member: &Member, trend: Trend) -> Option<Warning> {
     let entries = if trend.lag? == 1 { "entry" } else { "entries" };
     let title = format!("{} lags by {} {entries}", name(member), count(trend.lag?));
-    let advice = "Its serializable reads and its watches are late. After a restart it catches up \
-                  by itself; otherwise check its disk and its link to the leader.";
+    let advice = "Its serializable reads and watches are stale. After a restart it catches up \
+                  automatically; otherwise check its disk and its link to the leader.";
     Some(warning("lag", title, advice).command(&[member], "endpoint status -w table"))
 }
 
@@ -275,14 +278,14 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
     let (name, stalled_ms) = (name(member), report.disk.stalled_ms);
     if stalled_ms >= STALLED_MS {
         let title =
-            format!("A write of {name} has waited {} for the disk", millis(stalled_ms as f64));
-        let advice = "Check the device with iostat -x and in the kernel's log. Replace the member \
-                      if its disk has failed.";
+            format!("A write on {name} has waited {} for the disk", millis(stalled_ms as f64));
+        let advice = "Check the device with iostat -x and the kernel log. Replace the member if \
+                      its disk has failed.";
         return Some(warning("stalled", title, advice).critical());
     }
-    let title = format!("The disk of {name} takes {} for a sync", millis(trend.sync_ms));
-    let remedy = "should take less than 10 ms. Move other programs off this disk, or give the log \
-                  a faster one with --wal-dir.";
+    let title = format!("The disk of {name} takes {} per sync", millis(trend.sync_ms));
+    let remedy = "should take less than 10 ms. Move other programs off this disk, or put the WAL \
+                  on a faster one with --wal-dir.";
     let advice = format!("That is the mean of its last {} syncs; one {remedy}", count(trend.syncs));
     let found = warning("slow-disk", title, advice).see(Details::Charts);
     has_slow_syncs(trend)
@@ -304,10 +307,11 @@ pub fn is_nearly_full(report: &Report) -> bool {
 
 fn corruption(seen: &Observation) -> Option<Warning> {
     seen.has_alarm("CORRUPT").then(|| {
-        let advice = "The members' data differs. Stop the member with another hash, compare its \
-                      keys with coracle utl diff, and move its data aside. Then end the alarm, \
-                      and start that member: it can fetch the data only after the alarm has ended.";
-        warning("corrupt", "The alarm CORRUPT is raised: writes are refused".into(), advice)
+        let advice = "The members' data has diverged. Stop the member whose hash differs, compare \
+                      its keys with coracle utl diff, and move its data aside. Then disarm the \
+                      alarm and start that member: it cannot fetch the data while the alarm is \
+                      active.";
+        warning("corrupt", "The CORRUPT alarm is active: writes are rejected".into(), advice)
             .critical()
             .command(&contact(seen), "endpoint hashkv --cluster -w table")
             .command(&contact(seen), "alarm disarm")
@@ -331,7 +335,7 @@ fn certificates(seen: &Observation) -> Option<Warning> {
     let when = if *left > 0 { format!("expires in {time}") } else { format!("expired {time} ago") };
     let places: Vec<_> = soon.iter().map(|(_, place)| place.clone()).collect();
     let advice = format!(
-        "New connections fail with an expired certificate. Renew {}. If this warning remains, \
+        "New connections fail with an expired certificate. Renew {}. If this warning persists, \
          restart one member at a time.",
         list(&places)
     );
@@ -351,14 +355,14 @@ fn slow_requests(seen: &Observation) -> Option<Warning> {
     let spent = match &slowest.phases[..] {
         [] => String::new(),
         spent => format!(
-            "The slowest, {} at {}, took about {}. ",
+            "The slowest, {} on {}, took about {}. ",
             slowest.method,
             name(member),
             phases(spent)
         ),
     };
-    let advice = spent
-        + "Read large ranges in pages (--limit); for slow writes, check the disks and the links.";
+    let advice =
+        spent + "Paginate large ranges (--limit); for slow writes, check the disks and the links.";
     // Up to one in a hundred is usual on a busy machine.
     let are_rare = recent.iter().all(|(member, _)| {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);

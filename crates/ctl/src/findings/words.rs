@@ -112,8 +112,8 @@ pub fn limited(state: &CallerState) -> String {
     let [delayed, refused] = [state.delayed, state.refused].map(count);
     match state.is_report_only {
         _ if state.delayed == 0 && state.refused == 0 => rule,
-        true => format!("{rule}: would delay {delayed} and refuse {refused}"),
-        false => format!("{rule}: delayed {delayed} and refused {refused}"),
+        true => format!("{rule}: would delay {delayed} and reject {refused}"),
+        false => format!("{rule}: delayed {delayed} and rejected {refused}"),
     }
 }
 
@@ -128,12 +128,12 @@ pub fn disconnected(part: &Part<Disconnected>) -> String {
         shared => format!(" It keeps {} open for other users.", plural(shared, "connection")),
     };
     let closed = plural(ended.connections, "connection");
-    format!("{member} closed {closed} and ended {}.{shared}", plural(ended.watchers, "watcher"))
+    format!("{member} closed {closed} and canceled {}.{shared}", plural(ended.watchers, "watcher"))
 }
 
 /// Why a member's answer about its callers is missing.
 pub fn unanswered<T>(part: &Part<T>) -> String {
-    let reason = if part.error.is_some() { "does not answer" } else { "runs an older release" };
+    let reason = if part.error.is_some() { "does not respond" } else { "runs an older release" };
     format!("{} {reason}", part_name(part))
 }
 

@@ -140,7 +140,7 @@ pub fn write(page: &mut Page, rpcs: &[Rpc<'_>], versions: &ClientVersions, exten
 
 fn clients(page: &mut Page, versions: &ClientVersions) {
     let name = "etcd_server_client_requests_total";
-    page.family(name, "counter", "Calls by the API version that clients tell.");
+    page.family(name, "counter", "Client requests by API version.");
     for (kind, version, count) in versions.list() {
         page.sample(name, &[("client_api_version", &version), ("type", kind)], count);
     }
@@ -148,7 +148,7 @@ fn clients(page: &mut Page, versions: &ClientVersions) {
 
 fn handled(page: &mut Page, rpcs: &[Rpc<'_>]) {
     let name = "grpc_server_handled_total";
-    page.family(name, "counter", "RPCs completed, well or not.");
+    page.family(name, "counter", "RPCs completed, successfully or not.");
     for rpc in rpcs {
         for (code, handled) in CODES.iter().zip(&rpc.counters.handled) {
             // Includes codes that have not occurred: otherwise `rate()` would miss the first
@@ -161,7 +161,7 @@ fn handled(page: &mut Page, rpcs: &[Rpc<'_>]) {
 
 fn handling(page: &mut Page, rpcs: &[Rpc<'_>]) {
     let name = "grpc_server_handling_seconds";
-    page.family(name, "histogram", "How long RPCs took.");
+    page.family(name, "histogram", "RPC latency.");
     for rpc in rpcs {
         let both: Vec<_> = rpc.counters.handling.iter().collect();
         page.distribution(name, &labels(rpc), &cumulative(&both));
@@ -171,7 +171,7 @@ fn handling(page: &mut Page, rpcs: &[Rpc<'_>]) {
 /// Durations of unary calls, by method.
 fn requests(page: &mut Page, rpcs: &[Rpc<'_>]) {
     let name = "etcd_server_request_duration_seconds";
-    page.family(name, "histogram", "How long requests took.");
+    page.family(name, "histogram", "Request latency.");
     for rpc in rpcs {
         let Some(request) = request_type(rpc) else { continue };
         for (success, handling) in ["false", "true"].into_iter().zip(&rpc.counters.handling) {
@@ -196,7 +196,7 @@ fn request_type(rpc: &Rpc<'_>) -> Option<String> {
 
 fn stream_failures(page: &mut Page, rpcs: &[Rpc<'_>]) {
     let name = "etcd_network_server_stream_failures_total";
-    page.family(name, "counter", "Streams that broke.");
+    page.family(name, "counter", "Failed streams.");
     for rpc in rpcs {
         let api = match rpc.name {
             "Watch" => "watch",

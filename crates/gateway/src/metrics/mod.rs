@@ -65,19 +65,19 @@ pub fn answer(page: Page) -> Response<Bytes> {
 fn health(page: &mut Page, counters: &HealthCounters) {
     let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     for (name, value, help) in [
-        ("health_success", &counters.successes, "Checks of /health that found no fault."),
-        ("health_failures", &counters.failures, "Checks of /health that found one."),
+        ("health_success", &counters.successes, "Successful /health checks."),
+        ("health_failures", &counters.failures, "Failed /health checks."),
     ] {
         page.counter(&format!("etcd_server_{name}"), read(value), help);
     }
     let name = "etcd_server_healthcheck";
-    page.family(name, "gauge", "The last result of each check of /livez and /readyz.");
+    page.family(name, "gauge", "Latest result of each /livez and /readyz check.");
     for (probe, check, counters) in counters.checks() {
         let good = u64::from(counters.good.load(Ordering::Relaxed));
         page.sample(name, &[("name", check), ("type", probe)], good);
     }
     let name = "etcd_server_healthchecks_total";
-    page.family(name, "counter", "Results of the checks of /livez and /readyz.");
+    page.family(name, "counter", "Results of /livez and /readyz checks.");
     for (probe, check, counters) in counters.checks() {
         for (status, count) in [("success", &counters.successes), ("error", &counters.failures)] {
             let labels = [("name", check), ("status", status), ("type", probe)];
@@ -89,9 +89,9 @@ fn health(page: &mut Page, counters: &HealthCounters) {
 /// The counters that Prometheus' Go library adds about this page, which cannot fail here.
 fn scrapes(page: &mut Page, scrapes: &AtomicU64) {
     let name = "promhttp_metric_handler_requests_in_flight";
-    page.gauge(name, 1, "Pages like this one being written.");
+    page.gauge(name, 1, "Scrapes currently being served.");
     let name = "promhttp_metric_handler_requests_total";
-    page.family(name, "counter", "Pages like this one, by status.");
+    page.family(name, "counter", "Scrapes by HTTP status code.");
     let answered = scrapes.fetch_add(1, Ordering::Relaxed);
     for (code, count) in [("200", answered), ("500", 0), ("503", 0)] {
         page.sample(name, &[("code", code)], count);

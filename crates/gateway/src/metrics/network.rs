@@ -47,7 +47,7 @@ pub(super) fn write(page: &mut Page, node: &Node, counts: &dyn Fn(u64) -> PeerCo
 /// All members of the cluster, this one included, and the removed ones.
 fn known(page: &mut Page, local: &str, node: &Node) {
     let name = "etcd_network_known_peers";
-    page.family(name, "gauge", "1 for each member of the cluster, 0 for those removed.");
+    page.family(name, "gauge", "1 for each current member, 0 for removed members.");
     let mut members: Vec<_> = node.others().into_iter().map(|id| (id, 1)).collect();
     members.push((node.member_id(), 1));
     members.extend(node.reporter().removed().into_iter().map(|id| (id, 0)));
@@ -61,10 +61,10 @@ fn connections(page: &mut Page, local: &str, peers: &[Peer]) {
         (
             "active_peers",
             "gauge",
-            "Whether a member can be talked to.",
+            "Whether a peer is connected.",
             (|peer| u64::from(peer.counts.active)) as Value,
         ),
-        ("disconnected_peers_total", "counter", "How often a member was lost.", |peer| {
+        ("disconnected_peers_total", "counter", "Peer disconnections.", |peer| {
             peer.counts.disconnects
         }),
     ] {
@@ -78,11 +78,11 @@ fn connections(page: &mut Page, local: &str, peers: &[Peer]) {
 
 fn exchanged(page: &mut Page, peers: &[Peer]) {
     for (name, label, help, value) in [
-        ("sent_bytes_total", "To", "Bytes sent to a member.", (|peer| peer.counts.sent) as Value),
-        ("received_bytes_total", "From", "Bytes received of a member.", |peer| {
+        ("sent_bytes_total", "To", "Bytes sent to a peer.", (|peer| peer.counts.sent) as Value),
+        ("received_bytes_total", "From", "Bytes received from a peer.", |peer| {
             peer.counts.received
         }),
-        ("sent_failures_total", "To", "Requests of Raft that a member did not answer.", |peer| {
+        ("sent_failures_total", "To", "Raft requests that got no response from a peer.", |peer| {
             peer.meters.send_failures.get()
         }),
         ("received_failures_total", "From", "Messages that could not be read.", |peer| {
@@ -96,7 +96,7 @@ fn exchanged(page: &mut Page, peers: &[Peer]) {
         }
     }
     let name = "etcd_network_peer_round_trip_time_seconds";
-    page.family(name, "histogram", "How far away other members are.");
+    page.family(name, "histogram", "Round-trip time to peers.");
     for peer in peers {
         page.distribution(name, &[("To", &peer.id)], &peer.meters.round_trip.histogram());
     }
@@ -135,7 +135,7 @@ fn snapshots(page: &mut Page, peers: &[Peer]) {
     }
     for (name, label, sent) in [("send", "To", true), ("receive", "From", false)] {
         let name = format!("etcd_network_snapshot_{name}_total_duration_seconds");
-        page.family(&name, "histogram", "How long snapshots took.");
+        page.family(&name, "histogram", "Snapshot transfer duration.");
         for peer in peers {
             let meters = &peer.meters;
             let took = if sent { &meters.snapshot_send } else { &meters.snapshot_receive };

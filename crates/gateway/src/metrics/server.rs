@@ -21,7 +21,7 @@ pub(super) fn write(page: &mut Page, info: &NodeInfo, meters: &Meters) {
 /// The cluster's version. There is no sample until the first leader has recorded one.
 pub(super) fn cluster_version(page: &mut Page, version: Option<Version>) {
     let name = "etcd_cluster_version";
-    page.family(name, "gauge", "Always 1; the label tells the version that the cluster runs.");
+    page.family(name, "gauge", "Always 1; the label holds the cluster version.");
     if let Some(version) = version {
         page.sample(name, &[("cluster_version", &version.to_string())], 1);
     }
@@ -36,7 +36,7 @@ fn identity(page: &mut Page, info: &NodeInfo) {
         ("etcd_server_version", "server_version", ETCD_VERSION),
         ("etcd_server_go_version", "server_go_version", toolchain),
     ] {
-        page.family(name, "gauge", "Always 1; the label tells.");
+        page.family(name, "gauge", "Always 1; see the label.");
         page.sample(name, &[(label, value)], 1);
     }
 }
@@ -56,22 +56,18 @@ fn progress(page: &mut Page, info: &NodeInfo) {
     let name = "etcd_server_quota_backend_bytes";
     page.gauge(name, info.db_quota, "Backend storage quota in bytes.");
     let name = "etcd_debugging_auth_revision";
-    page.gauge(name, info.auth_revision, "The revision of users, roles and rights.");
+    page.gauge(name, info.auth_revision, "The current auth store revision.");
 }
 
 fn counted(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     for (name, value, help) in [
         ("leader_changes_seen_total", info.leader_changes_seen, "Leader changes seen."),
         ("proposals_failed_total", info.proposals_failed, "Failed proposals seen."),
-        (
-            "slow_read_indexes_total",
-            meters.read_indexes_slow.get(),
-            "Confirmations of the leader for reads that took long.",
-        ),
+        ("slow_read_indexes_total", meters.read_indexes_slow.get(), "Slow read index requests."),
         (
             "read_indexes_failed_total",
             meters.read_indexes_failed.get(),
-            "Confirmations of the leader for reads that failed.",
+            "Failed read index requests.",
         ),
         (
             "heartbeat_send_failures_total",
@@ -81,13 +77,13 @@ fn counted(page: &mut Page, info: &NodeInfo, meters: &Meters) {
         (
             "learner_promote_successes",
             meters.learner_promotions.get(),
-            "Learners promoted while this member led.",
+            "Learners promoted while this member was leader.",
         ),
     ] {
         page.counter(&format!("etcd_server_{name}"), value, help);
     }
     let name = "etcd_server_learner_promote_failures";
-    page.family(name, "counter", "Promotions refused while this member led.");
+    page.family(name, "counter", "Promotions rejected while this member was leader.");
     let refused = meters.learner_promotions_failed.get();
     page.sample(name, &[("Reason", "learner not ready")], refused);
     let name = "etcd_server_snapshot_apply_in_progress_total";
@@ -98,19 +94,19 @@ fn counted(page: &mut Page, info: &NodeInfo, meters: &Meters) {
 fn leases(page: &mut Page, meters: &Meters) {
     for (name, value, help) in [
         ("lease_granted_total", meters.leases_granted.get(), "Leases granted."),
-        ("lease_revoked_total", meters.leases_revoked.get(), "Leases revoked, or expired."),
-        ("lease_renewed_total", meters.leases_renewed.get(), "Leases this leader renewed."),
-        ("server_lease_expired_total", meters.leases_expired.get(), "Leases found expired."),
+        ("lease_revoked_total", meters.leases_revoked.get(), "Leases revoked or expired."),
+        ("lease_renewed_total", meters.leases_renewed.get(), "Leases renewed by this leader."),
+        ("server_lease_expired_total", meters.leases_expired.get(), "Leases expired."),
     ] {
         page.counter(&format!("etcd_debugging_{name}"), value, help);
     }
     let ttl = meters.lease_ttl.histogram();
-    page.histogram("etcd_debugging_lease_ttl_total", &ttl, "Times to live, in seconds.");
+    page.histogram("etcd_debugging_lease_ttl_total", &ttl, "Lease TTLs, in seconds.");
 }
 
 fn alarms(page: &mut Page, info: &NodeInfo) {
     let name = "etcd_debugging_server_alarms";
-    page.family(name, "gauge", "1 for every alarm that is raised.");
+    page.family(name, "gauge", "1 for each active alarm.");
     for alarm in &info.alarms {
         let id = format!("{:x}", alarm.member_id);
         let kind = match alarm.alarm() {
@@ -124,16 +120,16 @@ fn alarms(page: &mut Page, info: &NodeInfo) {
 
 fn durations(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     let slow = info.slow_applies;
-    page.counter("etcd_server_slow_apply_total", slow, "Entries that took long to apply.");
+    page.counter("etcd_server_slow_apply_total", slow, "Slow applies.");
     let name = "etcd_server_apply_duration_seconds";
-    page.family(name, "histogram", "How long entries took to apply.");
+    page.family(name, "histogram", "Apply latency.");
     for (operation, success, took) in meters.applies() {
         let success = if success { "true" } else { "false" };
         let labels = [("op", operation), ("success", success), ("version", "v3")];
         page.distribution(name, &labels, &took);
     }
     let name = "etcd_server_range_duration_seconds";
-    page.family(name, "histogram", "How long ranges took to read.");
+    page.family(name, "histogram", "Range latency.");
     for (success, label) in [(true, "true"), (false, "false")] {
         page.distribution(name, &[("success", label)], &meters.ranges(success));
     }

@@ -70,7 +70,7 @@ async fn exchange(
             let answer = by_datagram(&question, true, server).await.ok()?;
             records(&answer, kind).ok().filter(|it| !it.is_empty() && answer[2] & TRUNCATED == 0)
         }, if !only_tcp => Ok(found),
-        else => Err(io::Error::other("no answer over TCP")),
+        else => Err(io::Error::other("no response over TCP")),
     }
 }
 

@@ -156,7 +156,7 @@ fn server_config(
 pub(super) fn native_certificates() -> Result<Vec<CertificateDer<'static>>, String> {
     let loaded = rustls_native_certs::load_native_certs();
     if loaded.certs.is_empty() {
-        return Err("this machine has no trusted authorities: name a file of them".to_owned());
+        return Err("this machine has no trusted CA certificates: specify a CA file".to_owned());
     }
     Ok(loaded.certs)
 }

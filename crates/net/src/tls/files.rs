@@ -32,17 +32,19 @@ fn select(
         // Other objects are also encoded in DER.
         return match public_key(&certificate) {
             Some(_) => Ok(vec![certificate]),
-            None => Err("not a certificate (take one out of a .p12 or .pfx file with `openssl \
-                         pkcs12 -in FILE -nokeys -out cert.pem`)"
-                .to_owned()),
+            None => Err(
+                "not a certificate (extract one from a .p12 or .pfx file with `openssl pkcs12 -in \
+                 FILE -nokeys -out cert.pem`)"
+                    .to_owned(),
+            ),
         };
     }
     let blocks = pem::blocks(file).into_iter().filter(is_wanted);
     let certificates: Vec<_> = blocks.map(|block| block.der.into()).collect();
     if certificates.is_empty() {
         return Err(
-            "no certificate in PEM form (`-----BEGIN CERTIFICATE-----`); `openssl x509 -in \
-                    FILE -out cert.pem` makes it of other forms"
+            "no certificate in PEM form (`-----BEGIN CERTIFICATE-----`); `openssl x509 -in FILE \
+             -out cert.pem` converts other formats"
                 .to_owned(),
         );
     }
@@ -60,9 +62,11 @@ pub(super) fn identity(
     let key = private_key(key, policy)?;
     let public = chain.first().and_then(|own| public_key(own)).ok_or("malformed certificate")?;
     if !belongs_to(&key, &public) {
-        return Err("tls: private key does not match public key (of the first certificate in the \
-                    file, which must be the own one)"
-            .to_owned());
+        return Err(
+            "tls: private key does not match public key (of the first certificate in the file, \
+             which must be this server's or client's own)"
+                .to_owned(),
+        );
     }
     Ok(SingleCertAndKey::from(CertifiedKey::new(chain, key)))
 }
@@ -93,9 +97,11 @@ fn private_key(file: &[u8], policy: &Policy) -> Result<Arc<dyn SigningKey>, Stri
             "no private key: the file has no complete block `-----BEGIN PRIVATE KEY-----`",
         )?;
         if block.is_encrypted {
-            return Err("the private key is encrypted, and this program does not ask for \
-                        passwords: decrypt it with `openssl pkey -in KEY -out plain.key`"
-                .to_owned());
+            return Err(
+                "the private key is encrypted, and this program does not prompt for passwords: \
+                 decrypt it with `openssl pkey -in KEY -out plain.key`"
+                    .to_owned(),
+            );
         }
         block.der
     };

@@ -136,7 +136,7 @@ impl Policy {
         }
         if self.versions.is_empty() {
             return Err(format!(
-                "none of the TLS cipher suites {} is implemented by this server: it takes those \
+                "none of the TLS cipher suites {} is implemented by this server: it supports those \
                  with ECDHE and either GCM or CHACHA20_POLY1305",
                 names.join(",")
             ));

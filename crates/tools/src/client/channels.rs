@@ -29,7 +29,7 @@ const GREETING_LIMIT: Duration = Duration::from_secs(1);
 /// How long a server without HTTP/2 may take to send a page; its member may have to start first.
 const PAGE_LIMIT: Duration = Duration::from_secs(5);
 /// The error of [`Channels::connect`] for a server that speaks only HTTP/1.
-const NO_GRPC: &str = "the server speaks no gRPC";
+const NO_GRPC: &str = "the server does not support gRPC";
 /// How long to wait for one endpoint before the next one is tried in parallel (RFC 8305, section
 /// 5).
 const HEAD_START: Duration = Duration::from_millis(250);

@@ -18,13 +18,13 @@ const LONGEST: usize = 16 * 1024 * 1024;
 
 /// The body of `GET path` from the first endpoint of `connection`.
 pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
-    let endpoint = connection.endpoints.first().ok_or("no endpoint is given")?;
+    let endpoint = connection.endpoints.first().ok_or("no endpoint specified")?;
     let dialer = Dialers::for_pages(&connection.tls)
         .and_then(|mut dialers| dialers.endpoint(endpoint))
         .map(|(_, dialer)| dialer)
         .map_err(|error| error.message)?;
     let page = timeout(connection.dial_timeout * 2, read(dialer, path)).await;
-    let page = page.map_err(|_| format!("{endpoint} does not answer"))?;
+    let page = page.map_err(|_| format!("{endpoint} does not respond"))?;
     page.map_err(|error| format!("{endpoint}: {error:#}"))
 }
 

@@ -122,7 +122,8 @@ impl GrpcClient {
     }
 
     fn take_token(&self, token: &str) -> Result<(), RpcError> {
-        let broken = |_| rpc_error(Code::InvalidArgument, "the token is no text".to_owned());
+        let broken =
+            |_| rpc_error(Code::InvalidArgument, "the token is not a valid string".to_owned());
         *self.token() = Some(token.parse().map_err(broken)?);
         Ok(())
     }

@@ -145,7 +145,7 @@ impl JsonClient {
         let mut socket = self.open(path.0).await?;
         socket.send(path.write(&request)?).await.map_err(unknown)?;
         let reply = pin!(path.read_all(socket)).next().await;
-        reply.unwrap_or_else(|| Err(rpc_error(Code::Unavailable, "there was no answer".into())))
+        reply.unwrap_or_else(|| Err(rpc_error(Code::Unavailable, "there was no response".into())))
     }
 
     /// A call with one request and any number of replies.

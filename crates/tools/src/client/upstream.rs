@@ -149,7 +149,7 @@ impl Upstream {
             request.metadata_mut().insert(
                 *name,
                 value.parse().map_err(|_| {
-                    Status::invalid_argument(format!("the metadata {name} is no text"))
+                    Status::invalid_argument(format!("the metadata {name} is not a valid string"))
                 })?,
             );
         }
@@ -232,8 +232,8 @@ async fn unless_switched<T>(
         biased;
         result = work => result,
         () = switched => Err(Status::unavailable(
-            "the proxy's member does not answer or has no leader; a write may or may not have \
-             happened")),
+            "the proxy's member does not respond or has no leader; a write may or may not have \
+             been applied")),
     }
 }
 

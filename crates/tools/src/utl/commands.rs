@@ -121,7 +121,7 @@ pub(super) static ROOT: Command = Command {
         },
         Command {
             name: "to-etcd",
-            short: "Converts the data directory of a stopped member, so that etcd starts on it",
+            short: "Converts a stopped member's data directory to etcd's format",
             flags: &[
                 DATA_DIR,
                 Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
@@ -160,46 +160,47 @@ const CLUSTER_TOKEN: Flag = Flag::new(
     "Initial cluster token for the etcd cluster during restore bootstrap",
 );
 const NAME: Flag = Flag::new("name", Kind::Text, "default", "Human-readable name for this member");
-const HISTORY: Flag = Flag::new(
-    "history",
-    Kind::Text,
-    "",
-    "Which cluster's backup to use, as `backup list` shows it",
-);
+const HISTORY: Flag =
+    Flag::new("history", Kind::Text, "", "Backup generation to use, as shown by `backup list`");
 
 const IDENTITY: Flag =
-    Flag::new("identity", Kind::Text, "", "The file with the private key of an encrypted backup");
+    Flag::new("identity", Kind::Text, "", "Private key file for an encrypted backup");
 
 const BACKUP: Command = Command {
     name: "backup",
-    short: "Lists, verifies and restores what --backup-to has written (not in etcd)",
+    short: "Lists, verifies and restores backups written by --backup-to (not in etcd)",
     subcommands: &[
         Command {
             name: "list",
-            arguments: "<folder or s3://bucket/prefix>",
-            short: "Lists the moments that can be restored",
+            arguments: "<directory or s3://bucket/prefix>",
+            short: "Lists the points in time that can be restored",
             flags: &[HISTORY],
             run: Some(backup::list),
             ..NONE
         },
         Command {
             name: "restore",
-            arguments: "<folder or s3://bucket/prefix>",
-            short: "Restores the end or an earlier moment, as a data directory or a snapshot",
+            arguments: "<directory or s3://bucket/prefix>",
+            short: "Restores the latest state or a point in time to a data directory or snapshot",
             flags: &[
                 Flag::new("data-dir", Kind::Text, "", "Write a data directory to this path"),
                 HISTORY,
                 IDENTITY,
-                Flag::new("index", Kind::Uint64, "0", "Restore up to this entry of the log"),
+                Flag::new("index", Kind::Uint64, "0", "Restore up to this log index"),
                 PEER_URLS,
                 INITIAL_CLUSTER,
                 CLUSTER_TOKEN,
-                Flag::switch("keep-revisions", "Neither raise the revision nor compact"),
+                Flag::switch("keep-revisions", "Do not bump the revision or compact"),
                 NAME,
-                Flag::new("new-revision", Kind::Int64, "0", "Raise the revision to this one"),
+                Flag::new("new-revision", Kind::Int64, "0", "Bump the revision to this value"),
                 Flag::new("rev", Kind::Int64, "0", "Restore this revision"),
-                Flag::new("snapshot", Kind::Text, "", "Write a snapshot for etcdutl to this file"),
-                Flag::new("time", Kind::Text, "", "Restore this time, such as 14:05 or 10m ago"),
+                Flag::new(
+                    "snapshot",
+                    Kind::Text,
+                    "",
+                    "Write a snapshot in etcd's format to this file",
+                ),
+                Flag::new("time", Kind::Text, "", "Restore to this time, such as 14:05 or 10m ago"),
                 Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
             ],
             run: Some(backup::restore),
@@ -207,8 +208,8 @@ const BACKUP: Command = Command {
         },
         Command {
             name: "verify",
-            arguments: "<folder or s3://bucket/prefix>",
-            short: "Restores all files in $TMPDIR, and compares hashes",
+            arguments: "<directory or s3://bucket/prefix>",
+            short: "Test-restores all files in $TMPDIR and compares hashes",
             flags: &[HISTORY, IDENTITY],
             run: Some(backup::verify),
             ..NONE
@@ -220,7 +221,7 @@ const BACKUP: Command = Command {
 const INSPECT: Command = Command {
     name: "inspect",
     arguments: "<data directory>",
-    short: "Describes the data of a stopped member, and changes nothing (not in etcd)",
+    short: "Describes a stopped member's data without modifying it (not in etcd)",
     flags: &[Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one")],
     run: Some(inspect::inspect),
     ..NONE
@@ -228,7 +229,7 @@ const INSPECT: Command = Command {
 
 const REPLACE_DATA: Command = Command {
     name: "replace-data",
-    short: "Makes a member set its files aside, and fetch the cluster's data (not in etcd)",
+    short: "Makes a member set its files aside and fetch the cluster's data (not in etcd)",
     flags: &[DATA_DIR],
     required: &["data-dir"],
     run: Some(replace_data::replace_data),
@@ -237,7 +238,7 @@ const REPLACE_DATA: Command = Command {
 
 const FORGET_CLUSTER: Command = Command {
     name: "forget-cluster",
-    short: "Lets an empty member stop waiting for the data of its former cluster (not in etcd)",
+    short: "Stops an empty member from waiting for its former cluster's data (not in etcd)",
     flags: &[DATA_DIR],
     required: &["data-dir"],
     run: Some(forget_cluster::forget_cluster),
@@ -247,8 +248,8 @@ const FORGET_CLUSTER: Command = Command {
 const DIFF: Command = Command {
     name: "diff",
     arguments: "<first> <second>",
-    short: "Lists the keys in which two data directories, snapshots or database files differ \
-            (not in etcd)",
+    short: "Lists keys that differ between two data directories, snapshots or database files (not \
+            in etcd)",
     flags: &[
         Flag::new("first-wal-dir", Kind::Text, "", "The first member's --wal-dir, if it has one"),
         Flag::new("second-wal-dir", Kind::Text, "", "The second member's --wal-dir, if it has one"),
@@ -263,7 +264,7 @@ const DIFF: Command = Command {
 
 const RECEIVE: Command = Command {
     name: "receive",
-    short: "Stores the snapshot on standard input for --start-from-snapshot (not in etcd)",
+    short: "Stores a snapshot from standard input for --start-from-snapshot (not in etcd)",
     flags: &[DATA_DIR],
     required: &["data-dir"],
     run: Some(received::receive),
@@ -291,7 +292,7 @@ const RESTORE: Command = Command {
             "initial-memory-map-size",
             Kind::Uint64,
             "10737418240",
-            "Has no effect: the database is not mapped into memory",
+            "Has no effect: the database is not memory-mapped",
         ),
         Flag::switch(
             "mark-compacted",

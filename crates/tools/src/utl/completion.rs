@@ -9,7 +9,9 @@ use super::{Failure, only_argument};
 pub(super) fn completion(parsed: &Parsed) -> Result<String, Failure> {
     let shell = only_argument(parsed, "completion requires exactly one argument: the shell")?;
     completion_script(&outline(), &shell).ok_or_else(|| {
-        Failure::arguments(format!("{shell:?} is not bash, zsh, fish or powershell"))
+        Failure::arguments(format!(
+            "invalid shell {shell:?}: expected bash, zsh, fish or powershell"
+        ))
     })
 }
 

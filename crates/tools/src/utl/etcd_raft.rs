@@ -20,9 +20,10 @@ use super::etcd_records::{
 
 /// The name of the first file of a log.
 pub(super) const LOG_NAME: &str = "0000000000000000-0000000000000000.wal";
-pub(super) const UNFINISHED_CHANGE: &str = "the member stopped during a change of members, users \
-    or roles. Run it with its cluster until it has caught up, and stop it again. If a majority is \
-    already converted, start etcd there, and replace this member";
+pub(super) const UNFINISHED_CHANGE: &str = "the member stopped during a membership, user or role \
+                                            change. Run it with its cluster until it has caught \
+                                            up, and stop it again. If a majority is already \
+                                            converted, start etcd there, and replace this member";
 
 pub(super) struct EtcdRaft<'a> {
     pub(super) own: MemberIdentity,

@@ -21,7 +21,7 @@ pub(super) fn forget_cluster(parsed: &Parsed) -> Result<String, Failure> {
                       cluster is still running.\n"
             .to_owned()),
         Err(error) if error.kind() == ErrorKind::NotFound => Err(Failure::error(format!(
-            "{root} has no record of a former cluster; give the --data-dir of the waiting member"
+            "{root} has no record of a former cluster; specify the waiting member's --data-dir"
         ))),
         Err(error) => Err(Failure::error(format!("cannot remove {}: {error}", path.display()))),
     }

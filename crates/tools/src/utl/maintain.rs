@@ -26,7 +26,7 @@ pub(super) fn open(data_dir: &str, parsed: &Parsed) -> Result<Arc<dyn Disk>, Fai
     let dir = DataDir::new(Path::new(data_dir), None);
     if dir.has_etcds_database() && !dir.has_own_database()? {
         return Err(Failure::error(format!(
-            "{data_dir} is a data directory of etcd: convert it by starting Coracle on it, or with \
+            "{data_dir} is an etcd data directory: convert it by starting Coracle on it, or with \
              `snapshot restore {} --skip-hash-check`",
             dir.database().display()
         )));
@@ -107,7 +107,7 @@ pub(super) fn migrate(parsed: &Parsed) -> Result<String, Failure> {
     let (own, _) = STORAGE_VERSION.rsplit_once('.').unwrap_or((STORAGE_VERSION, ""));
     if target != own {
         return Err(Failure::error(format!(
-            "a Coracle data directory always has the storage version {own}: to move to etcd \
+            "a Coracle data directory always has the storage version {own}: to migrate to etcd \
              {target}, run `coracle utl to-etcd`"
         )));
     }
@@ -155,7 +155,7 @@ mod tests {
         let words = ["--data-dir", &path, "--target-version", "3.6"];
         let failure = migrate(&parsed("migrate", &words)).unwrap_err();
         assert!(
-            failure.message.contains("to move to etcd 3.6, run `coracle utl to-etcd`"),
+            failure.message.contains("to migrate to etcd 3.6, run `coracle utl to-etcd`"),
             "{}",
             failure.message
         );

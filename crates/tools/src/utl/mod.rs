@@ -62,7 +62,7 @@ static GLOBAL: [Flag; 2] = [
         "timeout",
         Kind::Duration,
         "10s",
-        "time to wait for the lock of a data directory, 0 to wait for as long as it takes",
+        "time to wait for the data directory lock; 0 waits indefinitely",
     ),
     Flag::new(
         "write-out",

@@ -78,7 +78,7 @@ pub(super) fn handover_path(dir: &DataDir) -> PathBuf {
 pub(super) fn receive(parsed: &Parsed) -> Result<String, Failure> {
     if !parsed.arguments.is_empty() || io::stdin().is_terminal() {
         return Err(Failure::arguments(
-            "give the snapshot on standard input, as in `< snapshot.db`; kubectl exec needs -i, \
+            "pass the snapshot on standard input, as in `< snapshot.db`; kubectl exec needs -i, \
              and no -t",
         ));
     }
@@ -87,11 +87,11 @@ pub(super) fn receive(parsed: &Parsed) -> Result<String, Failure> {
 
 fn store(dir: &DataDir) -> Result<String> {
     let root = dir.root.display();
-    ensure!(dir.root.is_dir(), "{root} is no folder; give the member's --data-dir");
+    ensure!(dir.root.is_dir(), "{root} is not a directory; specify the member's --data-dir");
     ensure!(
         !dir.has_own_database()? && !dir.has_etcds_database(),
-        "the member in {root} has data, and only a new cluster with --start-from-snapshot begins \
-         from a snapshot"
+        "the member in {root} has data, and only a new cluster with --start-from-snapshot \
+         bootstraps from a snapshot"
     );
     let mut file = tempfile::Builder::new().prefix(FILE).tempfile_in(&dir.root)?;
     let bytes =
@@ -100,13 +100,13 @@ fn store(dir: &DataDir) -> Result<String> {
     let path = file.path().to_string_lossy();
     let checked = snapshot_file::check_hash(&path).and_then(|()| snapshot_file::open(&path));
     checked.map_err(anyhow::Error::from).with_context(|| {
-        format!("these {bytes} bytes are not a whole file of `coracle ctl snapshot save`")
+        format!("these {bytes} bytes are not a complete file from `coracle ctl snapshot save`")
     })?;
     file.as_file().sync_all()?;
     inherit_owner(file.path())?;
     rename(file.path(), &dir.root.join(FILE))?;
     Ok(format!(
-        "Received a snapshot of {}. The member's log says when it has restored it.\n",
+        "Received a snapshot of {}. The member's log reports when it has been restored.\n",
         humanize_bytes(bytes)
     ))
 }

@@ -19,8 +19,8 @@ pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
     let has_data = dir.has_own_database()? || dir.snap.join(MEMBER_FILE).is_file();
     if !has_data || dir.has_etcds_database() {
         return Err(Failure::error(format!(
-            "{root} has no data of Coracle. A member with an empty directory fetches the \
-             cluster's data when it starts with --initial-cluster-state=existing"
+            "{root} has no Coracle data. A member with an empty directory fetches the cluster's \
+             data when it starts with --initial-cluster-state=existing"
         )));
     }
     let mut disk = OverlayDisk::new(&dir.snap, &dir.wal);
@@ -34,23 +34,23 @@ pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
     let ledger = Ledger::stored(&disk).next().unwrap_or_default();
     if !ledger.differences.is_empty() && !ledger.is_disputed() {
         return Err(Failure::error(format!(
-            "the member in {root} belongs to the majority, which may need it. Give the directory \
-             of the member that refuses clients; `coracle ctl diagnose` names it"
+            "the member in {root} belongs to the majority, which may need it. Specify the \
+             directory of the member that rejects clients; `coracle ctl diagnose` names it"
         )));
     }
     // Such a member would find the file only at its next start, perhaps months later.
     if is_running && !ledger.is_disputed() {
         return Err(Failure::error(format!(
-            "the member in {root} runs, and knows of no difference to another member. To replace \
-             its data nevertheless, stop it first"
+            "the member in {root} is running and has not detected any divergence. To replace its \
+             data anyway, stop it first"
         )));
     }
     let request = dir.snap.join(REPLACE_FILE);
     write_file(&request, |_| Ok(()))?;
     Ok(format!(
         "{} the member fetches the cluster's data, which needs a majority of the other members.\n\
-         It keeps its present files as damaged-* in {} and in the log's folder.\n\
-         To withdraw this before it has done so, delete {}.\n",
+         It keeps its current files as damaged-* in {} and in the WAL directory.\n\
+         To cancel before then, delete {}.\n",
         if is_running { "Now" } else { "At its next start," },
         dir.snap.display(),
         request.display()

@@ -75,9 +75,10 @@ pub(super) fn values_path(path: &Path) -> Option<PathBuf> {
 pub(super) fn lacks_values(path: &str) -> String {
     let remedy = match values_path(path.as_ref()) {
         Some(values) => format!("put it back as {}", values.display()),
-        None => "put values-N from the same folder beside it, and call it db-N with the same \
-                 number N"
-            .to_owned(),
+        None => {
+            "copy values-N from the same directory next to it, and name it db-N with the same N"
+                .to_owned()
+        }
     };
     format!("{path} keeps its large values in a second file: {remedy}")
 }
@@ -124,8 +125,8 @@ fn log_losses(path: &str, losses: &Losses) {
             path,
             entries,
             pages,
-            "restored what can be read of a damaged database: keys may be missing, and some that \
-             were deleted may be back"
+            "restored the readable part of a corrupt database: keys may be missing, and deleted \
+             keys may reappear"
         );
     }
 }
@@ -137,15 +138,15 @@ pub fn recovery_advice(data_dir: &Path) -> String {
     // A valid database has an empty file `.complete` beside it.
     let marked = |name: String| name.strip_suffix(".complete").map(str::to_owned);
     let names = names.filter_map(|entry| marked(entry.file_name().into_string().ok()?));
-    let replace = "if the cluster has other members, they have its data: start this one again \
-                   with --self-healing while they run, or replace it (`coracle ctl member \
+    let replace = "if the cluster has other members, they have its data: restart this one with \
+                   --self-healing while they are running, or replace it (`coracle ctl member \
                    remove`, then `member add`)";
     let Some(newest) = names.filter(|name| number(name).is_some()).max() else {
         return replace.to_owned();
     };
     format!(
-        "{replace}. If it is the only one, save what can be read: `coracle utl snapshot restore {} \
-         --skip-hash-check --data-dir {}.restored`",
+        "{replace}. If it is the only one, salvage the readable data: `coracle utl snapshot \
+         restore {} --skip-hash-check --data-dir {}.restored`",
         snap.join(newest).display(),
         data_dir.display()
     )

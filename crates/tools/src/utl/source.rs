@@ -58,8 +58,7 @@ impl Source {
         }
         let is_own = salvage::is_own(path)?;
         if wal_dir.is_some() {
-            let text =
-                format!("{path} is a file, and only a data directory has a folder of the log");
+            let text = format!("{path} is a file; only a data directory has a WAL directory");
             return Err(Failure::arguments(text));
         }
         if is_own {
@@ -104,10 +103,10 @@ impl StoppedMember {
         if !dir.root.join("member").try_exists().is_ok_and(|exists| exists) {
             let cause = dir.root.read_dir().and_then(|_| dir.root.join("member").try_exists());
             let cause =
-                cause.map_or_else(|it| it.to_string(), |_| "it has no folder member".into());
+                cause.map_or_else(|it| it.to_string(), |_| "it has no member subdirectory".into());
             return Err(Failure::error(format!(
-                "cannot read {root} as a data directory ({cause}): give the member's --data-dir. \
-                 `snapshot status` and `diff` also read files"
+                "cannot read {root} as a data directory ({cause}): specify the member's \
+                 --data-dir. `snapshot status` and `diff` also read files"
             )));
         }
         StoppedMember::read(dir, when_unlocked(parsed, || overlay(dir))?)
@@ -120,8 +119,8 @@ impl StoppedMember {
             let advice = fatal.damage().map(|_| {
                 format!(
                     "\n`coracle utl diff` and `snapshot status` can read an intact database \
-                     {}/db-* without its log, and `snapshot restore --skip-hash-check` saves what \
-                     is left of a damaged one",
+                     {}/db-* without its log, and `snapshot restore --skip-hash-check` salvages a \
+                     corrupt one",
                     dir.snap.display()
                 )
             });
@@ -156,16 +155,16 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     let root = dir.root.display();
     dir.check_restore()?;
     if dir.has_etcds_database() {
-        let others = if dir.has_own_database()? { ", beside that of Coracle" } else { "" };
+        let others = if dir.has_own_database()? { ", alongside Coracle's" } else { "" };
         return Err(Failure::error(format!(
-            "{root} has a database of etcd{others}. `snapshot status` and `coracle utl diff` read \
+            "{root} has an etcd database{others}. `snapshot status` and `coracle utl diff` read \
              that file, {}, without etcd's log; or start Coracle on a copy of the directory",
             dir.database().display()
         )));
     }
     if !dir.has_own_database()? {
         return Err(Failure::error(format!(
-            "{} has no complete database. If it has a file db-* or {DAMAGED_PREFIX}db-*, give that \
+            "{} has no complete database. If it has a db-* or {DAMAGED_PREFIX}db-* file, pass that \
              to `snapshot status` or `coracle utl diff`",
             dir.snap.display()
         )));
@@ -173,7 +172,7 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     // A restored member that has not started yet has only the placeholder.
     if !coracle_core::wal::is_on(disk)? && !dir.log_placeholder().exists() {
         return Err(Failure::error(format!(
-            "there is no log in {}. Give the member's --wal-dir to `coracle utl inspect`, or to \
+            "there is no log in {}. Pass the member's --wal-dir to `coracle utl inspect`, or to \
              `diff` as --first-wal-dir or --second-wal-dir. If the log is lost, `snapshot status` \
              and `diff` read {}/db-* alone",
             dir.wal.display(),
@@ -213,8 +212,9 @@ fn open_database(path: &str, parsed: &Parsed) -> Result<Applier, Failure> {
             Failure::error(salvage::lacks_values(path))
         }
         fatal if fatal.damage().is_some() => Failure::error(format!(
-            "cannot read {path}: {fatal}\nTo save what is left of it as a data directory: `coracle \
-             utl snapshot restore {path} --skip-hash-check --data-dir NEW`"
+            "cannot read {path}: {fatal}\n\
+             To salvage it into a data directory: `coracle utl snapshot restore {path} \
+             --skip-hash-check --data-dir NEW`"
         )),
         fatal => Failure::error(format!("cannot read {path}: {fatal}")),
     })

@@ -68,7 +68,7 @@ fn of_own(path: &str, parsed: &Parsed) -> Result<Status, Failure> {
         Kind::Directory { uncommitted } => {
             if !Path::new(path).is_dir() {
                 tracing::warn!(
-                    "{path} is only a placeholder, and a copy of it is no backup; this is the \
+                    "{path} is only a placeholder, and a copy of it is not a backup; this is the \
                      status of its data directory"
                 );
             }
@@ -101,7 +101,7 @@ fn of_own(path: &str, parsed: &Parsed) -> Result<Status, Failure> {
 /// Adds the key of a stored change to `keys`, or removes it; returns the revision of the change.
 fn apply_change(keys: &mut HashSet<Vec<u8>>, key: &[u8], value: &[u8]) -> Result<i64, Failure> {
     let change = Revision::from_stored_key(key);
-    let change = change.ok_or_else(|| Failure::error(format!("{key:02x?} is no revision")))?;
+    let change = change.ok_or_else(|| Failure::error(format!("{key:02x?} is not a revision")))?;
     let kv = KeyValue::decode(value).map_err(|error| {
         Failure::error(format!("cannot unmarshal value of revision {}: {error}", change.main))
     })?;

@@ -79,7 +79,7 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool
 
 fn log_is_missing(dir: &DataDir) -> Failure {
     Failure::error(format!(
-        "there is no log in {}. Give the member's --wal-dir; if the member was just restored, \
+        "there is no log in {}. Specify the member's --wal-dir; if the member was just restored, \
          start it once",
         dir.wal.display()
     ))

@@ -25,14 +25,14 @@ const ABOUT: &str = "\
 Restores this member from SOURCE: a snapshot file (- for standard input), a backup directory, or
 s3://BUCKET/PREFIX.
 
-Stop all members, run this on one of them, run the command that it prints on the others, and start
+Stop all members, run this command on one, run the command it prints on the others, then start
 all members. The old data is kept in the data directory.
 
-The member's settings come from systemd. Otherwise give the flags of `coracle serve`: at least
+Settings are read from the systemd unit. Without one, pass the `coracle serve` flags: at least
 --data-dir, --name, --initial-cluster and any --wal-dir, or --config-file.
 
-Beside an empty member that waits with --start-from-snapshot or --start-from-backup, as in a pod,
-the command hands the state to that member, and the others get it from there.";
+If an empty member is waiting with --start-from-snapshot or --start-from-backup, as in a pod,
+the command hands the state to that member, which replicates it to the others.";
 
 pub fn outline() -> Outline {
     let is_needed = |flag: &FlagOutline| {
@@ -64,7 +64,7 @@ pub fn run(arguments: &[String]) -> Result<String> {
         ensure!(
             parsed.is_on("dry-run"),
             "no systemd unit {} has the member's settings, and no empty member is waiting in \
-             {CONTAINER_DATA_DIR}; give --data-dir, --name and --initial-cluster, or --unit",
+             {CONTAINER_DATA_DIR}; pass --data-dir, --name and --initial-cluster, or --unit",
             parsed.text("unit")
         );
         return utl::check_source(&parsed).map(|()| String::new());
@@ -108,11 +108,11 @@ impl Given {
         let mut environment = environment.to_vec();
         environment.retain(|(name, _)| !overridden.contains(name));
         let config::Parsed::Serve(mut config) = config::parse(&arguments, &environment)? else {
-            bail!("these arguments start no member");
+            bail!("these arguments do not start a member");
         };
         let is_ignored = self.get("name").is_some_and(|name| name != config.node.name)
             || self.get("data-dir").is_some_and(|path| Path::new(path) != config.data_dir);
-        ensure!(!is_ignored, "the configuration file has another --name or --data-dir");
+        ensure!(!is_ignored, "the configuration file sets a different --name or --data-dir");
         config.data_dir = path::absolute(&config.data_dir)?;
         config.wal_dir = config.wal_dir.as_deref().map(path::absolute).transpose()?;
         config.backup_to = config.backup_to.as_ref().map(|address| address.canonical());
@@ -138,7 +138,7 @@ fn split(arguments: &[String]) -> Result<(Vec<Vec<u8>>, Given)> {
         };
         // In a script, an empty value is usually a variable that is not set.
         let decides = ["data-dir", "config-file", "name", "initial-cluster"].contains(&name);
-        ensure!(!(decides && value.is_empty()), "--{name} is empty; give its value");
+        ensure!(!(decides && value.is_empty()), "--{name} is empty; specify a value");
         // The service has another working directory.
         let value = match name {
             "config-file" => path::absolute(value)?.display().to_string(),
@@ -161,7 +161,7 @@ fn find_member(parsed: &Parsed, given: &Given) -> Result<Option<(Config, Option<
     let unit = parsed.text("unit");
     let service = Service::find(unit);
     if parsed.is_set("unit") && matches!(service, Ok(None)) {
-        bail!("systemd has no unit {unit} that it could start");
+        bail!("systemd has no startable unit {unit}");
     }
     if names_directory {
         let config = given.apply(&[], &shell)?;

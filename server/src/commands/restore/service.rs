@@ -16,7 +16,7 @@ use crate::config::Config;
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,NeedDaemonReload,User,Group,\
     WorkingDirectory,Environment,EnvironmentFiles,UnsetEnvironment,ExecStart,PrivateTmp,\
     RootDirectory,RootImage,BindPaths,TemporaryFileSystem";
-const USE_FLAGS: &str = "give --data-dir, --name and --initial-cluster instead";
+const USE_FLAGS: &str = "pass --data-dir, --name and --initial-cluster instead";
 
 pub(super) struct Service {
     pub(super) unit: String,
@@ -95,7 +95,7 @@ impl Service {
             match word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
                 Some(name) => {
                     let value = self.environment.get(name).map_or("", String::as_str);
-                    words.extend(shlex::split(value).context("a quote is not closed")?);
+                    words.extend(shlex::split(value).context("unterminated quote")?);
                 }
                 None => words.push(self.expand(word)),
             }
@@ -126,7 +126,7 @@ impl Service {
         let read = || {
             let remaps = ["RootDirectory", "RootImage", "BindPaths", "TemporaryFileSystem"];
             if let Some(name) = remaps.iter().find(|name| !self.property(name).is_empty()) {
-                bail!("with {name}=, its paths may lead elsewhere");
+                bail!("with {name}=, its paths may resolve differently");
             }
             // Relative paths in its settings begin at its working directory.
             let (own, its) = (env::current_dir()?, self.property("WorkingDirectory"));
@@ -141,7 +141,7 @@ impl Service {
             ensure!(
                 matches!(self.property("PrivateTmp"), "" | "no")
                     || !paths.into_iter().flatten().any(is_temporary),
-                "its data is in its private /tmp, which systemd deletes at each stop"
+                "its data is in its private /tmp, which systemd deletes when the service stops"
             );
             Ok(config)
         };

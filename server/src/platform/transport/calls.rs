@@ -35,7 +35,7 @@ impl Calls {
             self.0.retain(|_, answer| !answer.is_closed());
         }
         if self.0.len() >= MAX_IN_FLIGHT {
-            let text = "too many requests are under way".to_owned();
+            let text = "too many requests are in flight".to_owned();
             _ = request.answer.send(Err(TransportError::Unreachable(text)));
             return;
         }
@@ -68,7 +68,7 @@ pub(super) fn reply(
     answer: &PeerResponse,
 ) -> io::Result<()> {
     let Some(frame) = frame::encode(id, Kind::Response, answer) else {
-        return Err(frame::invalid("an answer is too large".to_owned()));
+        return Err(frame::invalid("a response is too large".to_owned()));
     };
     traffic.sent(frame.len());
     socket.push_owned(frame);

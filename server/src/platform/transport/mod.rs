@@ -358,14 +358,14 @@ fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), Mismatch> {
     let known_to_them = protocol::newest_of(theirs.newest_protocol);
     if !(protocol::OLDEST..=ours.newest_protocol).contains(&theirs.protocol) {
         Err(Mismatch::Other(format!(
-            "the peer's cluster uses peer protocol {}, and this release of Coracle knows {} at \
-             most: start a newer one",
+            "the peer's cluster uses peer protocol {}, and this release of Coracle supports at \
+             most {}: upgrade this member",
             theirs.protocol, ours.newest_protocol
         )))
     } else if known_to_them < ours.protocol {
         Err(Mismatch::Other(format!(
-            "the peer runs release {} of Coracle, which knows peer protocol {known_to_them} at \
-             most, and this cluster uses {}: start a newer release there",
+            "the peer runs release {} of Coracle, which supports at most peer protocol \
+             {known_to_them}, and this cluster uses {}: upgrade that member",
             release_of(theirs),
             ours.protocol
         )))

@@ -82,10 +82,10 @@ impl Peer {
         };
         let (answer, result) = oneshot::channel();
         if self.queue.try_send(Outgoing { id, frame, answer }).is_err() {
-            let text = "too many requests are under way".to_owned();
+            let text = "too many requests are in flight".to_owned();
             return Err(TransportError::Unreachable(text));
         }
-        let ended = || TransportError::Broken("the connection was given up".to_owned());
+        let ended = || TransportError::Broken("the connection was abandoned".to_owned());
         result.await.unwrap_or_else(|_| Err(ended()))
     }
 }
@@ -350,11 +350,11 @@ async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader
         error: match reader.rest() {
             [] => TransportError::Unreachable(tls::go_error_text(&error)),
             seen if page::is_http(seen) => TransportError::NoGreeting(format!(
-                "{url} answers with HTTP, so it is a proxy or etcd"
+                "{url} responds with HTTP, so it is a proxy or etcd"
             )),
-            _ => TransportError::NoGreeting(format!(
-                "{url} does not answer like a member of Coracle"
-            )),
+            _ => {
+                TransportError::NoGreeting(format!("{url} does not respond like a Coracle member"))
+            }
         },
     })?;
     if is_foreign(&theirs, hello) {
@@ -370,7 +370,7 @@ async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader
     }
     check_hello(&theirs, hello).map_err(TransportError::Refused)?;
     if hello.to != 0 && theirs.from != hello.to {
-        let text = format!("member {:x} answers where member {:x} should", theirs.from, hello.to);
+        let text = format!("member {:x} responded instead of member {:x}", theirs.from, hello.to);
         return Err(TransportError::Refused(Mismatch::Other(text)).into());
     }
     Ok((reader, theirs))

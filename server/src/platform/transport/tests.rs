@@ -154,7 +154,7 @@ async fn another_cluster_and_the_wrong_member_are_rejected() {
     assert_eq!(stranger, Err(TransportError::Refused(mismatch)));
     let wrong = PeerTarget { id: 3, ..target };
     let mistaken = transport(CLUSTER).call(wrong, read_index(), LIMIT).await;
-    let text = "member 2 answers where member 3 should".to_owned();
+    let text = "member 2 responded instead of member 3".to_owned();
     assert_eq!(mistaken, Err(TransportError::Refused(Mismatch::Other(text))));
 }
 
@@ -413,8 +413,8 @@ async fn a_member_of_the_first_release_is_called_while_the_cluster_uses_its_prot
     transport.call(first.clone(), read_index(), LIMIT).await.expect("protocol 1 is common");
     let second = PeerTarget { protocol: 2, ..first };
     let refused = transport.call(second, read_index(), LIMIT).await;
-    let text = "the peer runs release 0040950 of Coracle, which knows peer protocol 1 at most, and \
-                this cluster uses 2: start a newer release there";
+    let text = "the peer runs release 0040950 of Coracle, which supports at most peer protocol 1, \
+                and this cluster uses 2: upgrade that member";
     assert_eq!(refused, Err(TransportError::Refused(Mismatch::Other(text.to_owned()))));
 }
 
@@ -423,7 +423,7 @@ fn a_newer_cluster_is_distinguished_from_a_damaged_greeting() {
     let ours = hello(None, 0, protocol::OLDEST);
     let theirs = Hello { protocol: 9, newest_protocol: 9, ..ours.clone() };
     let text = check_hello(&theirs, &ours).unwrap_err().to_string();
-    assert!(text.ends_with("knows 1 at most: start a newer one"), "{text}");
+    assert!(text.ends_with("supports at most 1: upgrade this member"), "{text}");
 }
 
 #[tokio::test]

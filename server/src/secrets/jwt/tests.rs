@@ -184,15 +184,21 @@ fn auth_03_unsuitable_keys_are_rejected_at_the_start() {
         (config("HS256", None, key("jwt-rsa.pub.pem")), "missing key data"),
         (config("HS256", Some("/dev/null".to_owned()), None), "missing key data"),
         (config("RS256", key("nothing.pem"), None), "cannot read"),
-        (config("RS256", key("jwt-P-256.pem"), None), "the priv-key is no key for RS256"),
-        (config("ES256", None, key("jwt-rsa.pub.pem")), "the pub-key is no key for ES256"),
+        (
+            config("RS256", key("jwt-P-256.pem"), None),
+            "the priv-key is not a PEM-encoded key for RS256",
+        ),
+        (
+            config("ES256", None, key("jwt-rsa.pub.pem")),
+            "the pub-key is not a PEM-encoded key for ES256",
+        ),
         (
             config("ES256", key("jwt-P-256.pem"), key("jwt-P-384.pub.pem")),
-            "the pub-key is no key for ES256",
+            "the pub-key is not a PEM-encoded key for ES256",
         ),
         (
             config("ES256", key("jwt-P-256.pem"), key("jwt-P-256-other.pub.pem")),
-            "priv-key and pub-key do not belong together",
+            "priv-key and pub-key do not match",
         ),
     ] {
         let text = refused(config);

@@ -115,7 +115,7 @@ impl ClusterClient {
                 let member_id = list.header.unwrap_or_default().member_id;
                 return Ok(ClientAnswer::Majority { table: self.table(list).await, member_id });
             }
-            Ok(_) => format!("{url}: it refuses clients"),
+            Ok(_) => format!("{url}: it rejects clients"),
             Err(error) => format!("{url}: {error}"),
         };
         let mut table = self.table(local).await;
@@ -141,7 +141,7 @@ async fn connect(url: &str, limit: Duration) -> io::Result<Stream> {
 pub(super) async fn in_time<T>(
     call: impl Future<Output = Result<T, RpcError>>,
 ) -> Result<T, RpcError> {
-    let late = |_| rpc_error(Code::DeadlineExceeded, format!("no answer in {CALL_LIMIT:?}"));
+    let late = |_| rpc_error(Code::DeadlineExceeded, format!("no response in {CALL_LIMIT:?}"));
     timeout(CALL_LIMIT, call).await.map_err(late)?
 }
 

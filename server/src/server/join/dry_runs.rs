@@ -119,7 +119,8 @@ impl Context<'_> {
         match check {
             Check::Join if is_alone => Ok(()),
             Check::Join if forced::is_still_set(self.config) => {
-                Err("it would exit because of --force-new-cluster; restart it without".to_owned())
+                Err("it would exit because of --force-new-cluster; restart it without that flag"
+                    .to_owned())
             }
             Check::Join => {
                 // A new client also tests today's certificates and password.

@@ -34,8 +34,9 @@ impl EvidenceFile {
             Err(error) if error.kind() == ErrorKind::NotFound => Evidence::default(),
             read => read.map_err(|error| {
                 ServeError::Join(format!(
-                    "cannot read {self}: {error}. It names the members of this member's former \
-                     cluster; if they run, or their data is lost, run `coracle utl forget-cluster`"
+                    "cannot read {self}: {error}. It lists the members of this member's former \
+                     cluster; if they are running, or their data is lost, run `coracle utl \
+                     forget-cluster`"
                 ))
             })?,
         };

@@ -19,7 +19,7 @@ use crate::trust::{Introduction, Reason, leads_elsewhere};
 const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-const UNCHECKED: &str = "cannot check to which cluster --join leads";
+const UNCHECKED: &str = "cannot check which cluster --join points to";
 
 struct Check<'a> {
     member: &'a Node,

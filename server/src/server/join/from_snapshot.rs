@@ -86,8 +86,8 @@ pub(in crate::server) fn name_etcds_data(config: &Config) {
         let paths = Vec::from_iter(found.iter().map(|path| path.display().to_string())).join(", ");
         tracing::warn!(
             paths,
-            remedy = "to keep that data, begin the cluster with --start-from-snapshot, or give \
-                      each member its folder of etcd as --data-dir",
+            remedy = "to keep that data, bootstrap the cluster with --start-from-snapshot, or give \
+                      each member its etcd data directory as --data-dir",
             "this member is empty, and does not use what may be data of etcd near it"
         );
     }

@@ -72,7 +72,7 @@ pub(super) async fn find_place(
         }
         Stored::OnlyLog if join.connection.endpoints.is_empty() => {
             tracing::warn!(
-                remedy = "if that fails, move the folder of the log away to restore the backup",
+                remedy = "if that fails, move the WAL directory aside to restore the backup",
                 "this member has a log but no database, and tries to apply the log again"
             );
             return Ok(false);
@@ -80,7 +80,7 @@ pub(super) async fn find_place(
         Stored::OnlyLog => {
             tracing::warn!(
                 remedy = "if the majority is lost, start without --join to apply the log again, or \
-                          move the folder of the log away",
+                          move the WAL directory aside",
                 "this member has a log but no database, and waits for a majority of its cluster"
             );
             let joining = JoinConfig { is_founder: false, ..join.clone() };

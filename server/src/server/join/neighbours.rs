@@ -77,7 +77,7 @@ impl Neighbours {
                 PeerAnswer::Running(Table { own: own.await.ok().flatten(), response })
             }
             Ok(Some(Response::Error(status))) => PeerAnswer::Silent(status.message),
-            Ok(_) => PeerAnswer::Silent("an unexpected answer".to_owned()),
+            Ok(_) => PeerAnswer::Silent("an unexpected response".to_owned()),
             // Whether others reach this process then shows when they ask or call it.
             Err(_) if urls == self.peer_urls && self.has_loopback_name().await => {
                 PeerAnswer::Itself(self.own.lock().clone())

@@ -44,7 +44,7 @@ async fn attempt(
     if !is_current(server, server.restart.config.node.election_timeout).await {
         let diagnose = ctl("diagnose", &url);
         return Err(format!(
-            "it has not caught up with the leader. If that lasts, run `{diagnose}`"
+            "it has not caught up with the leader. If this persists, run `{diagnose}`"
         ));
     }
     if !server.member.reporter().is_learner() {
@@ -56,7 +56,10 @@ async fn attempt(
     promoted.await.map_err(|error| match format!("member promote: {error}") {
         text if is_refusal(&error) => Reason::Refused(text).to_string(),
         text => {
-            format!("{text}. If that lasts, run `{}`", ctl(&format!("member promote {id:x}"), &url))
+            format!(
+                "{text}. If this persists, run `{}`",
+                ctl(&format!("member promote {id:x}"), &url)
+            )
         }
     })?;
     tracing::info!("the cluster has promoted this member to a voter");

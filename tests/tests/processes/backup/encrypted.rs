@@ -37,7 +37,7 @@ fn only_the_private_key_reads_what_members_write_with_the_public_one() -> Result
     assert!(backup.utl("list")?.contains(&public_key()?));
     refused(backup.utl("verify"), "--identity=FILE")?;
     fs::write(backup.folder.path().join("other"), OTHER_KEY)?;
-    refused(backup.utl("verify --identity=other"), "--identity has another key")?;
+    refused(backup.utl("verify --identity=other"), "--identity has a different key")?;
     backup.utl(&format!("verify {identity}"))?;
     let restored = backup.restore(Kind::Coracle, 1, &format!("--rev=3 {identity}"))?.started()?;
     assert_eq!(ctl(&restored, "get --from-key a")?, "early\nopen-sesame\nlate\nopen-sesame\n");
@@ -61,11 +61,11 @@ fn a_damaged_or_plain_file_in_an_encrypted_history_is_named() -> Result<()> {
             let mut flipped = bytes.clone();
             flipped[place] ^= 1;
             fs::write(file, flipped)?;
-            refused(backup.utl(&verify), &format!("{name} is damaged"))?;
+            refused(backup.utl(&verify), &format!("{name} is corrupt"))?;
         }
         fs::write(file, bytes)?;
     }
     let log = all.iter().find(|it| it.to_string_lossy().contains("/log/")).context("a log")?;
     fs::write(log.with_extension("").with_extension(""), "")?;
-    refused(backup.utl(&verify), "is not compressed and encrypted like its history").map(drop)
+    refused(backup.utl(&verify), "is not compressed and encrypted like its generation").map(drop)
 }

@@ -153,7 +153,7 @@ fn a_cluster_that_has_lost_the_flag_warns_until_the_backup_is_ended() -> Result<
     let mut cluster = cluster.started()?;
     ctl(&cluster, "put k v; user add root:r; user grant-role root root; user add ann:a")?;
     eventually("the lag", || Ok(metric(&cluster, 0, LAG)? > 0.0))?;
-    assert!(diagnose(&cluster)?.contains("No member continues the backup"));
+    assert!(diagnose(&cluster)?.contains("No member is running the backup"));
     assert!(cluster.log(0).contains("no member continues the backup"));
     refused(ctl(&cluster, "auth enable; --user=ann:a backup end"), "permission denied")?;
     assert!(ctl(&cluster, "--user=root:r backup end")?.contains("has ended"));

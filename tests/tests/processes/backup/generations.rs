@@ -58,7 +58,7 @@ fn the_commands_follow_the_generations_of_one_cluster() -> Result<()> {
     assert!(end.contains("revision 4") && end.contains(new) && !end.contains("Warning"), "{end}");
     for flags in ["--rev=2".to_owned(), format!("--history={old}")] {
         let text = two.restore(&flags)?;
-        assert!(text.contains(&format!("the later history {new} continues {old}")), "{text}");
+        assert!(text.contains(&format!("the later generation {new} continues {old}")), "{text}");
     }
     ctl(cluster, "compaction 4")?;
     let mut undo = commands::isolated("env");
@@ -85,8 +85,8 @@ fn an_unreadable_generation_is_passed_over_only_if_a_readable_one_continues_it()
     }
 
     two.refuse_downloads(new);
-    refused(backup.utl("list"), "missing or damaged")?;
-    refused(two.restore(""), &format!("the history {new} cannot be read"))?;
+    refused(backup.utl("list"), "missing or corrupt")?;
+    refused(two.restore(""), &format!("the generation {new} cannot be read"))?;
     let text = two.restore(&format!("--history={old}"))?;
     assert!(text.contains(&format!("{new} may have newer writes")), "{text}");
 

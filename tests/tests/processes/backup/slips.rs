@@ -37,7 +37,7 @@ fn a_lost_file_and_a_key_that_is_not_there_are_findings() -> Result<()> {
     let cluster = backup.run(cluster)?;
     expect_finding(&cluster, "has lost files")?;
     assert_eq!(metric(&cluster, 0, "coracle_backup_lost_files")?, 1.0);
-    expect_finding(&cluster, "names no key, so the backup goes on in plain text")?;
+    expect_finding(&cluster, "names no key, so the backup continues unencrypted")?;
 
     let mut other = Backup::new()?;
     other.variables = backup.variables.clone();
@@ -45,7 +45,7 @@ fn a_lost_file_and_a_key_that_is_not_there_are_findings() -> Result<()> {
     other.attach(&mut new);
     let new = new.started()?;
     ctl(&new, "put k v")?;
-    expect_finding(&new, "names no key, so no backup begins")?;
+    expect_finding(&new, "names no key, so no backup is started")?;
     assert_eq!(files_in(&other.files())?, [] as [PathBuf; 0]);
     Ok(())
 }

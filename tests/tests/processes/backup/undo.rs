@@ -70,14 +70,14 @@ fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
     fs::copy(cluster.folder().join("undo.plan"), cluster.folder().join("copy"))?;
 
     let applied = ctl(&cluster, &format!("put a/raced 3; lease revoke {ending}; undo --apply"))?;
-    assert!(applied.contains("brought back: 4, already back: 0, skipped: 2"), "{applied}");
+    assert!(applied.contains("reverted: 4, already reverted: 0, skipped: 2"), "{applied}");
     let skipped = cluster.folder().join("undo.plan.skipped");
     assert_eq!(skipped.metadata()?.permissions().mode() & 0o777, 0o600);
     let kept = fs::read_to_string(&skipped)?;
     let keys = Vec::from_iter(kept.lines().filter_map(|line| line.split('"').nth(1)));
     assert_eq!(keys, ["a/ending", "a/raced"]);
     let again = ctl(&cluster, "put a/gone 3; undo --apply --plan=copy")?;
-    assert!(again.contains("brought back: 0, already back: 3, skipped: 3"), "{again}");
+    assert!(again.contains("reverted: 0, already reverted: 3, skipped: 3"), "{again}");
     assert!(ctl(&cluster, "del a/gone; undo --apply")?.contains("nothing left to do"));
     let keys = ctl(&cluster, "get --from-key a")?.replace('\n', " ");
     assert_eq!(keys, "a/alive 1 a/changed 1 a/lock 2 a/raced 3 b 2 ");
@@ -131,7 +131,7 @@ fn a_repetition_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<()
     assert_eq!(fs::read_to_string(&path)?, plan);
     fs::write(&path, plan.replace("change \"d\"", "# change \"d\""))?;
     let applied = ctl(&cluster, "undo --apply --overwrite")?;
-    assert_eq!(applied, "Keys brought back: 3, already back: 1, skipped: 0.\n");
+    assert_eq!(applied, "Keys reverted: 3, already reverted: 1, skipped: 0.\n");
     assert_eq!(ctl(&cluster, "get a z")?.replace('\n', " "), "a 1 b 1 c 1 d 3 ");
     assert!(ctl(&cluster, "undo --apply")?.contains("nothing left to do"));
     Ok(())
@@ -216,7 +216,10 @@ fn a_key_that_is_deleted_again_is_named_and_the_plan_stays() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let (report, has_succeeded) = undo_beside(&cluster, || Ok(ctl(&cluster, "del a")? == "1\n"))?;
     assert!(report.contains("gone   \"a\": it was deleted again") && !has_succeeded);
-    assert!(report.contains("back: 0, already back: 0, skipped: 1, changed again: 1."), "{report}");
+    assert!(
+        report.contains("reverted: 0, already reverted: 0, skipped: 1, changed again: 1."),
+        "{report}"
+    );
     refused(ctl(&cluster, "undo --apply"), "keys with newer writes: 1")?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
     Ok(())
@@ -241,5 +244,5 @@ fn a_local_time_is_shown_in_its_zone_and_refused_if_that_is_unknown() -> Result<
         run(command.arg("--time=2026-07-01 12:00"))
     };
     refused(in_zone("Europe/Berlin"), "is read as Wed 2026-07-01 12:00:00.000 CEST (+02:00)")?;
-    refused(in_zone("Europe/Nowhere"), "TZ=Europe/Nowhere is no known time zone").map(drop)
+    refused(in_zone("Europe/Nowhere"), "TZ=Europe/Nowhere is not a known time zone").map(drop)
 }

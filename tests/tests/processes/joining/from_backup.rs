@@ -121,7 +121,7 @@ fn a_member_waits_for_its_mount_for_an_intact_log_and_for_the_key() -> Result<()
     machines.start(&[0])?;
     machines.expect_waiting(0, "may not be mounted")?;
     fs::rename(machines.path("unmounted"), &backup)?;
-    machines.expect_waiting(0, "give that key with --backup-identity")?;
+    machines.expect_waiting(0, "pass that key with --backup-identity")?;
     fs::copy("data/backups/format-2.key", machines.path("age.key"))?;
     machines.expect_waiting(0, "cannot restore the end")?;
     fs::rename(machines.path("logs"), &logs)?;

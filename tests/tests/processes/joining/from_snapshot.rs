@@ -40,7 +40,7 @@ fn three_members_wait_for_a_whole_snapshot_and_use_it_only_once() -> Result<()> 
     machines.start(&all)?;
     machines.expect_waiting(0, WAITS)?;
     let whole = snapshot()?;
-    for (length, error) in [(0, "is empty"), (whole.len() - 512, "not a whole file")] {
+    for (length, error) in [(0, "is empty"), (whole.len() - 512, "not a complete file")] {
         refused(receive(&machines, &whole[..length]), error)?;
     }
     let mut restore = Command::new(programs::coracle()?);

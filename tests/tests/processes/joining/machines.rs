@@ -89,7 +89,7 @@ impl Machines {
         let member = &self.members[index];
         ensure!(!self.has_logged(index, SERVES), "{}", member.log_tail());
         ensure!(http_get(&member.health_address, "/livez")? == "ok\n");
-        ensure!(http_get(&member.health_address, "/readyz")?.contains("the member waits"));
+        ensure!(http_get(&member.health_address, "/readyz")?.contains("the member is waiting"));
         Ok(())
     }
 

@@ -23,7 +23,7 @@ use self::machines::Machines;
 fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result<()> {
     let mut machines = Machines::new(3, 1, "")?;
     machines.start(&[1, 2])?;
-    machines.expect_waiting(1, "no member with a majority answers")?;
+    machines.expect_waiting(1, "no member with a majority responds")?;
     machines.start(&[0])?;
     let list = machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("auth status")?.contains("true"));
@@ -32,7 +32,7 @@ fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result
     machines.members[1..].iter().try_for_each(|member| member.signal(Signal::STOP))?;
     machines.destroy(&[0])?;
     machines.start(&[0])?;
-    machines.expect_waiting(0, "no member with a majority answers")?;
+    machines.expect_waiting(0, "no member with a majority responds")?;
     machines.members[1..].iter().try_for_each(|member| member.signal(Signal::CONT))?;
     ensure!(machines.expect_voters(&[0, 1, 2])? == list);
     ensure!(machines.has_logged(0, "replaced its log and database"));
@@ -55,7 +55,7 @@ fn two_empty_members_begin_no_cluster_beside_the_third() -> Result<()> {
     machines.members[2].stop()?;
     machines.destroy(&[0, 1])?;
     machines.start(&[0, 1])?;
-    machines.expect_waiting(0, "has not answered that it is empty")?;
+    machines.expect_waiting(0, "has not confirmed that it is empty")?;
     machines.start(&[2])?;
     machines.expect_waiting(0, "--force-new-cluster")?;
     machines.expect_waiting(1, "restart n2 once with --force-new-cluster")?;
@@ -91,7 +91,7 @@ fn wrong_flags_leave_the_cluster_unchanged() -> Result<()> {
         (format!("--initial-advertise-peer-urls={peer_url}"), "another process is the member"),
         (format!("--listen-client-urls={client_url}"), "address already in use"),
         ("--join-user=root:wrong".to_owned(), "authentication failed"),
-        ("--join-user=alice:secret".to_owned(), "needs a user with the role root"),
+        ("--join-user=alice:secret".to_owned(), "needs a user with the root role"),
         ("--force-new-cluster".to_owned(), "needs data"),
         ("--join=".to_owned(), "--join is empty"),
     ] {
@@ -168,7 +168,7 @@ fn no_learner_is_added_to_a_cluster_of_etcd() -> Result<()> {
     let join = format!("--join={}", etcd.endpoint(0));
     let mut member = Member::new(Kind::Coracle, etcd.folder(), "joiner", &[&join])?;
     member.start()?;
-    eventually("the reason", || Ok(member.log().contains("cannot join a cluster of etcd")))?;
+    eventually("the reason", || Ok(member.log().contains("cannot join an etcd cluster")))?;
     ensure!(!etcd.log(0).contains(&member.peer_url));
     Ok(())
 }

@@ -40,7 +40,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     }
     cluster.stop(0)?;
     for (arguments, error) in [
-        (file.display().to_string(), "give --data-dir"),
+        (file.display().to_string(), "pass --data-dir"),
         (format!("{source} --data-dir="), "--data-dir is empty"),
         (source.clone(), "do not list the members"),
         (format!("{source} --name=n1 --join=http://127.0.0.1:1"), "have --join"),
@@ -57,7 +57,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     let mut headers = Vec::new();
     for revision in ["2000000000", "4000000000"] {
         let id = format!("--restore-id={revision}");
-        ensure!(restore(&format!("{own} {id}"))?.contains(&format!("raised to {revision}")));
+        ensure!(restore(&format!("{own} {id}"))?.contains(&format!("bumped to {revision}")));
         ensure!(old_data(&data_dir)?.contains("keys:             1"));
         cluster.restart(0)?;
         cluster.wait_healthy()?;
@@ -72,6 +72,6 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     ensure!(headers[0] != headers[1], "both restores have {}", headers[0]);
 
     fs::rename(data_dir.join("member/wal"), cluster.folder().join("log"))?;
-    refused(restore(&own), "give the member's --wal-dir")?;
+    refused(restore(&own), "specify the member's --wal-dir")?;
     Ok(())
 }

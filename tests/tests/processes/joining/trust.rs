@@ -106,7 +106,7 @@ fn a_wiped_member_returns_to_its_own_of_two_clusters_and_reports_the_other() -> 
     let join = format!("--join={},{}", other.client_url, cluster.endpoints());
     let mut joiner = machine(&cluster, "joiner", &[&join])?;
     joiner.start()?;
-    expect_logged(&mut joiner, "two clusters answer")?;
+    expect_logged(&mut joiner, "two clusters respond")?;
 
     cluster.add_flags(&[&join]);
     cluster.kill(2)?;
@@ -131,7 +131,7 @@ fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
     expect_logged(&mut clone, "--join leads to another cluster")?;
     let diagnosed = coracle_ctl()?.args(["diagnose", "--endpoints", &clone.client_url]).output()?;
     let report = String::from_utf8(diagnosed.stdout)?;
-    ensure!(report.contains("The --join of clone leads to another cluster"), "{report}");
+    ensure!(report.contains("--join on clone points to another cluster"), "{report}");
     Ok(())
 }
 

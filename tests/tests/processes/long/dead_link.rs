@@ -31,6 +31,6 @@ async fn a_removal_is_offered_for_a_hung_member_and_not_for_a_dead_link() -> Res
     }
     members[followers[1]].signal(Signal::STOP)?;
     let text = diagnosis_with(&members[followers[0]].client_url, "member remove")?;
-    assert!(text.contains("has not answered for"), "{text}");
+    assert!(text.contains("has not responded for"), "{text}");
     Ok(())
 }

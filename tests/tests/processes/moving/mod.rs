@@ -230,7 +230,7 @@ async fn fs_01_a_pending_change_of_members_is_refused() -> Result<()> {
     wait_for_log(
         &cluster,
         leader,
-        "a change of members is pending. Nothing was changed. Start etcd",
+        "a membership change is pending. Nothing was changed. Start etcd",
     )
 }
 
@@ -290,7 +290,7 @@ async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart(
     etcdctl(&cluster, "put /own 1 --user=eve:password")?;
     cluster.kill(0)?;
     let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts")?;
-    ensure!(log.contains("some releases of etcd permit that request"), "{log}");
+    ensure!(log.contains("some etcd releases permit that request"), "{log}");
     cluster.move_to(Kind::Etcd)?;
     cluster.move_to(Kind::Coracle)?;
     ensure!(etcdctl(&cluster, "get a --user=root:secret")? == "a\n\n");
@@ -327,9 +327,6 @@ fn fs_01_the_check_lists_differences_and_problems() -> Result<()> {
     ensure!(http_get(&cluster.client_address(0), "/v2/keys/a")?.contains("node"));
     cluster.stop(2)?;
     let (passes, text) = check(&cluster)?;
-    ensure!(
-        !passes && text.contains("PROBLEM: n3") && text.contains("keys of API version 2"),
-        "{text}"
-    );
+    ensure!(!passes && text.contains("PROBLEM: n3") && text.contains("v2 API keys"), "{text}");
     Ok(())
 }

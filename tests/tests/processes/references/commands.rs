@@ -8,12 +8,11 @@ use serde::Deserialize;
 const INTRODUCTION: &str = "\
 # Commands
 
-This page lists the commands that etcd's tools lack, and the gateway and the proxy.
-A test generates it from the program's own definitions.
-`coracle serve` has [its own page](flags.md).
-`coracle ctl` and `coracle utl` also have the commands of `etcdctl` and `etcdutl`.
-All their commands take the global flags of those tools, such as `--endpoints` for `ctl`.
-`--help` lists them.
+This command-line reference covers the commands that Coracle adds to etcd's, plus the gateway and
+the gRPC proxy. For `coracle serve`, see [Configuration flags](flags.md).
+`coracle ctl` and `coracle utl` also support the commands and global flags of `etcdctl` and
+`etcdutl`, such as `--endpoints`; run `--help` to list them.
+A test generates this page from the program's definitions.
 ";
 
 /// etcd's commands in each group. The page has all others, so a new command cannot be left out.
@@ -105,7 +104,7 @@ impl Page {
         let usage = format!("coracle {name}{flags} {arguments}");
         self.sections += &format!("\n```text\n{}\n```\n", usage.trim_end());
         if !command.flags.is_empty() {
-            self.sections += "\n| flag | default | |\n|---|---|---|\n";
+            self.sections += "\n| flag | default | description |\n|---|---|---|\n";
             self.sections.extend(command.flags.iter().map(Flag::row));
         }
     }
@@ -135,9 +134,9 @@ fn the_page_of_commands_is_the_outline() -> Result<()> {
     page.add_group("", &outline()?);
     let Page { index, sections, added_flags } = page;
     let text = format!(
-        "{INTRODUCTION}\n| command | |\n|---|---|\n{index}{sections}\n\
+        "{INTRODUCTION}\n| command | description |\n|---|---|\n{index}{sections}\n\
          ## Flags added to etcd's commands\n\n\
-         | command | flag | default | |\n|---|---|---|---|\n{added_flags}"
+         | command | flag | default | description |\n|---|---|---|---|\n{added_flags}"
     );
     super::expect_page("commands.md", &text)
 }

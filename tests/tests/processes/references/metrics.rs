@@ -12,14 +12,14 @@ use regex::Regex;
 const INTRODUCTION: &str = "\
 # Metrics
 
-A member serves metrics in Prometheus' format, on its client URLs and on `--listen-metrics-urls`:
+Each member serves Prometheus metrics on its client URLs and on `--listen-metrics-urls`:
 
 ```text
 curl http://127.0.0.1:2379/metrics
 ```
 
-Most have etcd's names and meanings, so etcd's dashboards and alerts apply.
-This page lists those that etcd lacks. A test generates it from the program's own definitions.
+Most match etcd's, so etcd's dashboards and alerts work unchanged.
+This page lists the metrics that Coracle adds. A test generates it from the program's definitions.
 ";
 const BACKUP: &str = "coracle_backup_";
 /// A member reports only the flags that it has, so its metrics cannot list them all.
@@ -73,7 +73,8 @@ fn source_text(path: &Path) -> Result<String> {
 
 fn section(title: &str, mut metrics: Vec<Metric>) -> String {
     metrics.sort_by(|one, other| one.name.cmp(&other.name));
-    let mut text = format!("\n## {title}\n\n| metric | type | labels | |\n|---|---|---|---|\n");
+    let mut text =
+        format!("\n## {title}\n\n| metric | type | labels | description |\n|---|---|---|---|\n");
     for Metric { name, kind, labels, help } in metrics {
         text += &format!("| `{name}` | {kind} | {labels} | {help} |\n");
     }

@@ -176,7 +176,7 @@ impl Client {
         match RUNTIME.as_ref()?.block_on(async { tokio::time::timeout(limit, request).await }) {
             Ok(result) => result.map_err(|error| self.explain(&error.into())),
             Err(_) => {
-                let text = format!("{} has not answered within {limit:?}", self.address);
+                let text = format!("{} did not respond within {limit:?}", self.address);
                 Err(Outage { text, has_connected: true }.into())
             }
         }
@@ -186,7 +186,7 @@ impl Client {
     fn explain(&self, error: &anyhow::Error) -> anyhow::Error {
         let text = format!("{}: {}", self.address, describe(error, &self.settings.secrets()));
         if text.contains("invalid peer certificate") {
-            return anyhow!("{text}; AWS_CA_BUNDLE names a file with the server's authority");
+            return anyhow!("{text}; set AWS_CA_BUNDLE to a file with the server's CA certificate");
         }
         // The library shows the status of a response only in its text.
         let shown = error.to_string();

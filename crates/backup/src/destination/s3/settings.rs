@@ -147,7 +147,7 @@ impl Settings {
             Some(pem) => Certificate::from_pem_bundle(&coracle_api::text::decode(pem))
                 .ok()
                 .filter(|all| !all.is_empty())
-                .with_context(|| format!("{CA_BUNDLE} must be a file of certificates in PEM"))?,
+                .with_context(|| format!("{CA_BUNDLE} must be a file of PEM certificates"))?,
             None if rustls_native_certs::load_native_certs().certs.is_empty() => {
                 let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
                 known.map(|der| Certificate::from_der(der)).collect::<Result<_, _>>()?

@@ -59,7 +59,7 @@ fn a_restored_cluster_writes_no_plain_text_beside_an_encrypted_history() {
     restart_with(&mut original, 0, &new_key());
     let plain = plain_files(&links[0]);
     let mut restored = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
-    assert!(error_of(&restored, 0).contains("has the encrypted history"));
+    assert!(error_of(&restored, 0).contains("has the encrypted generation"));
     assert_eq!(plain_files(&links[0]), plain);
     end_backup(&restored);
     complete(&mut restored, &links[0]);
@@ -104,7 +104,7 @@ fn a_setting_without_a_key_continues_a_plain_backup_and_its_successors_with_a_wa
     for _ in 0..2 {
         cluster.write_for(10);
         assert_eq!(complete(&mut cluster, &links[0]), 0);
-        assert!(unused_keys(&cluster).contains("goes on in plain text"));
+        assert!(unused_keys(&cluster).contains("continues unencrypted"));
         end_backup(&cluster);
         links[0].files.lock().clear();
     }

@@ -16,22 +16,22 @@ use crate::environment::Connection;
 pub(super) const COMMAND: Command = Command {
     name: "takeover",
     usage: "",
-    short: "Check a running etcd before a move to Coracle",
-    long: "Asks all members, and lists what must be corrected first (PROBLEM) and what would \
-           change (DIFFERS). Exits with 1 if there is a problem. It sees the flags of a member, \
-           but not its environment variables or its configuration file.",
+    short: "Check a running etcd before migrating to Coracle",
+    long: "Queries all members and lists what must be fixed first (PROBLEM) and what would change \
+           (DIFFERS). Exits with 1 if there is a problem. It checks each member's flags, but not \
+           its environment variables or configuration file.",
     flags: &[],
     subcommands: &[],
     run: Some(|context| Box::pin(run(context))),
 };
 
-const OLDER: &str = "Coracle behaves like etcd 3.7. JSON errors lack the field `error` unless \
-                     --gateway-error-key is set, and some output of etcdctl changes; see \
-                     \"What to check if you come from 3.5\" in differences.md";
+const OLDER: &str = "Coracle behaves like etcd 3.7. JSON errors lack the `error` field unless \
+                     --gateway-error-key is set, and some etcdctl output changes; see \"What to \
+                     check if you come from 3.5\" in differences.md";
 const STRICTER: &str = "authentication is enabled: clients must log in to list members, read the \
                         status and use leases, and only root may compact. Patroni 4.0.7 fails; \
                         4.1.5 works";
-const ALWAYS: &str = "tools that open member/snap/db stop working, there are no metrics go_*, and \
+const ALWAYS: &str = "tools that open member/snap/db stop working, there are no go_* metrics, and \
                       the peer port cannot be behind an HTTP proxy";
 
 #[derive(Default)]
@@ -60,14 +60,14 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
         let name = format!("{} ({:x})", member.name.escape_debug(), member.id);
         let Some(reached) = reach(context, &connection, member).await? else {
             findings.problems.insert(format!(
-                "{name} does not answer. A move needs only a majority, but start or remove it \
+                "{name} does not respond. Migration needs only a majority, but start or remove it \
                  first if you can"
             ));
             continue;
         };
         let StatusResponse { version, db_size_in_use, .. } = &reached.status;
         context.print(&format!(
-            "{name}: etcd {version}; the move needs up to {} MB of free space",
+            "{name}: etcd {version}; migration needs up to {} MB of free space",
             db_size_in_use * 2 / 1_000_000 + 64
         ));
         findings.status(&name, &reached.status);
@@ -137,8 +137,7 @@ impl Findings {
         let fetch = |path| context.environment.fetch(connection.clone(), path);
         if fetch("/v2/keys/").await.is_ok_and(|page| page.contains("\"nodes\"")) {
             self.problems.insert(
-                "there are keys of API version 2, which a move does not keep; migrate or delete \
-                 them"
+                "there are v2 API keys, which the migration does not keep; convert or delete them"
                     .to_owned(),
             );
         }
@@ -162,15 +161,15 @@ impl Findings {
                 Err(error) => {
                     return context.print(&format!(
                         "WARNING: the members' hashes were not compared ({error}), so their data \
-                         may differ. With authentication, this check needs the role root"
+                         may differ. With authentication, this check needs the root role"
                     ));
                 }
             }
         }
         if hashes.iter().any(|one| hashes.iter().any(|other| one.0 == other.0 && one != other)) {
             self.problems.insert(format!(
-                "the members' data differs, so Coracle would raise the alarm CORRUPT; replace the \
-                 member that `endpoint hashkv --cluster --rev={revision}` shows"
+                "the members' data has diverged, so Coracle would raise the CORRUPT alarm; replace \
+                 the member that `endpoint hashkv --cluster --rev={revision}` shows"
             ));
         }
     }

@@ -17,8 +17,8 @@ fn ctl_07_input_that_would_be_dropped_is_rejected_with_its_line() {
         ("\nput k v \"# quoted\"\n\n\n", 2, "put takes at most two arguments"),
         ("\n\nget a b c", 3, "get takes at most two arguments"),
         ("\n\ndel a b c", 3, "del takes at most two arguments"),
-        ("\nput k \"open\n\n\n", 2, "a quote is not closed"),
-        ("\nput k 'tis\n\n\n", 2, "a quote is not closed"),
+        ("\nput k \"open\n\n\n", 2, "unterminated quote"),
+        ("\nput k 'tis\n\n\n", 2, "unterminated quote"),
         ("c(\"a\") = \"0\"\n\n\nput a 1\n\n\nput a 2\n", 7, "text follows the end"),
         ("\n\n\n# the next one\nput a 1", 5, "text follows the end"),
     ] {

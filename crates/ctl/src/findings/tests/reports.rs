@@ -94,7 +94,7 @@ fn a_dead_link_is_critical_only_if_requests_or_the_next_election_need_it() {
         assert_eq!(with_learner.only_at(viewpoint).severity, Severity::Warning);
     }
     let found = Members::new(3).cut(1, &[3]).found_at(3);
-    assert_eq!(found[0].title, "m3 does not reach the leader m1");
+    assert_eq!(found[0].title, "m3 cannot reach the leader m1");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_removal_needs_the_evidence_of_all_that_answer() {
     assert!(down.offers_removal_at(2) && !down.offers_removal_at(3));
     // A member that has started later does not shorten the time.
     *down.contact(2, 3) = Contact { peer: 3, quiet_ms: 9_000, ..Contact::default() };
-    assert!(down.only_at(2).advice.contains("m3 has not answered for 5 min, since 07:55 UTC."));
+    assert!(down.only_at(2).advice.contains("m3 has not responded for 5 min, since 07:55 UTC."));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_member_that_has_just_hung_is_no_dead_link() {
     let mut members = Members::new(3).cut(3, &[1]);
     members.contact(1, 3).quiet_ms = 4_000;
     members.contact(2, 3).quiet_ms = 3_000;
-    assert_eq!(members.only_at(1).title, "m3 does not answer m1");
+    assert_eq!(members.only_at(1).title, "m3 does not respond to m1");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn the_advice_about_space_follows_what_fills_it() {
     };
     let advice = found([900, 900], 99).advice;
     assert!(advice.contains("--auto-compaction-mode") && !advice.contains("Delete"), "{advice}");
-    assert!(found([900, 900], 5).advice.contains("Delete the keys"));
+    assert!(found([900, 900], 5).advice.contains("Delete keys"));
     assert_eq!(found([900, 10], 5).commands, ["etcdctl defrag --cluster"]);
     assert_eq!(found([500, 200], 5).kind, "fragmentation");
 }
@@ -214,7 +214,10 @@ fn the_holder_of_a_leak_is_named() {
     });
     assert_eq!(busy, []);
     let full = &with_caller(|it| it.connections = 870)[0];
-    assert_eq!(full.title, "m1 has used up its 874 connections, and user ada at ::1 holds 870");
+    assert_eq!(
+        full.title,
+        "m1 has reached its limit of 874 connections, and user ada at ::1 holds 870"
+    );
     assert_eq!(full.commands[1], "coracle ctl caller disconnect --name=ada --address=::1");
     let storm = |leases| {
         with_caller(|it| {
@@ -224,7 +227,7 @@ fn the_holder_of_a_leak_is_named() {
     };
     assert_eq!(
         storm(6_000)[0].title,
-        "User ada at ::1 grants 200 leases a second, and holds 6,000"
+        "User ada at ::1 grants 200 leases per second and holds 6,000"
     );
     assert_eq!([6_000, 9].map(|it| storm(it)[0].severity), [Severity::Warning, Severity::Note]);
 }
@@ -309,7 +312,7 @@ fn a_rule_without_effect_is_one_finding_for_all_members() {
         members.report(id).callers = Some(Callers { limits: Some(file), ..Callers::default() });
     }
     let found = members.only_at(1);
-    assert_eq!(found.title, "A rule in the --limits-file of m1, m2 and m3 applies to no caller");
+    assert_eq!(found.title, "A rule in the --limits-file of m1, m2 and m3 matches no caller");
     assert_eq!(found.advice, "Rule 2 is hidden.");
 }
 

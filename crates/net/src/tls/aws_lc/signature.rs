@@ -151,7 +151,7 @@ struct ShortSigner {
 
 impl Signer for ShortSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let failed = || Error::General("the RSA key does not sign".to_owned());
+        let failed = || Error::General("the RSA key cannot sign".to_owned());
         let key = self.key.parse().ok_or_else(failed)?;
         // SAFETY: the key is whole.
         let length = unsafe { lc::EVP_PKEY_size(key.pointer) };

@@ -37,7 +37,7 @@ pub(super) enum Rejection {
     #[error("x509: unhandled critical extension {0}")]
     CriticalExtension(String),
     #[error(
-        "x509: certificate is not authorized to sign other certificates (make the authority's own \
+        "x509: certificate is not authorized to sign other certificates (create the CA certificate \
          with basicConstraints=CA:TRUE and keyUsage=keyCertSign)"
     )]
     NotAnAuthority,

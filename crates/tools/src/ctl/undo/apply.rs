@@ -55,7 +55,7 @@ impl Tally {
             0 => String::new(),
             count => format!(", changed again: {count}"),
         };
-        format!("Keys brought back: {done}, already back: {already}, skipped: {skipped}{again}.")
+        format!("Keys reverted: {done}, already reverted: {already}, skipped: {skipped}{again}.")
     }
 
     /// Fails if the plan must stay for another attempt.
@@ -63,22 +63,22 @@ impl Tally {
         let Tally { newer, denied, too_large, reverted, .. } = *self;
         ensure!(
             denied == 0,
-            "the undo is unfinished (keys denied: {denied}); repeat it as a user with more rights"
+            "the undo is unfinished (keys denied: {denied}); retry as a user with more permissions"
         );
         ensure!(
             too_large == 0,
-            "the undo is unfinished (values too large: {too_large}); raise --max-request-bytes, or \
-             delete their lines from the plan, and repeat it"
+            "the undo is unfinished (values too large: {too_large}); raise --max-request-bytes or \
+             delete their lines from the plan, then retry"
         );
         ensure!(
             reverted == 0,
-            "another program has reverted a part of the undo (keys: {reverted}); stop it, such as \
-             Kubernetes' controller manager, and repeat this command"
+            "another program has reverted part of the undo (keys: {reverted}); stop that program, \
+             for example the Kubernetes controller manager, and rerun this command"
         );
         ensure!(
             newer == 0 || may_skip_newer,
             "the undo is unfinished (keys with newer writes: {newer}), and the plan keeps their \
-             values; delete the lines of the keys that should stay as they are, and repeat this \
+             values; delete the lines of the keys that should stay as they are, and rerun this \
              command with --overwrite"
         );
         Ok(())
@@ -145,16 +145,16 @@ impl Session<'_> {
         ensure!(is_same, "the plan was made for another cluster; check --endpoints");
         // After an earlier attempt, a newer write may be a program's reaction to that attempt.
         let is_repetition = begun(self.plan).exists() || has_skipped_lines(self.plan);
-        fs::write(begun(self.plan), "").context("cannot write beside the plan")?;
+        fs::write(begun(self.plan), "").context("cannot write to the plan's directory")?;
         let applied = self.apply_all(&mut plan, &entries).await;
-        let mut tally = applied.context("the undo is unfinished; repeat this command")?;
+        let mut tally = applied.context("the undo is unfinished; rerun this command")?;
         self.print(&tally.summary());
         tally.check_finished(!is_repetition && !self.overwrites())?;
         tally.left.sort_unstable();
         let kept = self.finish(&mut plan, &tally.left);
         if let Some(path) = kept.context("cannot finish the plan; it keeps its values")? {
             let path = path.display();
-            self.print(&format!("The values of the keys that are not back are in {path}."));
+            self.print(&format!("The values of the keys that were not reverted are in {path}."));
             if tally.newer + tally.written_again > 0 {
                 self.print(&format!(
                     "To write them, run `undo --apply --overwrite --plan={path}`."
@@ -300,9 +300,10 @@ impl Session<'_> {
                 Err(error) if error.is_too_large() => {
                     skip(&mut tally.too_large, "it needs a higher --max-request-bytes")
                 }
-                Err(error) if error.is(Error::PermissionDenied) => {
-                    skip(&mut tally.denied, "you may not write it, or another key of its lease")
-                }
+                Err(error) if error.is(Error::PermissionDenied) => skip(
+                    &mut tally.denied,
+                    "you lack permission to write it or another key on its lease",
+                ),
                 Err(error) => return Err(error).with_context(|| quote(&step.key)),
             });
         }
@@ -332,9 +333,9 @@ impl Session<'_> {
     fn look_again(&self, step: &Step, now: Option<KeyValue>) -> Afterwards {
         let is_dying = |object: Option<Metadata>| object.is_some_and(|it| it.is_being_deleted());
         let what = match (&step.value, now) {
-            (None, Some(_)) => "it was created again after the undo",
+            (None, Some(_)) => "it was recreated after the undo",
             (Some(_), None) if step.lease != 0 => {
-                self.print(&format!("gone   {}: its lease may have ended", quote(&step.key)));
+                self.print(&format!("gone   {}: its lease may have expired", quote(&step.key)));
                 return Afterwards::Expired;
             }
             (Some(_), None) => "it was deleted again after the undo",
@@ -377,11 +378,11 @@ mod tests {
     #[test]
     fn the_summary_counts_every_key_once() {
         let skipped = Tally { newer: 1, lease_ended: 2, denied: 4, too_large: 8, ..<_>::default() };
-        assert_eq!(skipped.summary(), "Keys brought back: 0, already back: 0, skipped: 15.");
+        assert_eq!(skipped.summary(), "Keys reverted: 0, already reverted: 0, skipped: 15.");
         let lost = Tally { done: 3, reverted: 1, written_again: 2, expired: 4, ..<_>::default() };
         assert_eq!(
             lost.summary(),
-            "Keys brought back: 3, already back: 0, skipped: 0, changed again: 7."
+            "Keys reverted: 3, already reverted: 0, skipped: 0, changed again: 7."
         );
     }
 }

@@ -34,7 +34,7 @@ const FIRST_LINE: &str = "coracle undo 2";
 const FIRST_LINE_1: &str = "coracle undo 1";
 const LAST_LINE: &str = "end";
 const ADVICE: &str = "# To leave a key alone, delete its line or put # before it.";
-const DAMAGED: &str = "the plan is damaged; delete it and make a new one";
+const DAMAGED: &str = "the plan is corrupt; delete it and make a new one";
 const SKIPPED: &str = "skipped";
 /// The most files of skipped lines beside one plan.
 const SKIPPED_FILES: u32 = 10_000;
@@ -195,7 +195,7 @@ fn open_file(path: &Path) -> Result<Opened> {
     match first.as_deref() {
         Some(FIRST_LINE) => Ok(Opened { file, format: Format::Text, line }),
         Some(FIRST_LINE_1) => Ok(Opened { file, format: Format::Records, line }),
-        _ => bail!("{shown} is no plan; a plan begins with {FIRST_LINE:?}"),
+        _ => bail!("{shown} is not a plan; a plan starts with {FIRST_LINE:?}"),
     }
 }
 
@@ -258,7 +258,7 @@ impl PlanReader {
 
     pub(super) fn read_at(&mut self, offset: u64) -> Result<Planned> {
         self.file.seek(SeekFrom::Start(offset))?;
-        self.next().ok().flatten().context("the plan has changed while it was carried out")
+        self.next().ok().flatten().context("the plan changed while it was being applied")
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Planned>> {
@@ -266,7 +266,7 @@ impl PlanReader {
             let step: Step = self.record()?;
             return Ok((!step.key.is_empty()).then_some(Planned { step, created: 0 }));
         }
-        let cut = || format!("the plan lacks its last line, {LAST_LINE:?}, so it may be cut short");
+        let cut = || format!("the plan lacks its last line, {LAST_LINE:?}, so it may be truncated");
         let line = self.next_line()?.with_context(cut)?;
         if line == LAST_LINE {
             ensure!(self.next_line()?.is_none(), "the plan continues after {LAST_LINE:?}");
@@ -284,8 +284,8 @@ impl PlanReader {
         let (text, sum) = line.rsplit_once(" sum=").unwrap_or_default();
         ensure!(
             sum == format!("{:08x}", crc32c_append(self.seed, text.as_bytes())),
-            "line {} of the plan is not as the preview wrote it; only whole lines of keys may be \
-             deleted, and a comment begins with #",
+            "line {} of the plan has been altered; you may only delete whole key lines or add \
+             comments starting with #",
             self.line
         );
         Ok(text)
@@ -423,7 +423,7 @@ mod tests {
             ("\nend\n", "\n", "lacks its last line"),
             ("\ndelete", "\nend\ndelete", "continues after"),
             ("cluster=", "#", "line 4 of the plan"),
-            ("coracle undo 2\n", "", "is no plan"),
+            ("coracle undo 2\n", "", "is not a plan"),
         ] {
             let found = edited(|text| text.replace(from, to)).unwrap_err().to_string();
             assert!(found.contains(error), "{from}: {found}");

@@ -87,13 +87,13 @@ impl Session<'_> {
             counts.iter().map(|(verb, count)| format!("{count} to {verb}")).collect();
         let empty = if earlier == 1 { ", before the cluster's first write" } else { "" };
         self.print(&format!(
-            "Going back to revision {earlier}{empty}: {}. Nothing is changed yet.",
+            "Reverting to revision {earlier}{empty}: {}. Nothing has been changed yet.",
             counts.join(", ")
         ));
         let path = self.plan.display();
         let flag =
             if self.undo.parsed.is_set("plan") { format!(" --plan={path}") } else { String::new() };
-        self.print(&format!("The plan is in {path}; carry it out with `undo --apply{flag}`."));
+        self.print(&format!("The plan is in {path}; apply it with `undo --apply{flag}`."));
         self.print("To leave a key alone, delete its line from the plan first.");
         Ok(())
     }

@@ -41,7 +41,7 @@ pub enum FoundEnd {
 
 /// The backup is encrypted, and the member has no key for it.
 #[derive(Debug, thiserror::Error)]
-#[error("the backup is encrypted to {0}; give that key with --backup-identity")]
+#[error("the backup is encrypted to {0}; pass that key with --backup-identity")]
 pub struct MissingKey(String);
 
 fn generations(destination: &dyn Destination) -> Result<Vec<Catalog>> {
@@ -95,7 +95,7 @@ pub fn dry_run_start(address: &Address, cluster_id: u64, identity: &str) -> Resu
         // The alerts on the backup itself report that nothing is uploaded.
         return if let Address::Folder(folder) = address { check_mounted(folder) } else { Ok(()) };
     }
-    let head = head(&all).map_err(|cause| anyhow!("{cause}; move the wrong ones away"))?;
+    let head = head(&all).map_err(|cause| anyhow!("{cause}; move the wrong ones elsewhere"))?;
     check_end(head)?;
     // Operators may keep the key off the machine until they need it.
     if Path::new(identity).exists() {
@@ -224,7 +224,7 @@ fn check_listing(bucket: &dyn Destination) -> Result<()> {
 fn check_mounted(folder: &Path) -> Result<()> {
     ensure!(
         folder.join(MOUNTED).exists() || is_mount_point(folder),
-        "{0} has no backup, but may not be mounted. Mount it; for a new cluster, create the file \
+        "{0} has no backup and may not be mounted. Mount it; for a new cluster, create the file \
          {0}/{MOUNTED}, or start once without --start-from-backup",
         folder.display()
     );

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::Backup;
 use crate::utl::{Failure, check_format, print};
 
-pub(super) const FORKED: &str = "this history has ended because a copy of the cluster wrote to it \
-                                 too; its last writes may be those of either one";
+pub(super) const FORKED: &str = "this generation ended because a copy of the cluster also wrote to \
+                                 it; its last writes may come from either cluster";
 
 pub(in crate::utl) fn list(parsed: &Parsed) -> Result<String, Failure> {
     check_format(parsed)?;
@@ -29,7 +29,7 @@ pub(in crate::utl) fn list(parsed: &Parsed) -> Result<String, Failure> {
     let is_whole = backup.selected().all(|it| it.problems().is_empty() || is_archived(it));
     match is_whole {
         true => Ok(String::new()),
-        false => Err(Failure::error("files of the backup are missing or damaged")),
+        false => Err(Failure::error("backup files are missing or corrupt")),
     }
 }
 

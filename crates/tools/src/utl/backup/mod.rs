@@ -46,7 +46,7 @@ pub(crate) struct Backup {
 
 impl Backup {
     fn of(parsed: &Parsed) -> Result<Backup, Failure> {
-        let address = only_argument(parsed, "give the backup's folder or s3://BUCKET/PREFIX")?;
+        let address = only_argument(parsed, "specify the backup directory or s3://BUCKET/PREFIX")?;
         Ok(Backup::open(&address, parsed.text("history"), parsed.text("identity"))?)
     }
 
@@ -60,7 +60,10 @@ impl Backup {
         let mut selected = Vec::from_iter(catalogs.iter().map(|catalog| catalog.history));
         selected.retain(|it| it.to_string().starts_with(history));
         let all = list::describe_all(&catalogs);
-        ensure!(!selected.is_empty(), "{destination} has no history {history:?}, but:\n{all}");
+        ensure!(
+            !selected.is_empty(),
+            "{destination} has no generation {history:?}. It has:\n{all}"
+        );
         Ok(Backup { destination, identity, catalogs, selected })
     }
 
@@ -98,12 +101,13 @@ impl Backup {
         let kept = Vec::from_iter(kept.map(|catalog| catalog.history));
         ensure!(
             !kept.is_empty(),
-            "no history is from this cluster ({id:x}); choose one with --history:\n{}",
+            "no generation belongs to this cluster ({id:x}); choose one with --history:\n{}",
             list::describe_all(&self.catalogs)
         );
         if kept.len() < self.selected.len() {
             print_error(
-                "Reading this cluster's history; --history chooses one from before a restore.",
+                "Reading this cluster's generation; use --history to choose one from before a \
+                 restore.",
             );
         }
         self.selected = kept;
@@ -117,7 +121,7 @@ impl Backup {
         let listed = list::describe_all(&self.catalogs);
         let is_last = |earlier: &&Catalog| !self.selected().any(|it| continues_own(it, earlier));
         let [last] = Vec::from_iter(self.selected().filter(is_last))[..] else {
-            bail!("there are several histories; choose one with --history:\n{listed}");
+            bail!("there are several generations; choose one with --history:\n{listed}");
         };
         // A moment of a forked history may be the other cluster's.
         let earlier = self.selected().rev().filter(|it| target != Target::End && !it.is_forked);
@@ -138,7 +142,7 @@ impl Backup {
                 )
             }
             _ => bail!(
-                "cannot restore {target} of the history {}. The backup has:\n{listed}",
+                "cannot restore {target} of the generation {}. The backup has:\n{listed}",
                 last.history
             ),
         }
@@ -151,13 +155,13 @@ impl Backup {
             let is_continued = self.catalogs.iter().any(|later| continues(later, other));
             if continues(other, chosen) {
                 progress::warn(&format!(
-                    "the later history {history} continues {}, up to {end}",
+                    "the later generation {history} continues {}, up to {end}",
                     chosen.history
                 ));
             } else if let Some(cause) = other.unreadable.as_ref().filter(|_| !is_continued) {
                 progress::warn(&format!(
-                    "the history {history} may have newer writes and higher revisions, but cannot \
-                     be read: {cause}"
+                    "the generation {history} may have newer writes and higher revisions, but \
+                     cannot be read: {cause}"
                 ));
             }
         }
@@ -167,10 +171,10 @@ impl Backup {
     fn check_key(&self, catalog: &Catalog) -> Result<()> {
         let history = catalog.history;
         if self.identity.is_some() && !catalog.layers.is_encrypted {
-            print_error(&format!("Warning: the history {history} is not encrypted"));
+            print_error(&format!("Warning: the generation {history} is not encrypted"));
         }
         let checked = catalog.layers.check(self.identity.as_ref(), list::public_keys(catalog));
-        checked.with_context(|| format!("cannot read the history {history}"))
+        checked.with_context(|| format!("cannot read the generation {history}"))
     }
 
     /// Restores `target` in a temporary folder, to read its keys.

@@ -81,7 +81,7 @@ impl<'a> Restorer<'a> {
     fn unreadable(&self, name: &str, cause: impl Into<anyhow::Error>) -> anyhow::Error {
         let cause = cause.into();
         let from_system = cause.downcast_ref().and_then(std::io::Error::raw_os_error).is_some();
-        self.blame(name, if from_system { CANNOT_BE_READ } else { "is damaged" }, &cause)
+        self.blame(name, if from_system { CANNOT_BE_READ } else { "is corrupt" }, &cause)
     }
 
     fn blame(&self, name: &str, fault: &str, cause: &anyhow::Error) -> anyhow::Error {
@@ -97,7 +97,8 @@ impl<'a> Restorer<'a> {
     pub(in crate::utl) fn restore(&mut self, target: Target) -> Result<Restoration> {
         let catalog = self.catalog;
         self.backup.check_key(catalog)?;
-        let period = target.period(catalog).context("the backup does not have that moment")?;
+        let period =
+            target.period(catalog).context("the backup does not cover that point in time")?;
         let forked = catalog.is_forked.then(|| super::list::FORKED.to_owned());
         for problem in catalog.problems().iter().map(Problem::to_string).chain(forked) {
             warn(&problem);
@@ -106,8 +107,8 @@ impl<'a> Restorer<'a> {
         self.advance(&mut restoration, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
         ensure!(
             restoration.is_timed || !matches!(target, Target::Time(_)),
-            "the writes around {target} have no times, because the clock had just jumped or the \
-             leader ran an older release; use --rev"
+            "the writes around {target} have no timestamps, because the clock had just jumped or \
+             the leader ran an older release; use --rev"
         );
         Ok(restoration)
     }
@@ -144,7 +145,7 @@ impl<'a> Restorer<'a> {
         let replay = Replay::open(disk)?;
         if replay.store().current_revision() != position.revision {
             let name = self.catalog.snapshot_name(position);
-            return Err(self.unreadable(&name, anyhow!("it has another revision than its name")));
+            return Err(self.unreadable(&name, anyhow!("its revision does not match its name")));
         }
         Ok(Restoration { replay, position, is_timed: position.unix_millis != 0, members, folder })
     }
@@ -178,7 +179,7 @@ impl<'a> Restorer<'a> {
         if hash.finish() != buffer
             || listed.any(|it| it.position == position && it.sha256 != hex(&buffer))
         {
-            return Err(self.unreadable(name, anyhow!("its checksum is wrong")));
+            return Err(self.unreadable(name, anyhow!("checksum mismatch")));
         }
         Ok(local.unwrap_or(download))
     }
@@ -264,7 +265,7 @@ impl<'a> Restorer<'a> {
             state.position = Position { index, command: id, revision, unix_millis };
             ensure!(
                 index != log.to.index || revision == log.to.revision,
-                "{name} has led to revision {revision}, not to that in its name"
+                "{name} produced revision {revision}, which does not match its name"
             );
             inspect(state)?;
             if target.is_reached(state.position) {

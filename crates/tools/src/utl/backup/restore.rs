@@ -22,14 +22,14 @@ use crate::utl::{DataDir, Failure};
 pub(in crate::utl) fn restore(parsed: &Parsed) -> Result<String, Failure> {
     let target = Target::of(parsed).map_err(Failure::arguments)?;
     if parsed.is_on("keep-revisions") && parsed.is_set("new-revision") {
-        return Err(Failure::arguments("give only one of --keep-revisions and --new-revision"));
+        return Err(Failure::arguments("specify only one of --keep-revisions and --new-revision"));
     }
     match (parsed.text("data-dir"), parsed.text("snapshot")) {
         (folder, "") if !folder.is_empty() => {
             Ok(to_data_dir(parsed, &Backup::of(parsed)?, target)?)
         }
         ("", file) if !file.is_empty() => Ok(to_snapshot(parsed, &Backup::of(parsed)?, target)?),
-        _ => Err(Failure::arguments("give either --data-dir=FOLDER or --snapshot=FILE")),
+        _ => Err(Failure::arguments("specify either --data-dir=DIRECTORY or --snapshot=FILE")),
     }
 }
 
@@ -40,7 +40,7 @@ fn to_data_dir(parsed: &Parsed, backup: &Backup, target: Target) -> Result<Strin
     ensure!(
         cluster.members().len() == 1 || parsed.is_set("initial-cluster-token"),
         "give all members the same new token, such as --initial-cluster-token=restored-{}, so that \
-         they refuse members of an earlier restore",
+         they reject members from an earlier restore",
         coracle_backup::time::now() / 1_000
     );
     let root = Path::new(&data_dir);
@@ -60,7 +60,7 @@ fn to_data_dir(parsed: &Parsed, backup: &Backup, target: Target) -> Result<Strin
     let _lock = NativeDisk::open_with_wal(root, &wal_dir, true)?;
     DataDir::new(root, Some(&wal_dir)).claim()?;
     if cluster.members().len() > 1 {
-        text += &format!("The other members need the same token and moment: {flags}\n");
+        text += &format!("The other members need the same token and restore point: {flags}\n");
     }
     Ok(text)
 }
@@ -71,7 +71,7 @@ fn to_snapshot(parsed: &Parsed, backup: &Backup, target: Target) -> Result<Strin
     let parent = path
         .parent()
         .filter(|it| it.is_dir())
-        .context("the folder of --snapshot does not exist")?;
+        .context("the directory for --snapshot does not exist")?;
     let export = |backend: &Backend, folder: &Path| {
         write_snapshot(backend, &folder.join("db"))?;
         Ok(rename(&folder.join("db"), &path)?)
@@ -128,7 +128,7 @@ fn restore_in(
         None => ("The revisions are unchanged.".to_owned(), "--keep-revisions".to_owned()),
     };
     Ok((
-        format!("Restored {position} of history {history} (keys: {keys}).\n{effect}\n"),
+        format!("Restored {position} of generation {history} (keys: {keys}).\n{effect}\n"),
         format!("--history={history} --index={} {flag}", position.index),
     ))
 }

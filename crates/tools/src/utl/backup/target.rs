@@ -23,7 +23,7 @@ impl Target {
     pub(crate) fn of(parsed: &Parsed) -> Result<Target> {
         let given: Vec<_> =
             ["rev", "time", "index"].into_iter().filter(|it| parsed.is_set(it)).collect();
-        ensure!(given.len() <= 1, "give only one of --{}", given.join(" and --"));
+        ensure!(given.len() <= 1, "specify only one of --{}", given.join(" and --"));
         Ok(match given[..] {
             ["rev"] => {
                 ensure!(parsed.int64("rev") > 0, "--rev must be 1 or more");

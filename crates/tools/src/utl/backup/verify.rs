@@ -55,7 +55,7 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
         let current = Catalog::read(&backup.destination, catalog.history)?;
         for problem in verification.problems {
             match problem.missing_file().filter(|name| current.has_expired(name)) {
-                Some(name) => _ = print(&format!("  {name} has expired during the check\n")),
+                Some(name) => _ = print(&format!("  {name} expired during the check\n")),
                 None => problems.push(problem.to_string()),
             }
         }
@@ -78,14 +78,17 @@ impl Verification<'_> {
     /// Says what an intact history does not prove.
     fn print_limits(&self) {
         if self.hash.is_some() || self.catalog.end.as_ref().is_none_or(|end| end.hash.is_none()) {
-            print("  no hash of the cluster could be compared with the newest keys\n");
+            print("  no cluster hash could be compared with the newest keys\n");
         }
         if self.catalog.is_forked {
             print(&format!("  {}\n", super::list::FORKED));
         }
         if let Some(last) = self.catalog.newest().filter(|last| last.unix_millis != 0) {
             let age = Duration::from_secs(time::now().saturating_sub(last.unix_millis) / 1_000);
-            print(&format!("  the last write in this history is {} old\n", format_duration(age)));
+            print(&format!(
+                "  the last write in this generation is {} old\n",
+                format_duration(age)
+            ));
         }
     }
 

@@ -23,17 +23,17 @@ use super::restore::any_cluster;
 
 /// The flags that are not those of `serve`.
 pub static RESTORE_FLAGS: [Flag; 11] = [
-    Flag::new("time", Kind::Text, "", "Restore this time of a backup, such as 14:05 or 10m ago"),
-    Flag::new("rev", Kind::Int64, "0", "Restore this revision of a backup"),
-    Flag::new("index", Kind::Uint64, "0", "Restore a backup up to this log entry"),
-    Flag::new("history", Kind::Text, "", "The generation to use, as `utl backup list` shows it"),
-    Flag::new("identity", Kind::Text, "", "The private key file of an encrypted backup"),
-    Flag::new("new-revision", Kind::Int64, "0", "Raise the revision to this one"),
-    Flag::switch("keep-revisions", "Neither raise the revision nor compact"),
-    Flag::new("restore-id", Kind::Text, "", "Equal on all members, and new for each restore"),
+    Flag::new("time", Kind::Text, "", "Restore a backup to this time, such as 14:05 or 10m ago"),
+    Flag::new("rev", Kind::Int64, "0", "Restore a backup to this revision"),
+    Flag::new("index", Kind::Uint64, "0", "Restore a backup up to this log index"),
+    Flag::new("history", Kind::Text, "", "Backup generation to use, as shown by `utl backup list`"),
+    Flag::new("identity", Kind::Text, "", "Private key file for an encrypted backup"),
+    Flag::new("new-revision", Kind::Int64, "0", "Bump the revision to this value"),
+    Flag::switch("keep-revisions", "Do not bump the revision or compact"),
+    Flag::new("restore-id", Kind::Text, "", "Unique ID of this restore; must match on all members"),
     Flag::switch("skip-hash-check", "Accept a copy of etcd's database, which has no checksum"),
-    Flag::new("unit", Kind::Text, "coracle", "The systemd unit that has the member's settings"),
-    Flag::switch("dry-run", "Restore in $TMPDIR, and change nothing"),
+    Flag::new("unit", Kind::Text, "coracle", "systemd unit to read the member's settings from"),
+    Flag::switch("dry-run", "Restore into $TMPDIR without changing anything"),
 ];
 
 /// What the member's next start will use.

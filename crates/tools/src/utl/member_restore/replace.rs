@@ -94,7 +94,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     let others = Vec::from_iter(names.into_iter().filter(|other| other != name));
     let is_printed_command = parsed.is_set("restore-id") && parsed.is_set("new-revision");
     if is_printed_command {
-        say("Start the members when this command has restored all of them.");
+        say("Start the members once all of them have been restored.");
     } else {
         print_next_steps(settings, &others, source.is_file(), &arguments);
     }
@@ -134,8 +134,8 @@ impl MemberSettings {
         };
         ensure!(
             members.iter().any(|(listed, _)| listed == name),
-            "this member's --name is {name:?}, which is not in --initial-cluster; give its name, \
-             or an --initial-cluster with all members of the restored cluster"
+            "this member's --name is {name:?}, which is not in --initial-cluster; specify its \
+             name, or an --initial-cluster with all members of the restored cluster"
         );
         Ok(members)
     }
@@ -152,7 +152,7 @@ impl MemberSettings {
         let DataDir { root, snap, wal } = &self.dir;
         ensure!(
             self.knows_wal_dir || !old.lacks_log,
-            "{} has a database, but no log; give the member's --wal-dir, or --wal-dir={} if the \
+            "{} has a database but no log; specify the member's --wal-dir, or --wal-dir={} if the \
              log is lost",
             root.display(),
             wal.display()
@@ -202,14 +202,14 @@ impl OldData {
             // A running etcd holds this lock.
             database.try_lock_shared()?;
             let lacks_log = !dir.wal.exists();
-            return Ok(OldData { lacks_log, ..OldData::described("the data of etcd") });
+            return Ok(OldData { lacks_log, ..OldData::described("etcd data") });
         }
         if !has_log && dir.own_files()?.is_empty() {
             return Ok(OldData::described("nothing"));
         }
         // Corrupt data is a common reason for a restore.
         let Ok(StoppedMember { own, replayed, .. }) = StoppedMember::read(dir, disk) else {
-            let unreadable = OldData::described("data that cannot be read");
+            let unreadable = OldData::described("unreadable data");
             return Ok(OldData { lacks_log: !has_log, ..unreadable });
         };
         let store = &replayed.applier.store;

@@ -71,12 +71,13 @@ impl<'a> Source<'a> {
     ) -> Result<Source<'a>> {
         let [argument] = &parsed.arguments[..] else {
             bail!(
-                "give one source: a snapshot file or -, a backup directory, or s3://BUCKET/PREFIX"
+                "specify one source: a snapshot file or -, a backup directory, or \
+                 s3://BUCKET/PREFIX"
             );
         };
         ensure!(
             !(parsed.is_on("keep-revisions") && parsed.is_set("new-revision")),
-            "give only one of --keep-revisions and --new-revision"
+            "specify only one of --keep-revisions and --new-revision"
         );
         let input = (argument == b"-").then(|| copy_input(scratch)).transpose()?;
         let address = match &input {
@@ -254,7 +255,7 @@ impl Finished {
     pub(super) fn describe_revision(&self) -> String {
         match self.new_revision {
             Some(revision) => {
-                format!("Revision:   raised to {revision}; earlier ones are compacted")
+                format!("Revision:   bumped to {revision}; earlier ones are compacted")
             }
             None => "Revision:   unchanged".to_owned(),
         }
@@ -263,7 +264,7 @@ impl Finished {
 
 /// A container may have no other program that could copy a file into its volume.
 fn copy_input(scratch: &Path) -> Result<NamedTempFile> {
-    const HINT: &str = "give a snapshot on standard input; kubectl exec needs -i, and no -t";
+    const HINT: &str = "pass a snapshot on standard input; kubectl exec needs -i, and no -t";
     ensure!(!io::stdin().is_terminal(), HINT);
     let mut copy = NamedTempFile::new_in(scratch)?;
     let bytes =

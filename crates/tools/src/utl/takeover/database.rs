@@ -50,7 +50,7 @@ impl EtcdDatabase {
             }
         }
         if facts.applied > 0 && !file.buckets().iter().any(|bucket| bucket.name() == b"key") {
-            return Err(damaged("it has no bucket of keys".to_owned()));
+            return Err(damaged("it has no key bucket".to_owned()));
         }
         if let Some(raft) =
             facts.conf_state.as_ref().filter(|raft| facts.is_since_3_6 && !raft.voters.is_empty())

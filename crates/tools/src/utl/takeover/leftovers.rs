@@ -24,7 +24,7 @@ pub(super) fn reject_incomplete(dir: &DataDir) -> Result<(), Failure> {
     } else if !dir.etcds_raft_files()?.is_empty() {
         Err(Failure::error(
             "it has etcd's log or Raft snapshots, but not its database member/snap/db. Put the \
-             database back, or remove the folders of the data and the log to start without data",
+             database back, or remove the data and WAL directories to start without data",
         ))
     } else if dir.database().exists() {
         Err(Failure::error(
@@ -49,7 +49,7 @@ pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Resul
     }
     let choice = |cause: &str| {
         Failure::error(format!(
-            "it has data of both etcd and Coracle, and {cause}. To continue with Coracle's, move \
+            "it has data from both etcd and Coracle, and {cause}. To continue with Coracle's, move \
              {} out of the directory; to continue with etcd's, move {snap}/db-*, {snap}/values-* \
              and {}/wal-* out",
             dir.database().display(),

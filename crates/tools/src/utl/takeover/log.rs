@@ -122,7 +122,7 @@ impl Log {
             // These are from a deposed leader.
             (Some(last), _) if last.term != term => Ok(&[]),
             (None, Some(first)) if first.index != index + 1 => Err(format!(
-                "its log begins at entry {}, and its last intact file *.snap ends at entry {index}",
+                "its log starts at entry {}, and its last intact *.snap file ends at entry {index}",
                 first.index
             )),
             _ => Ok(after),

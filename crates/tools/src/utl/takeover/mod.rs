@@ -74,10 +74,10 @@ impl Refusal {
             Refusal::Unsettled(_) => "Start etcd on all members, put a key, and stop etcd again",
         };
         let cause = format!(
-            "it is etcd's, and cannot be taken over as it is: {}. Nothing was changed. {way_out}. \
-             If a majority already works without this member, remove it and add it again with an \
-             empty directory. Its database alone, which may lack writes, can be restored into \
-             another folder: `coracle utl snapshot restore {} --skip-hash-check`",
+            "it belongs to etcd and cannot be migrated as it is: {}. Nothing was changed. \
+             {way_out}. If a majority already works without this member, remove it and add it \
+             again with an empty directory. Its database alone, which may lack writes, can be \
+             restored into another directory: `coracle utl snapshot restore {} --skip-hash-check`",
             self.cause(),
             dir.database().display()
         );
@@ -228,18 +228,18 @@ fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<(NewCluster, Inherite
     let changes = || tail.iter().filter(|entry| entry.kind == CHANGE);
     // etcd counts a change from its commit on, and Coracle as soon as it is in the log.
     if changes().any(|entry| entry.index > commit) && !node.force_new_cluster {
-        return Err(Refusal::Unsettled("a change of members is pending".to_owned()));
+        return Err(Refusal::Unsettled("a membership change is pending".to_owned()));
     }
     let table = etcd.members(commit, node)?;
     if table.removed.contains(&member_id) {
         return Err(Refusal::Other(
-            "it is etcd's, and cannot be taken over: the member was removed from its cluster. Add \
-             it again with an empty directory"
+            "it belongs to etcd and cannot be migrated: the member was removed from its cluster. \
+             Add it again with an empty directory"
                 .to_owned(),
         ));
     }
     if !table.members.contains_key(&member_id) {
-        return Err(Refusal::Unsettled("the member has joined, but has not caught up".to_owned()));
+        return Err(Refusal::Unsettled("the member has joined but has not caught up".to_owned()));
     }
     // Changes of members have no translation, so the database advances beyond the last one.
     let (index, index_term) = changes()
@@ -293,8 +293,8 @@ fn commands(
             }
             // The outcome of the writes before it is then unknown.
             Ok(Some(Command { request: Some(Request::Alarm(_)), .. })) if is_of_3_4 => {
-                Err("etcd 3.4 does not record whether it has applied its last change of an alarm, \
-                     so disarm any alarm"
+                Err("etcd 3.4 does not record whether it has applied its last alarm change, so \
+                     disarm any alarm"
                     .to_owned())
             }
             Ok(command) => Ok((*term, command)),
@@ -310,7 +310,8 @@ fn restored(members: Vec<Member>, node: &NodeConfig) -> Result<NewCluster, Failu
         [only] => only.id,
         several => {
             let named = several.iter().find(|member| member.name == node.name);
-            let missing = || Failure::error(format!("no member of it is called {:?}", node.name));
+            let missing =
+                || Failure::error(format!("none of its members is named {:?}", node.name));
             named.ok_or_else(missing)?.id
         }
     };

@@ -30,7 +30,7 @@ impl EtcdData {
         let lock = File::open(dir.database())?;
         // Where locks fail for another reason, etcd cannot run either.
         if let Err(TryLockError::WouldBlock) = lock.try_lock_shared() {
-            return Err(Refusal::Other("etcd still runs on it; stop etcd first".to_owned()));
+            return Err(Refusal::Other("etcd is still running on it; stop etcd first".to_owned()));
         }
         let mut database = EtcdDatabase::open(&dir.database()).map_err(Refusal::Damaged)?;
         // The names begin with a sequence number of fixed width.
@@ -81,7 +81,7 @@ impl EtcdData {
         let entries = self.log.after(*index, *term).map_err(Refusal::Damaged)?;
         if state.commit > index + entries.len() as u64 {
             return Err(Refusal::Damaged(format!(
-                "neither its log nor an intact file *.snap has the committed entry {}",
+                "neither its log nor an intact *.snap file has the committed entry {}",
                 state.commit
             )));
         }
@@ -131,7 +131,7 @@ impl EtcdData {
                     || (entry.index > facts.applied && learners < node.max_learners)
             };
             table.apply(entry, admits_learner).ok_or_else(|| {
-                Refusal::Damaged(format!("entry {} is no valid change of members", entry.index))
+                Refusal::Damaged(format!("entry {} is not a valid membership change", entry.index))
             })?;
         }
         let last = (facts.applied, self.tail()?.0);
@@ -142,7 +142,7 @@ impl EtcdData {
         };
         if !is_logged && !facts.is_since_3_6 && roles(&table) != roles(&facts.table) {
             return Err(Refusal::Unsettled(
-                "its database is ahead of its log, and has other members".to_owned(),
+                "its database is ahead of its log and lists different members".to_owned(),
             ));
         }
         // etcd 3.5.1 does not write the client URLs that members publish into its database.

@@ -138,7 +138,7 @@ fn always_checked(txn: &TxnRequest) -> TxnRequest {
 
 fn disputed(index: u64) -> Refusal {
     Refusal::Unsettled(format!(
-        "entry {index} is only in its log, and some releases of etcd permit that request while \
-         others refuse it"
+        "entry {index} is only in its log, and some etcd releases permit that request while others \
+         reject it"
     ))
 }

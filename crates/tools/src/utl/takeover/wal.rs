@@ -28,7 +28,7 @@ pub(super) fn each_record(
         let (mut at, written) = (0, written_bytes(&file));
         while at < written {
             let damaged =
-                |cause: String| format!("{} is damaged at offset {at} ({cause})", path.display());
+                |cause: String| format!("{} is corrupt at offset {at} ({cause})", path.display());
             let (size, end) = frame(&file, at);
             match record(&file, at, size, crc) {
                 Ok(record) => {
@@ -45,7 +45,7 @@ pub(super) fn each_record(
             at = end;
         }
         if at == 0 {
-            return Err(format!("{} is damaged (it has no record)", path.display()));
+            return Err(format!("{} is corrupt (it has no record)", path.display()));
         }
     }
     Ok(())
@@ -73,13 +73,13 @@ fn record(file: &Bytes, at: usize, size: usize, crc: Option<u32>) -> Result<LogR
     let bytes = file
         .get(at + FRAME_BYTES..at + FRAME_BYTES + size)
         .filter(|_| size > 0)
-        .ok_or("a wrong length")?;
+        .ok_or("an invalid length")?;
     let record = LogRecord::decode(file.slice_ref(bytes)).map_err(|_| "an invalid record")?;
     let is_right = crc.is_none_or(|crc| record.crc == crc32c::crc32c_append(crc, &record.data));
     match (at == 0, record.kind == CHECKSUM) {
         (true, true) if !is_right => Err("the file before it is missing or incomplete".to_owned()),
         (true, true) | (false, false) if is_right => Ok(record),
-        _ => Err("a wrong checksum".to_owned()),
+        _ => Err("a checksum mismatch".to_owned()),
     }
 }
 

@@ -40,7 +40,7 @@ fn unequal_flags_and_a_second_generation_are_reported() -> Result<()> {
     machines.expect_voters(&[0, 1])?;
     put_and_back_up(&machines, "a")?;
     machines.restart_with(1, "--start-from-backup=false")?;
-    expect_finding(&machines, "differ in --start-from-backup", true)?;
+    expect_finding(&machines, "disagree on --start-from-backup", true)?;
 
     let other = after_a_loss("")?;
     let foreign = histories(&other.path("backup"))?.remove(0);

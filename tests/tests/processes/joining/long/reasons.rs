@@ -39,7 +39,7 @@ fn a_replacement_names_the_dead_member_and_never_suggests_force() -> Result<()> 
     let [first, second, _, new, _] = &machines.members[..] else { unreachable!() };
     let list = [first, second, new].map(|it| format!("{}={}", it.name, it.peer_url)).join(",");
     machines.restart_with(3, &format!("--initial-cluster={list}"))?;
-    machines.follow(3, "adds no member while n2", &[])?;
+    machines.follow(3, "cannot add a member while n2", &[])?;
     machines.expect_voters(&[0, 1, 3])?;
     ensure!(!machines.has_logged(3, FORCE) && !machines.has_logged(3, "a new cluster"));
 
@@ -68,7 +68,7 @@ fn a_joiner_names_its_own_wrong_flags() -> Result<()> {
     let other_ca = Machines::new(1, 1, "")?;
     let distrust = format!("--peer-trusted-ca-file={}", other_ca.path("ca.pem").display());
     machines.restart_with(2, &distrust)?;
-    machines.reason(2, "no member answers at its peer URL")?;
+    machines.reason(2, "no member responds at its peer URL")?;
     undo_last_flag(&mut machines, 2)?;
     machines.expect_voters(&[0, 1, 2]).map(drop)
 }
@@ -89,9 +89,9 @@ fn a_cluster_without_a_leader_is_not_called_lost() -> Result<()> {
 fn initial_members_name_what_keeps_them_from_bootstrapping() -> Result<()> {
     let mut machines = Machines::new(2, 2, &format!("{QUICK} --initial-cluster-state=existing"))?;
     machines.start(&[0])?;
-    machines.reason(0, "has not answered that it is empty")?;
+    machines.reason(0, "has not confirmed that it is empty")?;
     machines.restart_with(1, "--initial-cluster-token=other")?;
-    machines.reason(0, "has another --initial-cluster")?;
+    machines.reason(0, "has a different --initial-cluster")?;
     undo_last_flag(&mut machines, 1)?;
     machines.reason(1, "bootstraps the cluster")?;
     machines.reason(0, "forbids an empty cluster")?;
@@ -106,7 +106,7 @@ fn initial_members_name_what_keeps_them_from_bootstrapping() -> Result<()> {
     fs::write(evidence, format!(r#"{{"witnesses":[{witness}]}}"#))?;
     machines.start(&[1])?;
     machines.restart_with(0, "--initial-cluster-state=new")?;
-    machines.reason(0, "waits for x")?;
+    machines.reason(0, "is waiting for x")?;
     machines.follow(1, "forget-cluster", &[])?;
     machines.expect_voters(&[0, 1]).map(drop)
 }
@@ -187,7 +187,7 @@ fn a_rehearsal_with_settings_of_production_waits_until_they_are_corrected() -> R
     let list = format!("--initial-cluster={}", initial_cluster(std::slice::from_ref(&trial.0)));
     let both = format!("--join={},{}", production.endpoint(0), other.endpoint(0));
     trial.restart_with(&[&list, &both, &backup_to, "--start-from-backup"])?;
-    trial.expect("two clusters answer")?;
+    trial.expect("two clusters respond")?;
     trial.restart_with(&[&format!("--join={}", production.endpoint(0))])?;
     trial.expect("which has no other member of --initial-cluster")?;
     trial.restart_with(&[&format!("--join={}", trial.0.client_url)])?;
@@ -205,7 +205,7 @@ fn a_member_that_is_called_or_finds_data_is_told_to_correct_join() -> Result<()>
     let list = format!("--initial-cluster=second={}", second.0.peer_url);
     let nowhere = format!("--join=http://{}", free_address()?);
     second.restart_with(&[&list, &nowhere, "--former-peers-wait=2s"])?;
-    second.expect("has data and calls this member")?;
+    second.expect("has data and is connecting to this member")?;
     second.restart_with(&[&format!("--join={}", cluster.endpoint(0))])?;
     second.0.wait_healthy()?;
 
@@ -215,7 +215,7 @@ fn a_member_that_is_called_or_finds_data_is_told_to_correct_join() -> Result<()>
     let mut third = Plain::new(&hidden, "third")?;
     let list = format!("--initial-cluster={},third={}", hidden.initial_cluster(), third.0.peer_url);
     third.restart_with(&[&list, &nowhere])?;
-    third.expect("has data, but no majority of its cluster answers")?;
+    third.expect("has data, but no majority of its cluster responds")?;
     third.restart_with(&[&format!("--join={}", hidden.endpoint(0))])?;
     third.0.wait_healthy()
 }
@@ -240,6 +240,6 @@ fn a_member_that_finds_only_a_refusing_one_is_sent_to_diagnose() -> Result<()> {
     joiner.expect(&format!("Run `coracle ctl diagnose --endpoints={}`", cluster.endpoint(2)))?;
     let mut diagnose = coracle_tests::commands::coracle_ctl()?;
     let report = diagnose.args(["diagnose", "--endpoints", &cluster.endpoint(2)]).output()?.stdout;
-    ensure!(String::from_utf8(report)?.contains("refuses"));
+    ensure!(String::from_utf8(report)?.contains("is rejecting clients"));
     Ok(())
 }
