@@ -315,6 +315,9 @@ impl Plan<'_> {
                 let protoc = self.is_long.then(setup::protoc).transpose()?;
                 let variables = Vec::from_iter(protoc.map(|path| ("CORACLE_PROTOC", path.into())));
                 self.queue(self.process_tests("processes")?, &variables);
+                if self.part == Part::Processes && self.is_long {
+                    self.recipes()?;
+                }
             }
             Part::Machines => self.machines()?,
             Part::PowerCuts => self.power_cuts()?,
@@ -377,6 +380,24 @@ impl Plan<'_> {
         for (name, mut command) in scripts::checks()? {
             self.check(name, || run(&mut command));
         }
+        Ok(())
+    }
+
+    /// Queues the test of the recipes in docs/clients.md.
+    fn recipes(&mut self) -> Result<()> {
+        let mut command = Command::new("node");
+        command.arg(paths::root().join("tests/clients/recipes.mjs"));
+        let name = "processes::long::recipes".to_owned();
+        let (load, format) = (Load::Waits, Format::Plain);
+        let tests =
+            self.selected(vec![Test { name, command, load, format, needs_only_rust: false }]);
+        if !tests.is_empty() {
+            setup::programs(&[("go", "golang-go")])?;
+            if !Path::new("/usr/share/gocode/src/go.etcd.io/etcd").exists() {
+                setup::apt(&["golang-etcd-server-dev"])?;
+            }
+        }
+        self.queue(self.with_programs(tests)?, &[]);
         Ok(())
     }
 

@@ -1,0 +1,185 @@
+// Runs the recipes of docs/clients.md against one member, with the three languages competing.
+//
+//     cargo xtask test processes --long --only recipes
+//
+// By hand, it needs Go, Debian's golang-etcd-server-dev, and the variables CORACLE_BIN,
+// CORACLE_PYTHON and CORACLE_NODE_MODULES (xtask/src/check.rs).
+//
+// The programs in recipes/ call one recipe each. Its callback prints a line and waits for one:
+//
+// | command | prints | does with the reply |
+// |---|---|---|
+// | watch PREFIX | the values, as JSON | continues |
+// | lock - | `locked` | returns it as the job's result |
+// | lead NAME | `leading` | returns, which it also does if the lease is lost |
+// | register ADDRESS | nothing | |
+//
+// Finally they print `returned` or `failed: ERROR`.
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { after, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { isDeepStrictEqual } from "node:util";
+import { connect } from "../../edge/js/client/index.js";
+import { eventually, folder, HANG_MS, kill, startSingle } from "../npm/faults/processes.js";
+import { variable } from "../npm/install.mjs";
+
+const GOPATH = "/usr/share/gocode";
+/** The TTL in the recipes. */
+const TTL_MS = 10_000;
+const PROGRAMS = {
+  go: [`${folder}/recipes`],
+  python: [variable("CORACLE_PYTHON"), "main.py"],
+  js: [process.execPath, "main.mjs"],
+};
+const LANGUAGES = Object.keys(PROGRAMS);
+
+const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
+
+/** Joins the page's blocks into one file for each language, and builds the Go program. */
+function build(port) {
+  const page = readFileSync(path("../../docs/clients.md"), "utf8").replaceAll("2379", port);
+  const blocks = [...page.matchAll(/^```(\w+)\n(.*?)^```/gms)];
+  assert.deepEqual([...new Set(blocks.map(([, language]) => language))], LANGUAGES);
+  const source = (wanted) => blocks.flatMap(([, language, text]) => (language === wanted ? text : [])).join("\n");
+  // Debian 12 has the client 3.4, whose import path is older.
+  const old = "go.etcd.io/etcd/clientv3";
+  const go = source("go");
+  const isOld = existsSync(`${GOPATH}/src/${old}`);
+  writeFileSync(`${folder}/recipes.go`, isOld ? go.replaceAll("go.etcd.io/etcd/client/v3", old) : go);
+  writeFileSync(`${folder}/recipes.py`, source("python"));
+  writeFileSync(`${folder}/recipes.mjs`, source("js"));
+  cpSync(path("recipes"), folder, { recursive: true });
+  // The package's client needs no build.
+  mkdirSync(`${folder}/node_modules`);
+  symlinkSync(path("../../edge/js"), `${folder}/node_modules/coracle`);
+  const options = { cwd: folder, env: { ...process.env, GOPATH, GO111MODULE: "off" }, stdio: "inherit" };
+  execFileSync("go", ["build", "-o", "recipes", "main.go", "recipes.go"], options);
+}
+
+const member = await startSingle("coracle", "http");
+build(new URL(member.url).port);
+const store = connect(member.url, { timeoutMs: HANG_MS });
+await store.get("any");
+after(() => store.close().finally(member.stop));
+
+function start(t, language, command, argument = "-") {
+  const [program, ...words] = PROGRAMS[language];
+  const child = spawn(program, [...words, command, argument], { cwd: folder, stdio: ["pipe", "pipe", "inherit"] });
+  t.after(() => kill(child));
+  const lines = [];
+  createInterface(child.stdout).on("line", (line) => lines.push(line));
+  const hasEnded = () => child.stdout.readableEnded;
+  async function next() {
+    await eventually(() => lines.length > 0 || hasEnded());
+    return lines.shift() ?? assert.fail(`${language}: ${command} has exited`);
+  }
+  const reply = (line = "") => child.stdin.write(`${line}\n`);
+  const prints = async (line) => assert.equal(await next(), line, language);
+  /** Lets a watcher continue until it reports these values. */
+  async function sees(values) {
+    for (;;) {
+      const seen = JSON.parse(await next());
+      reply();
+      if (isDeepStrictEqual(seen, values)) return;
+    }
+  }
+  return { lines, next, reply, prints, sees, kill: () => kill(child) };
+}
+
+/** The keys of a lock or an election, oldest first. */
+async function queue(name) {
+  const { entries } = await store.list(`${name}/`);
+  return entries.sort((one, other) => one.createRevision - other.createRevision);
+}
+
+/** Starts a contender for each language, and returns them in the order of the queue. */
+async function enqueue(t, name, command, languages) {
+  const contenders = [];
+  for (const language of languages) {
+    contenders.push(start(t, language, command, language));
+    await eventually(async () => (await queue(name)).length === contenders.length);
+  }
+  return contenders;
+}
+
+/** Only the first contender may have been admitted. */
+async function admitsOnly([first, ...waiting], line) {
+  await first.prints(line);
+  await sleep(500);
+  assert.deepEqual(waiting.flatMap(({ lines }) => lines), []);
+}
+
+describe("the recipes", { concurrency: true }, () => {
+  test("configuration: no update is missed, even between the read and the watch", async (t) => {
+    await store.put("config/colour", "green");
+    const watchers = LANGUAGES.map((language) => start(t, language, "watch", "config/"));
+    for (const { next } of watchers) assert.deepEqual(JSON.parse(await next()), { "config/colour": "green" });
+    // Go and Python are still in their first callback, so they have no watch yet.
+    await store.put("config/size", "7");
+    for (const { reply } of watchers) reply();
+    for (const { sees } of watchers) await sees({ "config/colour": "green", "config/size": "7" });
+    await store.txn({ success: [{ put: "config/colour", value: "red" }, { delete: "config/size" }] });
+    for (const { next } of watchers) assert.deepEqual(JSON.parse(await next()), { "config/colour": "red" });
+  });
+
+  test("locks: one holder at a time, and a former holder cannot write", async (t) => {
+    const holders = await enqueue(t, "locks/report", "lock", [...LANGUAGES, ...LANGUAGES]);
+    for (const [turn, holder] of holders.entries()) {
+      await admitsOnly(holders.slice(turn), "locked");
+      const isRevoked = turn >= LANGUAGES.length;
+      if (isRevoked) await store.revoke((await queue("locks/report"))[0].lease);
+      holder.reply(turn);
+      await holder.prints(isRevoked ? "failed: lock lost" : "returned");
+      assert.equal((await store.get("report")).value, `${Math.min(turn, LANGUAGES.length - 1)}`);
+      assert.equal((await queue("locks/report")).length, holders.length - turn - 1);
+    }
+  });
+
+  test("leader election: the next candidate takes over, however the leader stops", async (t) => {
+    const endings = {
+      async returns(leader) {
+        leader.reply();
+        await leader.prints("returned");
+      },
+      async losesItsLease(leader, { lease }) {
+        await store.revoke(lease);
+        await leader.prints("returned");
+      },
+      crashes: (leader) => leader.kill(),
+    };
+    const turns = Object.values(endings).flatMap((end) => LANGUAGES.map((language) => ({ language, end })));
+    const candidates = await enqueue(t, "scheduler", "lead", [...turns.map((it) => it.language), "go"]);
+    for (const [turn, { language, end }] of turns.entries()) {
+      await admitsOnly(candidates.slice(turn), "leading");
+      const leader = await store.leader("scheduler");
+      assert.equal(leader.value, language);
+      await end(candidates[turn], leader);
+      if (end === endings.returns) assert.equal(await store.get(leader.key), undefined);
+    }
+    await candidates.at(-1).prints("leading");
+  });
+
+  test("service discovery: live instances stay, and dead ones disappear", async (t) => {
+    const watchers = LANGUAGES.map((language) => start(t, language, "watch", "services/api/"));
+    const allSee = (addresses) => {
+      const values = Object.fromEntries(addresses.map((address) => [`services/api/${address}`, address]));
+      return Promise.all(watchers.map(({ sees }) => sees(values)));
+    };
+    const addresses = (port) => LANGUAGES.map((language) => `${language}:${port}`);
+    const register = (port) => LANGUAGES.map((language) => start(t, language, "register", `${language}:${port}`));
+    const [dying, living] = [register(1), register(2)];
+    await allSee([...addresses(1), ...addresses(2)]);
+    await Promise.all(dying.map((instance) => instance.kill()));
+    await allSee(addresses(2));
+    await sleep(TTL_MS);
+    const { entries } = await store.list("services/api/");
+    assert.deepEqual(entries.map(({ value }) => value), addresses(2).sort());
+    for (const { lease } of entries) await store.revoke(lease);
+    for (const { prints } of living) await prints("returned");
+    await allSee([]);
+  });
+});

@@ -1,0 +1,49 @@
+// Calls one Go recipe of docs/clients.md. ../recipes.mjs describes the commands.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+)
+
+func main() {
+	cli, err := connect()
+	if err != nil {
+		panic(err)
+	}
+	ctx, argument := context.Background(), os.Args[2]
+	input := bufio.NewScanner(os.Stdin)
+	ask := func(line string) string {
+		fmt.Println(line)
+		input.Scan()
+		return input.Text()
+	}
+	switch os.Args[1] {
+	case "watch":
+		err = watchPrefix(ctx, cli, argument, func(values map[string]string) {
+			text, _ := json.Marshal(values)
+			ask(string(text))
+		})
+	case "lock":
+		err = runLocked(ctx, cli, func() string { return ask("locked") })
+	case "lead":
+		err = lead(ctx, cli, argument, func(ctx context.Context) {
+			done := make(chan string, 1)
+			go func() { done <- ask("leading") }()
+			select {
+			case <-done:
+			case <-ctx.Done():
+			}
+		})
+	case "register":
+		err = register(ctx, cli, argument)
+	}
+	if err != nil {
+		fmt.Println("failed:", err)
+	} else {
+		fmt.Println("returned")
+	}
+}

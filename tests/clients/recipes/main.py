@@ -1,0 +1,36 @@
+"""Calls one Python recipe of docs/clients.md. ../recipes.mjs describes the commands."""
+
+import json
+import os
+import sys
+import threading
+
+import recipes
+
+
+def ask(line):
+    print(line, flush=True)
+    return sys.stdin.readline().strip()
+
+
+def work(lost):
+    done = threading.Thread(target=ask, args=["leading"], daemon=True)
+    done.start()
+    while done.is_alive() and not lost.wait(0.05):
+        pass
+
+
+command, argument = sys.argv[1:]
+COMMANDS = {
+    "watch": lambda: recipes.watch_prefix(argument, lambda values: ask(json.dumps(values))),
+    "lock": lambda: recipes.run_locked(lambda: ask("locked")),
+    "lead": lambda: recipes.lead(argument, work),
+    "register": lambda: recipes.register(argument),
+}
+try:
+    COMMANDS[command]()
+    print("returned", flush=True)
+except RuntimeError as error:
+    print("failed:", error, flush=True)
+# A thread may still be reading the input, which would abort a normal exit.
+os._exit(0)
