@@ -15,9 +15,9 @@ async function block(page, heading, language) {
 
 /** Writes what `wrangler deploy` would upload to the folder `app`. */
 async function buildWorker(folder, app) {
-  const configuration = JSON.parse(await block("edge.md", "# A store at the edge", "json"));
+  const configuration = JSON.parse(await block("edge.md", "## Quick start", "json"));
   const main = join(folder, configuration.main);
-  await writeFile(main, await block("edge.md", "# A store at the edge", "js"));
+  await writeFile(main, await block("edge.md", "## Quick start", "js"));
   await bundle(main, join(app, "worker.js"));
   await copyFile(join(folder, "node_modules/coracle/coracle.wasm"), join(app, "coracle.wasm"));
   const bundled = { ...configuration, main: "worker.js", no_bundle: true };
@@ -26,7 +26,7 @@ async function buildWorker(folder, app) {
 
 /** The process must end by itself, although the stores still have leases. */
 async function runTests(folder) {
-  const example = await block("javascript.md", "## A store for tests", "js");
+  const example = await block("javascript.md", "## Testing with Vitest or node:test", "js");
   await writeFile(join(folder, "example.js"), example);
   await copyFile(new URL("store.js", import.meta.url), join(folder, "store.js"));
   for (const name of ["example.js", "store.js"]) {

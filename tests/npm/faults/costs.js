@@ -60,14 +60,14 @@ const OPERATIONS = {
   },
   "a put while the store is awake": { isAwake: true, run: put },
   "a put while a store with 10,000 keys is awake": { isAwake: true, prepare: fill, run: put },
-  "a read of three members": { members: 3, isAwake: true, run: get },
-  "a keep-alive of three members": {
+  "a read, three members": { members: 3, isAwake: true, run: get },
+  "a keep-alive, three members": {
     members: 3,
     isAwake: true,
     prepare: async ({ store }) => ({ ID: await store.grant(3600) }),
     run: ({ store, ID }) => store.call("/v3/lease/keepalive", { ID }),
   },
-  "a put of three members": { members: 3, isAwake: true, run: put },
+  "a put, three members": { members: 3, isAwake: true, run: put },
 };
 
 async function meter(t, url, { members = 1, isAwake, prepare, run }) {

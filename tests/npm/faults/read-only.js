@@ -29,7 +29,7 @@ await withEdge({ main: "worker.js", prepare() {}, vars: { CORACLE_SECRET: SECRET
   const env = { BIN: variable("CORACLE_BIN"), STORE_URL: url, SECRET, ROOT_PASSWORD: ROOT.password };
   await execute("/bin/sh", ["-ec", `${coracle}\n${block("edge.md", "### Browsers", "bash")}`], { env });
 
-  const client = block("javascript.md", "### In a browser", "js");
+  const client = block("javascript.md", "## Browsers", "js");
   assert.equal(await printedBy(client.replace("http://127.0.0.1:2379", url)), "public/a 1\n");
   const plain = block("edge.md", "### Browsers", "js").replaceAll("s://example.com", url.slice(4));
   const { result } = JSON.parse(await printedBy(plain + FIRST_MESSAGE));

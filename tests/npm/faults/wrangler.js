@@ -133,3 +133,13 @@ test("Vitest reports no unhandled rejection, however a call ends", async () => {
   const { stdout } = await run.catch((error) => assert.fail(error.stdout + error.stderr));
   assert.match(stdout, new RegExp(`Tests +${Object.keys({ ...CALLS, ...WAITS }).length} passed`));
 });
+
+test("the manual's test with a store in the process also runs under plain Vitest", async () => {
+  const { cwd, env } = project({});
+  symlinkSync(`${tools}/vitest`, `${cwd}/node_modules/vitest`);
+  const section = readFileSync("javascript.md", "utf8").split("## Testing with Vitest")[1];
+  const example = /```js\n(.*?)```/s.exec(section)[1];
+  writeFileSync(`${cwd}/manual.test.js`, example.replace('"node:test"', '"vitest"'));
+  const words = [`${tools}/vitest/vitest.mjs`, "run", `--testTimeout=${HANG_MS}`];
+  assert.match((await execute(node, words, { cwd, env })).stdout, /Tests +1 passed/);
+});
