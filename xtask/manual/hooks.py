@@ -6,6 +6,7 @@ and links to the local laboratory point to the site that contains the manual.
 
 import os
 import posixpath
+import re
 from pathlib import Path
 from urllib.parse import urlsplit
 from xml.etree.ElementTree import Element
@@ -71,6 +72,14 @@ def rewrite_links(tree: Element) -> None:
             element.set(name, urlsplit(address)._replace(path=relative).geturl())
 
 
+def edit_page(tree: Element) -> None:
+    rewrite_links(tree)
+    # Search would list a page twice if the anchor of its former title preceded the title.
+    if (title := tree.find("h1")) is not None:
+        tree.remove(title)
+        tree.insert(0, title)
+
+
 def navigation() -> list[dict]:
     """A section for each heading of the index. A list item with several links is a subsection."""
 
@@ -95,7 +104,7 @@ def navigation() -> list[dict]:
 
 def on_config(config: MkDocsConfig) -> None:
     config.nav = navigation()
-    config.markdown_extensions.append(GitHubMarkdown(rewrite_links))
+    config.markdown_extensions.append(GitHubMarkdown(edit_page))
     # Both need the address of the site, which is not known.
     config.theme.static_templates.clear()
 
@@ -127,7 +136,9 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
 
 def on_page_content(html: str, page: Page, config: MkDocsConfig, files: Files) -> str:
     site = "../" * (page.file.src_uri.count("/") + 1)
-    return html.replace(f'href="{LOCAL_SITE}', f'href="{site}')
+    # A link that shows the address really means the local machine.
+    local = re.escape(LOCAL_SITE)
+    return re.sub(f'href="{local}(?![^>]*>{local})', f'href="{site}', html)
 
 
 def on_post_build(config: MkDocsConfig) -> None:

@@ -35,7 +35,16 @@ plugins:
 
 extra:
   generator: false
-  # Factors for the search scores of pages that mention many terms but explain few.
+  # Factors for search scores: pages that explain a term rank above those that only mention it.
   boosts:
+    concepts.md: 2
+    tls.md: 1.5
+    troubleshooting.md: 1.2
+    README.md: 0.3
+    architecture.md: 0.5
     changelog.md: 0.1
-    index.md: 0.3
+    contributing.md: 0.5
+    laboratory-api.md: 0.6
+    lessons.md: 0.6
+    results/compatibility.md: 0.4
+    results/errors.md: 0.6

@@ -19,3 +19,13 @@ addEventListener("message", ({ data: message }) => {
   const words = message.data.toLowerCase().match(/\d+(\.\d+)+|[\p{L}\d]+/gu) ?? [];
   message.data = words.filter((word) => lunr.stopWordFilter(word)).map(prefix).join(" ");
 });
+
+// Sections that contain all the words win, if there are any. This runs once `lunr` is defined.
+queueMicrotask(() => {
+  const { search } = lunr.Index.prototype;
+  /** @type {(this: object, query: string) => object[]} */
+  lunr.Index.prototype.search = function (query) {
+    const complete = search.call(this, query.replace(/\S+/g, "+$&"));
+    return complete.length ? complete : search.call(this, query);
+  };
+});

@@ -36,7 +36,7 @@ const QUERIES = {
   generation: ["backups"],
   hibernation: ["edge"],
   "initial member": ["operations/members", "deploy"],
-  isolated: ["troubleshooting", "laboratory"],
+  isolated: ["troubleshooting", "concepts"],
   "keep-alive": ["concepts", "clients", "operations/backlog"],
   laboratory: ["laboratory"],
   "lease expires": ["concepts", "operations/backlog"],
