@@ -3,6 +3,8 @@
 //! that program.
 
 mod allocator;
+#[cfg(all(target_arch = "x86_64", target_os = "linux", any(target_env = "musl", test)))]
+mod memory_functions;
 
 use std::env;
 use std::ffi::OsString;
