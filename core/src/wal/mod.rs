@@ -36,6 +36,7 @@ mod recovery;
 mod segment;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::sync::Arc;
 

@@ -21,11 +21,11 @@
 
 use std::sync::Arc;
 
-use super::record::{ALIGNMENT, Header, Kind, Position, record_bytes};
+use super::record::{ALIGNMENT, HEADER_BYTES, Header, Kind, Position, record_bytes};
 use super::segment::{
-    NewestSegment, Segments, corrupt, io_error, read_segment, remove_segment, segment_name,
-    segment_numbers,
+    NewestSegment, Segments, corrupt, io_error, remove_segment, segment_name, segment_numbers,
 };
+use super::window::{READ_BYTES, Window};
 use super::{FORMAT, START_BYTES};
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
@@ -60,29 +60,26 @@ pub(super) fn recover(
 ) -> Result<Option<NewestSegment>, Fatal> {
     let numbers = segment_numbers(disk)?;
     let mut last: Option<Opened> = None;
-    // One buffer for all segments, because new memory costs more than reading into it.
-    let mut bytes = Vec::new();
     for (at, number) in numbers.iter().enumerate() {
         if let Some(last) = last.as_ref().filter(|last| last.number + 1 != *number) {
             return Err(corrupt(last.number + 1, 0u64, "the segment is missing"));
         }
-        let file = read_segment(disk, *number, &mut bytes)?;
-        let mut scanner = Scanner::new(&bytes, *number);
-        let Some(start) = scanner.next() else {
+        let mut scanner = Scanner::new(Window::open(disk, *number)?);
+        let Some(start) = scanner.next()? else {
             let newest = at + 1 == numbers.len();
-            drop_unborn(disk, *number, &scanner.tail(), newest, last.as_ref())?;
+            drop_unborn(disk, *number, &scanner.tail()?, newest, last.as_ref())?;
             break;
         };
         check_start(&start, last.as_ref())?;
-        hand_out(start, &mut scanner, visit)?;
-        let tail = scanner.tail();
+        hand_out(Recovered { payload: &start.payload[START_BYTES..], ..start }, visit)?;
+        while let Some(record) = scanner.next()? {
+            hand_out(record, visit)?;
+        }
+        let unconfirmed = scanner.unconfirmed()?;
+        let tail = scanner.tail()?;
+        let Window { file, length, .. } = scanner.window;
         segments.insert(*number, file.clone());
         segments.note_durable(*number, tail.end);
-        let Some(unconfirmed) = bytes.get(tail.durable_to as usize..tail.end as usize) else {
-            return Err(corrupt(*number, tail.end, "a record claims a sync beyond the last one"));
-        };
-        let unconfirmed = unconfirmed.to_vec();
-        let length = bytes.len() as u64;
         last = Some(Opened { number: *number, file, length, tail, unconfirmed });
     }
     match last {
@@ -119,23 +116,12 @@ fn check_start(start: &Recovered<'_>, before: Option<&Opened>) -> Result<(), Fat
     }
 }
 
-/// Passes `start` and all records of `scanner` to `visit`.
-fn hand_out(
-    mut start: Recovered<'_>,
-    scanner: &mut Scanner<'_>,
-    visit: &mut Visit<'_>,
-) -> Result<(), Fatal> {
-    start.payload = &start.payload[START_BYTES..];
-    let mut next = Some(start);
-    while let Some(record) = next {
-        let position = record.position;
-        if record.kind == Kind::Start && position.offset != 0 {
-            return Err(corrupt(position.segment, position.offset, "a start within a segment"));
-        }
-        visit(record).map_err(|reason| corrupt(position.segment, position.offset, reason))?;
-        next = scanner.next();
+fn hand_out(record: Recovered<'_>, visit: &mut Visit<'_>) -> Result<(), Fatal> {
+    let Position { segment, offset, .. } = record.position;
+    if record.kind == Kind::Start && offset != 0 {
+        return Err(corrupt(segment, offset, "a start within a segment"));
     }
-    Ok(())
+    visit(record).map_err(|reason| corrupt(segment, offset, reason))
 }
 
 /// Removes a segment whose first sync did not finish. It must be the newest one. The segment
@@ -203,56 +189,77 @@ pub(super) struct Tail {
     pub(super) witness: Option<u64>,
 }
 
-/// Iterates over the valid records at the beginning of a segment.
-pub(super) struct Scanner<'a> {
-    bytes: &'a [u8],
-    segment: u64,
-    offset: usize,
+/// Reads the valid records at the beginning of a segment.
+struct Scanner {
+    window: Window,
+    offset: u64,
     durable_to: u64,
 }
 
-impl<'a> Scanner<'a> {
-    pub(super) fn new(bytes: &'a [u8], segment: u64) -> Self {
-        Scanner { bytes, segment, offset: 0, durable_to: 0 }
+impl Scanner {
+    fn new(window: Window) -> Scanner {
+        Scanner { window, offset: 0, durable_to: 0 }
     }
 
-    fn valid_at(&self, offset: usize) -> Option<(Header, &'a [u8])> {
-        let bytes = self.bytes.get(offset..)?;
-        let header = Header::parse(bytes, self.segment, offset as u64)?;
-        Some((header, header.payload(bytes)?))
-    }
-
-    /// What follows the last record of the iterator.
-    pub(super) fn tail(&self) -> Tail {
-        let rest = self.bytes.get(self.offset..).unwrap_or_default();
-        let dirty = rest.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        let dirty_to = self.offset + dirty;
-        let proves = |offset: &usize| match self.valid_at(*offset) {
-            Some((header, _)) => header.durable_to > self.offset as u64,
-            None => false,
+    fn next(&mut self) -> Result<Option<Recovered<'_>>, Fatal> {
+        let (segment, at) = (self.window.segment, self.offset);
+        let Ok(offset) = u32::try_from(at) else { return Ok(None) };
+        let Some(Valid { header, payload }) = valid_at(&mut self.window, at, self.durable_to)?
+        else {
+            return Ok(None);
         };
-        let witness = (self.offset..dirty_to).step_by(ALIGNMENT).find(proves);
-        Tail {
-            end: self.offset as u64,
-            durable_to: self.durable_to,
-            dirty_to: dirty_to as u64,
-            witness: witness.map(|offset| offset as u64),
+        self.durable_to = self.durable_to.max(header.durable_to);
+        self.offset += record_bytes(header.length) as u64;
+        let position = Position { segment, offset, length: header.length as u32 };
+        Ok(Some(Recovered { kind: header.kind, position, payload }))
+    }
+
+    /// The last records, which no later one confirms as durable. They are still in the window. A
+    /// second read could return other bytes, if a failed sync has left them only in the page cache.
+    fn unconfirmed(&mut self) -> Result<Vec<u8>, Fatal> {
+        if self.durable_to > self.offset {
+            let detail = "a record claims a sync beyond the last one";
+            return Err(corrupt(self.window.segment, self.offset, detail));
         }
+        Ok(self.window.read(self.durable_to..self.offset)?.to_vec())
+    }
+
+    /// Examines everything after the last record, up to the end of the file.
+    fn tail(&mut self) -> Result<Tail, Fatal> {
+        let (window, end) = (&mut self.window, self.offset);
+        let mut dirty_to = end;
+        for start in (end..window.length).step_by(READ_BYTES as usize) {
+            let bytes = window.read(start..start + READ_BYTES)?;
+            if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+                dirty_to = start + last as u64 + 1;
+            }
+        }
+        let mut witness = None;
+        for offset in (end..dirty_to).step_by(ALIGNMENT) {
+            if valid_at(window, offset, offset)?.is_some_and(|it| it.header.durable_to > end) {
+                witness = Some(offset);
+                break;
+            }
+        }
+        Ok(Tail { end, durable_to: self.durable_to, dirty_to, witness })
     }
 }
 
-impl<'a> Iterator for Scanner<'a> {
-    type Item = Recovered<'a>;
+/// A record whose checksums are correct.
+struct Valid<'a> {
+    header: Header,
+    payload: &'a [u8],
+}
 
-    fn next(&mut self) -> Option<Recovered<'a>> {
-        let (header, payload) = self.valid_at(self.offset)?;
-        let position = Position {
-            segment: self.segment,
-            offset: u32::try_from(self.offset).ok()?,
-            length: u32::try_from(header.length).ok()?,
-        };
-        self.durable_to = self.durable_to.max(header.durable_to);
-        self.offset += record_bytes(header.length);
-        Some(Recovered { kind: header.kind, position, payload })
+/// The record at `offset`, if it is valid. The window keeps the bytes from `keep_from` on.
+fn valid_at(window: &mut Window, offset: u64, keep_from: u64) -> Result<Option<Valid<'_>>, Fatal> {
+    let (segment, start) = (window.segment, keep_from.min(offset));
+    let skipped = (offset - start) as usize;
+    let bytes = window.read(start..offset + HEADER_BYTES as u64)?;
+    let Some(header) = Header::parse(&bytes[skipped..], segment, offset) else { return Ok(None) };
+    if header.length as u64 > window.length - offset {
+        return Ok(None);
     }
+    let bytes = window.read(start..offset + record_bytes(header.length) as u64)?;
+    Ok(header.payload(&bytes[skipped..]).map(|payload| Valid { header, payload }))
 }

@@ -186,25 +186,6 @@ pub(crate) fn set_aside(disk: &dyn Disk, set: SetAside) -> Result<(), Fatal> {
     })
 }
 
-/// Opens an existing segment and replaces `bytes` by all of it.
-pub(super) fn read_segment(
-    disk: &dyn Disk,
-    number: u64,
-    bytes: &mut Vec<u8>,
-) -> Result<Arc<dyn File>, Fatal> {
-    let mut read = || {
-        let file = disk.open(&segment_name(number), false)?;
-        let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
-        match length <= bytes.capacity() {
-            true => bytes.resize(length, 0),
-            false => *bytes = vec![0; length],
-        }
-        file.read_exact_at(0, bytes)?;
-        Ok(file)
-    };
-    read().map_err(|error| io_error("read", number, error))
-}
-
 /// The numbers of all segments on `disk`, ascending.
 pub(super) fn segment_numbers(disk: &dyn Disk) -> Result<Vec<u64>, Fatal> {
     let names = disk.list().map_err(|source| Fatal::Io {
