@@ -41,6 +41,9 @@ pub(crate) struct Options {
     /// 30 GB of disk.
     #[arg(long, group = "part")]
     backup: bool,
+    /// Measure the overhead of the audit log instead.
+    #[arg(long, group = "part")]
+    audit: bool,
     /// Compare only the server CPU per operation under h2load, and write nothing.
     #[arg(long, group = "part")]
     h2load: bool,
@@ -88,6 +91,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.work => "work",
         _ if options.growth => "growth",
         _ if options.backup => "backup",
+        _ if options.audit => "audit",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",

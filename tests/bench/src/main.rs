@@ -9,6 +9,7 @@
 //! | `coracle-bench floods` | measures a quiet client of both beside one that floods them |
 //! | `coracle-bench work` | measures small requests of both beside huge deletions and many leases |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
+//! | `coracle-bench audit` | measures the overhead of the audit log |
 //! | `coracle-bench load` | runs one load against the endpoints of any server |
 //! | `coracle-bench compare` | starts both servers, runs the same loads on both, writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
@@ -31,6 +32,7 @@
 //! The speed of a disk changes from minute to minute. The two systems therefore run each load
 //! alternately, round by round ([`compare`]).
 
+mod audit;
 mod client;
 mod cluster;
 mod compare;
@@ -42,6 +44,7 @@ mod large;
 mod load;
 mod machine;
 mod meter;
+mod overhead;
 mod patterns;
 mod process;
 mod report;
@@ -80,6 +83,8 @@ enum Command {
     Growth(kubernetes::growth::Options),
     /// Measure what a continuous backup costs, and how long restores take.
     Backup(kubernetes::backup::Options),
+    /// Measure the overhead of the audit log.
+    Audit(audit::Options),
     /// Run one load against running members.
     Load(load::Options),
     /// Run the same loads on Coracle and etcd and write a report.
@@ -102,6 +107,7 @@ fn main() -> ExitCode {
         Command::Work(options) => work::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Backup(options) => kubernetes::backup::main(&options),
+        Command::Audit(options) => audit::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options),
         Command::H2load(options) => h2load::main(&options),

@@ -30,6 +30,8 @@ pub(crate) const DISTANCE: &str = "distance";
 pub(crate) const GROWTH: &str = "growth";
 /// The part about huge deletions and many leases.
 pub(crate) const WORK: &str = "work";
+/// The part about the overhead of the audit log.
+pub(crate) const AUDIT: &str = "audit";
 /// The beginning of the names of the parts about backups.
 pub(crate) const BACKUP: &str = "backup";
 

@@ -20,6 +20,7 @@ use super::objects::count_for;
 use super::store::{Store, Updates, setup};
 use crate::cluster::{self, Cluster, Programs, Setup, System};
 use crate::load::{self, Load, Operation};
+use crate::overhead::{self, Variant};
 use crate::report::{self, Unit};
 use crate::{machine, meter, process};
 
@@ -115,67 +116,27 @@ fn encoded_flags() -> Result<Vec<String>> {
     Ok(vec!["--backup-compress".to_owned(), format!("--backup-encrypt-to={key}")])
 }
 
-/// The results of one kind of cluster, one for each round.
-#[derive(Default)]
-struct Rounds {
-    puts: Vec<f64>,
-    cpu: Vec<f64>,
-}
-
 fn cost(options: &Options) -> Result<String> {
     let to = format!("--backup-to={}/backup", options.programs.folder().display());
-    let kinds = [Vec::new(), vec![to.clone()], [vec![to], encoded_flags()?].concat()];
-    let mut results = [Rounds::default(), Rounds::default(), Rounds::default()];
-    let rounds = 0..usize::from(options.rounds);
-    for place in rounds.flat_map(|round| [round, round + 1, round + 2].map(|it| it % 3)) {
+    let variants = [
+        Variant { name: "none", flags: Vec::new() },
+        Variant { name: "plain", flags: vec![to.clone()] },
+        Variant { name: "compressed and encrypted", flags: [vec![to], encoded_flags()?].concat() },
+    ];
+    overhead::table("backup", &variants, options.rounds, |flags| {
         options.programs.prepare()?;
-        let flags = kinds[place].clone();
         let cluster =
             Cluster::start_with(&options.programs, System::Coracle, 3, Setup { flags, ..setup() })?;
         load::run(&STEADY_PUTS, &cluster.endpoints(), &[])?;
         // The first writes are backed up by then, and all clusters have had the same pause.
         thread::sleep(Duration::from_millis(3_500));
         let before = process::cpu(&cluster.processes())?;
-        let outcome = load::run(&LOAD, &cluster.endpoints(), &[])?;
+        let mut outcome = load::run(&LOAD, &cluster.endpoints(), &[])?;
         thread::sleep(SETTLE * 5);
         wait_for_backup(&cluster)?;
-        let used = process::cpu(&cluster.processes())? - before;
-        results[place].puts.push(outcome.per_second());
-        results[place].cpu.push(used.as_secs_f64() * 1e6 / outcome.operations as f64);
-    }
-    let [none, plain, encoded] = &results;
-    let mut text = "| backup | puts a second | difference | µs of CPU per put | difference |\n\
-                    |---|--:|--:|--:|--:|\n"
-        .to_owned();
-    let shown = |samples: &[f64]| report::two_digits(mean(samples));
-    text += &format!("| none | {} | | {} | |\n", shown(&none.puts), shown(&none.cpu));
-    for (name, Rounds { puts, cpu }) in [("plain", plain), ("compressed and encrypted", encoded)] {
-        text += &format!(
-            "| {name} | {} | {} | {} | {} |\n",
-            shown(puts),
-            difference(&none.puts, puts),
-            shown(cpu),
-            difference(&none.cpu, cpu)
-        );
-    }
-    Ok(text)
-}
-
-/// The mean difference within a round, with its 95 % confidence interval.
-fn difference(without: &[f64], with: &[f64]) -> String {
-    let base = mean(without);
-    let more = Vec::from_iter(without.iter().zip(with).map(|(off, on)| (on - off) / base * 100.0));
-    format!("{:+.0} ± {:.0} %", mean(&more), 2.0 * standard_error(&more))
-}
-
-fn mean(samples: &[f64]) -> f64 {
-    samples.iter().sum::<f64>() / samples.len() as f64
-}
-
-fn standard_error(samples: &[f64]) -> f64 {
-    let middle = mean(samples);
-    let squares: Vec<f64> = samples.iter().map(|sample| (sample - middle).powi(2)).collect();
-    (mean(&squares) / (samples.len() - 1) as f64).sqrt()
+        outcome.server_cpu = process::cpu(&cluster.processes())? - before;
+        Ok(outcome)
+    })
 }
 
 fn restores(options: &Options) -> Result<String> {

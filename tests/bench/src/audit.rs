@@ -1,0 +1,60 @@
+//! The command `audit`: the overhead of the audit log. One member under small puts is the worst
+//! case, because a put is cheapest there.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use crate::cluster::{Cluster, Cores, Programs, QUOTA, Setup, System};
+use crate::load::{self, Load, Operation};
+use crate::overhead::{self, Variant};
+use crate::{machine, report};
+
+const LOAD: Load = Load {
+    operation: Operation::Put,
+    clients: 100,
+    connections: 10,
+    rate: None,
+    warmup: Duration::from_millis(500),
+    length: Duration::from_secs(2),
+    keys: 100_000,
+    value_size: 256,
+};
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    programs: Programs,
+    /// How often a new member of each kind gets the load.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u8).range(2..))]
+    rounds: u8,
+    /// The file that receives the report.
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
+    output: PathBuf,
+}
+
+pub(crate) fn main(options: &Options) -> Result<()> {
+    let log = options.programs.folder().join("audit.log");
+    let variants = [
+        Variant { name: "disabled", flags: Vec::new() },
+        Variant { name: "to a file", flags: vec![format!("--audit-log={}", log.display())] },
+    ];
+    let table = overhead::table("audit log", &variants, options.rounds, |flags| {
+        options.programs.prepare()?;
+        let is_enabled = !flags.is_empty();
+        let setup = Setup { cores: Cores::All, quota: QUOTA, tls: false, flags };
+        let cluster = Cluster::start_with(&options.programs, System::Coracle, 1, setup)?;
+        let outcome = load::run(&LOAD, &cluster.endpoints(), &cluster.processes())?;
+        if is_enabled {
+            let lines = fs::read_to_string(&log)?.lines().count() as u64;
+            ensure!(lines >= outcome.operations, "the log has only {lines} lines");
+        }
+        Ok(outcome)
+    })?;
+    let text = format!("- Machine: {}.\n\n{table}", machine::description());
+    println!("\n{text}");
+    report::write(&options.output, report::AUDIT, &text)?;
+    options.programs.prepare().map(drop)
+}
