@@ -274,13 +274,15 @@ mod long {
             .map(ctl)
             .into_iter()
             .try_for_each(|it| it.map(drop))?;
-        // Checking a password takes far longer than this client waits.
         let mut auth = AuthClient::new(cluster.channel(0)?);
         let request = || AuthenticateRequest { name: "root".into(), password: "wrong".into() };
         ensure!(auth.authenticate(request()).await.is_err());
-        for _ in 0..20 {
-            _ = tokio::time::timeout(Duration::from_millis(10), auth.authenticate(request())).await;
-        }
+        // Passwords are checked in a queue, so most logins still wait when the first one ends.
+        let logins =
+            (0..40).map(|_| Box::pin(async { auth.clone().authenticate(request()).await }));
+        drop(futures_util::future::select_all(logins).await);
+        // This call follows the cancellations on the same connection.
+        ensure!(auth.authenticate(request()).await.is_err());
 
         let lines = cluster.lines()?;
         let of = |method: &'static str| lines.iter().filter(move |line| line["method"] == method);
@@ -325,6 +327,11 @@ mod long {
             progress().await?;
             cluster.members[victim].signal(Signal::CONT)?;
         }
+        progress().await?;
+        // Without a quorum, the member cannot learn the outcome of a put.
+        cluster.members[1..].iter().try_for_each(|member| member.signal(Signal::STOP))?;
+        ensure!(KvClient::new(observer.clone()).put(put("held")).await.is_err());
+        cluster.members[1..].iter().try_for_each(|member| member.signal(Signal::CONT))?;
         progress().await?;
         cluster.members[2].kill();
         cluster.members[2].start()?;
