@@ -166,3 +166,7 @@ pub const WATCH_RESPONSE_EVENTS: usize = 2_048;
 pub const WATCH_STREAM_LAG: usize = 128;
 /// If more replies than this wait on a watch stream, no further request is read.
 pub const WATCH_STREAM_REPLIES: usize = 128;
+
+/// How long a server's commit notice may wait for the next entries. tokio rounds timers up, so the
+/// wait takes about twice as long.
+pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);

@@ -50,6 +50,11 @@ pub struct NodeConfig {
     /// Limits the random part of election timeouts, which is 0.9 of the timeout by default. Only
     /// the laboratory sets it, to show why elections need randomness.
     pub election_spread: Option<Duration>,
+    /// Whether a follower draws a new, shorter election timeout for each leader (rule 1 of
+    /// [`crate::raft`]). Off in the laboratory, whose saved runs depend on the random numbers.
+    pub redraws_election_timeout: bool,
+    /// How long a commit notice may wait for the next entries (rule 14). Zero: it never waits.
+    pub commit_notice_delay: Duration,
     /// `--snapshot-count`: applied entries between raft snapshots.
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`: entries kept in the log behind a raft snapshot.
@@ -264,6 +269,8 @@ impl NodeConfig {
             fast_lease_keep_alive: true,
             warning_apply_duration: Duration::from_millis(100),
             election_spread: None,
+            redraws_election_timeout: false,
+            commit_notice_delay: Duration::ZERO,
             lease_reads: false,
             self_healing: false,
             scrub_interval: Duration::ZERO,

@@ -187,12 +187,16 @@ impl PeerService {
                 })
             }
             Request::Propose(message) => {
-                Response::Propose(self.forward_receiver.handle_propose(message).await)
+                self.consensus.expedite_notices(from);
+                let response = self.forward_receiver.handle_propose(message).await;
+                // Again, because the commit may have taken long.
+                self.consensus.expedite_notices(from);
+                Response::Propose(response)
             }
             Request::ReadIndex(message) => {
-                reply(self.reader.handle_read_index(from, message).await, |index| {
-                    Response::ReadIndex(pb::ReadIndexResponse { index })
-                })
+                let index = self.reader.handle_read_index(from, message).await;
+                self.consensus.expedite_notices(from);
+                reply(index, |index| Response::ReadIndex(pb::ReadIndexResponse { index }))
             }
             Request::LeaseKeepAlive(message) if self.lease.hear_renewal(from, message.id) => {
                 Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())

@@ -437,6 +437,8 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
         election_spread: config.election_spread,
+        redraws_election_timeout: config.redraws_election_timeout,
+        commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
         pre_vote: config.pre_vote,

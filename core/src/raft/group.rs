@@ -59,6 +59,7 @@ raft_group! {
     fn note_confirmed() -> ();
     fn note_commit_stall(is_stalled: bool) -> ();
     fn note_ended(member: u64) -> ();
+    fn expedite_notices(member: u64) -> ();
 
     // Requests of this member.
     async fn propose(command: Bytes, awaited: Awaited) -> Proposed;

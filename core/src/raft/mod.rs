@@ -42,7 +42,8 @@
 //! ## Standing for election
 //!
 //! 1. A voter stands after 1.1 to 2 *T* without a leader, and sooner after a start or a lost
-//!    election. openraft's timer is off, because its shortest wait is also its limit for a vote.
+//!    election. In a server, it draws a wait of 1.1 to 1.5 *T* for each leader that it follows.
+//!    openraft's timer is off, because its shortest wait is also its limit for a vote.
 //! 2. A member that lacks entries of another voter always waits the full time. Otherwise it would
 //!    raise the term before that voter can win. Without pre-votes, that voter stands in a term
 //!    above all in which it has refused its vote: openraft ignores the term of a candidate with a
@@ -88,7 +89,9 @@
 //! ## Waiting no longer than the network requires
 //!
 //! 14. A leader sends entries without waiting for the answers to earlier ones, within limits of
-//!     bytes and messages. A message without entries names only an acknowledged entry.
+//!     bytes and messages. A message without entries names only an acknowledged entry. In a server,
+//!     a commit notice waits briefly for entries that can carry it, if entries closely followed
+//!     the previous one and the member is not waiting for a write or read.
 //! 15. A read is confirmed only by answers to messages that were sent after it began. It sends its
 //!     own heartbeats, so that reads overlap.
 //! 16. A follower's request for a read index carries its term. If the two are a majority of a

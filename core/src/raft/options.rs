@@ -13,6 +13,10 @@ pub struct ConsensusOptions {
     pub election_timeout: Duration,
     /// See [`NodeConfig::election_spread`](crate::node::NodeConfig::election_spread).
     pub election_spread: Option<Duration>,
+    /// Whether a follower draws a new, shorter election timeout for each leader (rule 1).
+    pub redraws_election_timeout: bool,
+    /// How long a commit notice may wait for the next entries (rule 14).
+    pub commit_notice_delay: Duration,
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
     /// See [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).

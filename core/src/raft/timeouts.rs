@@ -15,6 +15,9 @@ pub(super) struct Timeouts {
 
     /// How long a voter waits for a leader before it stands (rule 1).
     pub campaign: Range<Duration>,
+    /// The narrower wait for a leader that has gone silent. Later attempts use `campaign`, which
+    /// is also a candidate's deadline.
+    pub leader_loss: Range<Duration>,
     /// The shorter wait after a start and after a lost election.
     pub early_campaign: Range<Duration>,
     /// Added to that after a start, so that an existing leader can connect.
@@ -71,6 +74,7 @@ impl Timeouts {
             heartbeat,
             election,
             campaign: election + election / 10..election * 2,
+            leader_loss: election + election / 10..election + election / 2,
             early_campaign: election / 5..election,
             first_campaign: election * 3 / 10,
             poll: (election / 20).max(Duration::from_millis(1)),
@@ -98,7 +102,7 @@ impl Timeouts {
 
     /// Narrows the random part of each wait before a campaign to at most `spread`.
     pub(super) fn with_spread(mut self, spread: Duration) -> Timeouts {
-        for wait in [&mut self.campaign, &mut self.early_campaign] {
+        for wait in [&mut self.campaign, &mut self.leader_loss, &mut self.early_campaign] {
             wait.end = wait.end.min(wait.start + spread);
         }
         // A coarser poll would round narrow waits to the same value.
@@ -111,6 +115,7 @@ impl Timeouts {
         assert!(self.heartbeat.max(self.repeat) * 2 < self.campaign.start);
         // The other voters may have heard the leader slightly later, and must be free to vote.
         assert!(self.election < self.campaign.start);
+        assert_eq!(self.leader_loss.start, self.campaign.start);
         assert!(self.early_campaign.end <= self.campaign.start);
         // A candidate gives up before its requests do.
         assert!(self.campaign.end <= self.answer);

@@ -187,6 +187,8 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         advertise_client_urls,
         heartbeat_interval: Duration::from_millis(heartbeat),
         election_timeout: Duration::from_millis(election),
+        redraws_election_timeout: true,
+        commit_notice_delay: coracle_core::limits::COMMIT_NOTICE_DELAY,
         snapshot_count: values.number_or_default("snapshot-count"),
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
         quota_backend_bytes: values.signed("quota-backend-bytes"),

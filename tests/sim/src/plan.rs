@@ -187,6 +187,8 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         lease_reads: false,
         loses_unsynced: true,
         compare_seconds: Some(7),
+        // The laboratory and the edge use the other timing.
+        server_timing: SplitMix64(seed ^ 0x71de).chance(50),
         ..Tuning::default()
     };
     Settings {

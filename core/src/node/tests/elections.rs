@@ -81,3 +81,24 @@ fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() 
     }
     assert!(waits < Duration::from_secs(20), "{waits:?}");
 }
+
+/// Rule 1. Successive leaders fail, because an old draw would only show after an election.
+#[test]
+fn a_silent_leader_is_replaced_soon_after_the_election_timeout() {
+    let mut pauses = Vec::new();
+    let mut cluster = Cluster::with(3, |config| config.redraws_election_timeout = true);
+    for _ in 0..25 {
+        cluster.run(Duration::from_millis(500));
+        let leader = cluster.only_leader();
+        let term = cluster.nodes[&leader].handles.leadership.role().term;
+        cluster.kill(leader);
+        let begin = cluster.executor.now();
+        let successor = cluster.only_leader();
+        pauses.push((cluster.executor.now() - begin).as_millis());
+        assert_eq!(cluster.nodes[&successor].handles.leadership.role().term, term + 1);
+        cluster.start(leader);
+    }
+    pauses.sort_unstable();
+    // The election timeout is 100 ms, and an election takes up to 10 ms.
+    assert!(pauses[0] >= 100 && pauses[12] <= 130 && pauses[24] <= 160, "{pauses:?}");
+}

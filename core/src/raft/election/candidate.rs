@@ -41,7 +41,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 let wait = next.wait(random(), &context.timeouts);
                 let millis = wait.as_millis() as u64;
                 context.host.trace.emit(|| Event::ElectionTimeout { millis });
-                match self.wait_for_silence(wait, next).await {
+                match self.wait_for_silence(wait, next, random).await {
                     Silence::Long => {}
                     Silence::Broken => {
                         next = Next::AfterSilence;
@@ -75,11 +75,17 @@ impl<R: AsyncRuntime> Consensus<R> {
         let _ = self.raft.trigger().elect(false).await;
     }
 
-    /// Waits until no leader was heard for `wait`.
-    async fn wait_for_silence(&self, wait: Duration, next: Next) -> Silence {
+    /// Waits until no leader was heard for `wait`, or for the timeout drawn for the current leader.
+    async fn wait_for_silence(
+        &self,
+        wait: Duration,
+        next: Next,
+        random: &(dyn Fn() -> u64 + Sync),
+    ) -> Silence {
         let (context, mut roles) = (&self.context, self.watch_role());
         let mut leader_ended = self.leader_ended.lock().subscribe();
         let begun = context.state().timer.reset_at;
+        let (mut drawn_for_term, mut leader_wait) = (None, None);
         loop {
             let (stands, leads) = {
                 let metrics = roles.metrics();
@@ -109,7 +115,14 @@ impl<R: AsyncRuntime> Consensus<R> {
             if timer.reset_at != begun && next != Next::AfterSilence {
                 return Silence::Broken;
             }
-            let remaining = timer.deadline(wait).saturating_sub(context.now());
+            // With one draw for all leaders, the losers of elections would keep the long timeouts.
+            let term = timer.term_heard_after(begun);
+            if context.options.redraws_election_timeout && term != drawn_for_term {
+                drawn_for_term = term;
+                leader_wait = term.map(|_| Next::AfterLeaderLoss.wait(random(), &context.timeouts));
+            }
+            let deadline = timer.deadline(leader_wait.unwrap_or(wait));
+            let remaining = deadline.saturating_sub(context.now());
             if remaining.is_zero() && context.knows_other_logs() {
                 return Silence::Long;
             }

@@ -60,7 +60,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// The term in which this member is openraft's leader, whether it has resigned or not.
-    pub(super) fn elected_term(&self) -> Option<u64> {
+    pub(in crate::raft) fn elected_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }

@@ -104,6 +104,12 @@ impl ElectionTimer {
         term >= own_term && now < at + timeouts.election
     }
 
+    /// The term of the leader that this member follows, if it has heard that leader after `time`.
+    pub(super) fn term_heard_after(&self, time: Duration) -> Option<u64> {
+        let Supported::Leader { term, at, .. } = self.supported else { return None };
+        (at > time).then_some(term)
+    }
+
     /// Stops following `member`, whose process has ended. Returns whether it led in `own_term`.
     pub(super) fn note_ended(&mut self, member: u64, own_term: u64) -> bool {
         let Supported::Leader { id, term, .. } = self.supported else { return false };
@@ -159,6 +165,8 @@ pub(super) enum Next {
     Early(Duration),
     /// After one to two election timeouts without a leader.
     AfterSilence,
+    /// After at most one and a half election timeouts without the current leader.
+    AfterLeaderLoss,
     AtOnce,
 }
 
@@ -189,6 +197,7 @@ impl Next {
         match self {
             Next::Early(more) => draw(&timeouts.early_campaign) + more,
             Next::AfterSilence => draw(&timeouts.campaign),
+            Next::AfterLeaderLoss => draw(&timeouts.leader_loss),
             Next::AtOnce => Duration::ZERO,
         }
     }
@@ -204,7 +213,8 @@ mod tests {
         let start = |pre_vote, keeps_leases| Next::after_start(pre_vote, keeps_leases, timeouts);
         let defeat = |lacks, took| Next::after_defeat(lacks, Duration::from_millis(took), timeouts);
         for (case, next, shortest, longest) in [
-            ("1: the leader is silent", Next::AfterSilence, 1_100, 1_999),
+            ("1: there is no leader", Next::AfterSilence, 1_100, 1_999),
+            ("1: the leader is silent", Next::AfterLeaderLoss, 1_100, 1_499),
             ("1: a start", start(true, false), 500, 1_299),
             ("1: a start without pre-votes", start(false, false), 1_100, 1_999),
             ("5: a start with leases", start(true, true), 1_100, 1_999),

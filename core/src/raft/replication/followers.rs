@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::notices::NoticePolicy;
 use crate::raft::timeouts::Timeouts;
 
 /// The connections record the answers here, and the leader's task judges them.
@@ -32,6 +33,7 @@ pub(in crate::raft) struct Contact {
     pub cannot_call: bool,
     /// The index of the snapshot that it is receiving, or after which it still catches up.
     pub snapshot: Option<u64>,
+    pub notices: NoticePolicy,
     /// When the oldest unanswered entries were sent, and the size of all unanswered ones.
     backlog: Option<(Duration, usize)>,
     /// Since the last [`Contact::take_load`].
@@ -64,6 +66,7 @@ impl Contact {
             round_trip: election_timeout,
             cannot_call: false,
             snapshot: None,
+            notices: NoticePolicy::default(),
             backlog: None,
             load: Load::default(),
         }

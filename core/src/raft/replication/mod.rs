@@ -3,7 +3,7 @@
 //!
 //! | | decides, without side effects | waits and sends |
 //! |---|---|---|
-//! | leader | [`window`], [`acknowledged`] | [`pipeline`], [`append`], [`snapshot`] |
+//! | leader | [`window`], [`acknowledged`], [`notices`] | [`pipeline`], [`append`], [`snapshot`] |
 //! | follower | | [`receive`] |
 //! | reads | [`confirmations`], [`only_voter`] | [`reads`] |
 
@@ -11,6 +11,7 @@ pub(super) mod acknowledged;
 pub(super) mod append;
 pub(super) mod confirmations;
 pub(super) mod followers;
+pub(super) mod notices;
 pub(super) mod only_voter;
 pub(super) mod pipeline;
 pub(super) mod reads;

@@ -28,6 +28,7 @@ use openraft::network::RPCTypes;
 use openraft::raft::{AppendError, AppendResult};
 
 use super::append::{Answer, Answered, Append};
+use super::notices::Deferred;
 use super::window::{Fate, spacing};
 use crate::limits::MAX_PIPELINED;
 use crate::platform::TransportError;
@@ -71,6 +72,8 @@ enum Event {
     Message(Option<Append>),
     Answer(Sent, Answered),
     MaySend,
+    /// No entries have come for the deferred notice.
+    NoticeDue,
 }
 
 pub(in crate::raft) struct Pipeline<'a, R: AsyncRuntime> {
@@ -86,6 +89,7 @@ pub(in crate::raft) struct Pipeline<'a, R: AsyncRuntime> {
     entries: VecDeque<(Sent, Call)>,
     /// Messages that only carry the commit index. The next heartbeat replaces a lost one.
     notices: VecDeque<Call>,
+    deferred: Option<Deferred>,
 }
 
 impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
@@ -102,6 +106,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             heartbeat: None,
             entries: VecDeque::new(),
             notices: VecDeque::new(),
+            deferred: None,
         });
         Box::pin(unfold(Some(pipeline), |pipeline| async {
             let mut pipeline = pipeline?;
@@ -137,6 +142,12 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
                 }
                 Event::Answer(sent, Err(error)) => return Some(self.fail(sent, error).await),
                 Event::MaySend => {}
+                Event::NoticeDue => {
+                    if let Some(Deferred { notice, .. }) = self.deferred.take() {
+                        self.network.peer.with_contact(|it| it.notices.note_notice_sent());
+                        self.send_notice(notice);
+                    }
+                }
             }
         }
         None
@@ -173,6 +184,9 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             {
                 return Poll::Ready(Event::Message(message));
             }
+            if self.deferred.as_mut().is_some_and(|it| it.timer.poll_unpin(cx).is_ready()) {
+                return Poll::Ready(Event::NoticeDue);
+            }
             timer.poll_unpin(cx)
         })
         .await
@@ -202,14 +216,18 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             self.heartbeat = Some((sent, peer.heartbeat(message).boxed()));
             return;
         }
+        // This message has the newer commit index.
+        let (replaced, delay) = (self.deferred.take(), peer.context.options.commit_notice_delay);
         if message.entries.is_empty() {
-            message.previous = self.acknowledged;
-            if self.notices.len() < MAX_PIPELINED {
-                let limit = peer.context.timeouts.answer;
-                self.notices.push_back(peer.append(message, limit).boxed());
+            if peer.with_contact(|contact| contact.notices.defers(at)) {
+                let timer = replaced.map_or_else(|| R::sleep(delay).boxed(), |it| it.timer);
+                self.deferred = Some(Deferred { notice: message, timer });
+            } else {
+                self.send_notice(message);
             }
             return;
         }
+        peer.with_contact(|contact| contact.notices.note_entries_sent(at, delay));
         if !self.entries.is_empty() {
             (sent.kind, message.is_pipelined) = (Kind::Pipelined, true);
         } else if is_first
@@ -225,6 +243,15 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         sent.bytes = message.entries.iter().map(entry_bytes).sum();
         self.entries.push_back((sent, peer.append(message, TRANSPORT_LIMIT).boxed()));
         self.note_backlog();
+    }
+
+    fn send_notice(&mut self, mut notice: Append) {
+        notice.previous = self.acknowledged;
+        if self.notices.len() < MAX_PIPELINED {
+            let peer = self.network.peer.clone();
+            let limit = peer.context.timeouts.answer;
+            self.notices.push_back(peer.append(notice, limit).boxed());
+        }
     }
 
     fn acknowledge(&mut self, sent: Sent) {

@@ -45,7 +45,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             state.confirmations.begin_read(term, membership.clone(), now)
         };
         for voter in membership.membership().voter_ids().filter(|id| *id != self.own_id) {
-            self.ask_to_confirm(voter, term);
+            self.send_heartbeat(voter, term);
         }
         // If these messages are lost, the read needs the heartbeat after the one that is under way.
         let confirmed = R::timeout(context.timeouts.longest_round_trip * 2, confirmed).await;
@@ -53,7 +53,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Sends a heartbeat now. openraft would first wait for the answer to its previous one.
-    fn ask_to_confirm(&self, voter: u64, term: u64) {
+    pub(super) fn send_heartbeat(&self, voter: u64, term: u64) {
         if !self.context.state().confirmations.begin_asking(voter) {
             return;
         }

@@ -550,6 +550,12 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         heartbeat_interval: Duration::from_millis(setup.heartbeat_ms.into()),
         election_timeout: Duration::from_millis(setup.election_ms.into()),
         election_spread: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
+        redraws_election_timeout: tuning.server_timing,
+        // Simulated clients are slower than real ones, so the delay grows with the heartbeats.
+        commit_notice_delay: Duration::from_millis(match tuning.server_timing {
+            true => (setup.heartbeat_ms / 10).into(),
+            false => 0,
+        }),
         snapshot_count: setup.snapshot_count.into(),
         snapshot_catchup_entries: catchup_entries.into(),
         quota_backend_bytes: tuning.quota_bytes,

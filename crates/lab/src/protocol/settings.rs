@@ -65,6 +65,8 @@ pub struct Tuning {
     pub compare_seconds: Option<u32>,
     /// Limits the random part of election timeouts.
     pub election_spread_ms: Option<u32>,
+    /// Whether election timeouts and commit notices are timed as in the native server.
+    pub server_timing: bool,
 }
 
 impl Default for Tuning {
@@ -82,6 +84,7 @@ impl Default for Tuning {
             loses_unsynced: false,
             compare_seconds: None,
             election_spread_ms: None,
+            server_timing: false,
         }
     }
 }

@@ -136,6 +136,7 @@ impl Script {
                     Some(("pre-vote", value)) => config.pre_vote = value.parse().unwrap(),
                     Some(("lease-reads", value)) => config.lease_reads = value.parse().unwrap(),
                     Some(("election-timeout", time)) => config.election_timeout = millis(time),
+                    Some(("notice-delay", time)) => config.commit_notice_delay = millis(time),
                     Some(("apply-backlog", entries)) => {
                         config.limits.apply_backlog = entries.parse().unwrap();
                         config.limits.step_keys = 0;
