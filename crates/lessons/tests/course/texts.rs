@@ -93,10 +93,10 @@ fn the_page_for_teachers_lists_every_lesson() {
     let page = std::fs::read_to_string("../../docs/teaching.md").unwrap();
     let lessons = lessons();
     for (name, lesson) in &lessons {
-        let link = format!("[{}](http://127.0.0.1:8080/#lesson={})", lesson.title, id(name));
+        let link = format!("{} | `#lesson={}`", lesson.title, id(name));
         let row = format!("| {link} | {} | {} |", lesson.minutes, lesson.about);
         assert!(page.contains(&row), "docs/teaching.md needs the row\n{row}");
     }
-    let rows = page.lines().filter(|line| line.starts_with("| [") && line.contains("#lesson="));
+    let rows = page.lines().filter(|line| line.contains("| `#lesson=") && !line.contains("&step="));
     assert_eq!(rows.count(), lessons.len(), "docs/teaching.md lists a lesson that does not exist");
 }
