@@ -8,26 +8,26 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Recent writes are not backed up. Check the destination; the log has its error.
+          summary: Recent writes are not backed up. Check the destination and the error in the log.
       - alert: CoracleBackupFailing
         expr: increase(coracle_backup_failures_total[5m]) > 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: Attempts at the backup keep failing. The log has the error.
+          summary: Backup attempts keep failing. See the error in the log.
       - alert: CoracleBackupGap
         expr: increase(coracle_backup_gaps_total[1h]) > 0
         labels:
           severity: warning
         annotations:
-          summary: The backup has a gap, whose moments cannot be restored.
+          summary: The backup has a gap. Points in time within it cannot be restored.
       - alert: CoracleBackupLostFiles
         expr: coracle_backup_lost_files > 0
         labels:
           severity: warning
         annotations:
-          summary: Files of the backup are lost. Find what deletes them; `diagnose` names the first.
+          summary: Backup files are missing. Find out what deletes them; `diagnose` names the first.
       - alert: CoracleBackupNotRestored
         expr: coracle_backup_unrestored_generations > 0
         for: 5m
@@ -41,7 +41,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: This member would not recover automatically from a loss of data. Run coracle ctl diagnose.
+          summary: This member would not recover automatically from data loss. Run coracle ctl diagnose.
   - name: coracle-data
     rules:
       - alert: CoracleMemberDiffers
@@ -50,14 +50,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: This member refuses clients, because no majority agrees with its data. Run coracle ctl diagnose.
+          summary: This member rejects requests because no majority agrees with its data. Run coracle ctl diagnose.
       - alert: CoraclePeerDiffers
         expr: coracle_differing_peers > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: Another member has other data than this one. Run coracle ctl diagnose.
+          summary: Another member's data has diverged from this member's. Run coracle ctl diagnose.
       # A repair during the start comes before the first scrape, so the counter does not increase.
       - alert: CoracleDamageRepaired
         expr: |-
@@ -68,14 +68,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: This member has repaired a damaged file. Check its disk and its memory.
+          summary: This member has repaired a corrupt file. Check its disk and memory.
       - alert: CoracleDiskNearlyFull
         expr: coracle_disk_free_bytes < coracle_disk_db_bytes
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: A repair or a defragmentation may not fit on the disk. Free space there.
+          summary: The disk may be too full for a repair or defragmentation. Free some space.
   - name: coracle-clients
     rules:
       - alert: CoracleLimitRefuses
@@ -84,7 +84,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A limit keeps refusing calls. coracle ctl caller list names the caller.
+          summary: A limit keeps rejecting calls. coracle ctl caller list names the caller.
       - alert: CoracleLimitDelays
         expr: rate(coracle_limits_delayed_total[5m]) > 0
         for: 15m
@@ -98,27 +98,27 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: A limit that only reports would keep refusing calls.
+          summary: A report-only limit would keep rejecting calls.
       - alert: CoracleLimitsFileRefused
         expr: coracle_limits_file_valid == 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: The member refuses its --limits-file, and keeps the last good rules. The log has the line.
+          summary: The --limits-file is invalid, so the last valid rules still apply. The log names the line.
       - alert: CoracleConnectionsNearlyUsedUp
         expr: coracle_client_connections / coracle_client_connection_places > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: Few places for connections are left. coracle ctl caller list shows who holds them.
+          summary: The member is close to its connection limit. coracle ctl caller list shows who holds them.
       - alert: CoracleAuditLogDropsLines
         expr: increase(coracle_audit_dropped_lines_total[1h]) > 0
         labels:
           severity: warning
         annotations:
-          summary: The audit log has a gap. Check its destination; coracle ctl diagnose has the cause.
+          summary: The audit log has a gap. Check its destination; coracle ctl diagnose shows the cause.
   - name: coracle-certificates
     rules:
       - alert: CoracleCertificateExpiresSoon
@@ -129,11 +129,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A certificate expires soon. Renew the file that the label flag names.
+          summary: A certificate expires soon. The label "flag" identifies the file to renew.
       - alert: CoracleCertificateExpired
         expr: coracle_certificate_expiry_timestamp_seconds < time()
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: A certificate has expired, so new connections fail. Renew the file that the label flag names.
+          summary: A certificate has expired, so new connections fail. The label "flag" identifies the file to renew.
