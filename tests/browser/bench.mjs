@@ -309,7 +309,7 @@ for (const [storage, place] of [["browser", "OPFS"], ["memory", "memory"]]) {
   const results = await each((site) => puts(site, storage));
   const what = `committed puts of ${VALUE.length} B, ${IN_FLIGHT} in flight, disks in ${place}`;
   row(what, results, ({ rate }) => `${twoDigits(rate)} /s`);
-  row("processor time of one: page, conductor, nodes, drawing and files", results, ({ cost }) => cost);
+  row("CPU time per put: page, conductor, nodes, drawing and files", results, ({ cost }) => cost);
 }
 for (const nodes of [5, 9]) {
   const times = await each((site) => frames(site, nodes));

@@ -73,7 +73,7 @@ pub(crate) fn measure(programs: &Programs, size: &Size) -> Result<Vec<Comparison
         }
     }
     let times = times.map(|mut all| load::median(&mut all));
-    let name = format!("restart with {keys} keys, until the first answer");
+    let name = format!("restart with {keys} keys, until the first response");
     rows.push(Comparison { name, unit: Unit::Time, figures: times });
     let use_it = |cluster: &mut Cluster| {
         for operation in [Operation::Put, Operation::Range] {

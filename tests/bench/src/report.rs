@@ -165,7 +165,7 @@ pub(crate) fn markdown(context: &Context, sections: &[Section]) -> String {
             two_digits(p99)
         ),
         format!(
-            "Each load: {rounds} rounds of {seconds} s per system, by turns; {keys} keys of 8 \
+            "Each load: {rounds} rounds of {seconds} s per system, alternating; {keys} keys of 8 \
              bytes, values of {value_size} bytes."
         ),
     ];

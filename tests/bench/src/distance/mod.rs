@@ -99,7 +99,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let load_before = machine::load_average();
     let systems = plan.system.map_or(SYSTEMS.into(), |system| vec![system]);
     let mut waits = header("wait, in round trips", &systems, "p99");
-    let mut failovers = header("time without writes after", &systems, "worst");
+    let mut failovers = header("failover time after", &systems, "worst");
     for millis in &plan.round_trips {
         let mut columns = (Vec::new(), Vec::new());
         for system in &systems {

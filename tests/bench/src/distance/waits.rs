@@ -34,11 +34,11 @@ pub(super) fn measure(cluster: &Cluster, round_trip: Duration, length: Duration)
     let (at_leader, at_follower) = (endpoints[number], endpoints[(number + 1) % endpoints.len()]);
     let mut column = Column::new();
     for (name, endpoint, rpc, pace) in [
-        ("puts in a row at the leader", at_leader, Rpc::Put, Pace::InARow),
-        ("100 puts a second at the leader", at_leader, Rpc::Put, Pace::Random),
-        ("100 gets a second at the leader", at_leader, Rpc::Range, Pace::Random),
-        ("100 puts a second at a follower", at_follower, Rpc::Put, Pace::Random),
-        ("100 gets a second at a follower", at_follower, Rpc::Range, Pace::Random),
+        ("sequential puts at the leader", at_leader, Rpc::Put, Pace::InARow),
+        ("100 puts/s at the leader", at_leader, Rpc::Put, Pace::Random),
+        ("100 gets/s at the leader", at_leader, Rpc::Range, Pace::Random),
+        ("100 puts/s at a follower", at_follower, Rpc::Put, Pace::Random),
+        ("100 gets/s at a follower", at_follower, Rpc::Range, Pace::Random),
     ] {
         let mut waits = block_on(run(endpoint, rpc, pace, length)).context(name)?;
         ensure!(leader(cluster)? == number, "the leader has changed during {name}");

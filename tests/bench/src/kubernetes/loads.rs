@@ -37,7 +37,7 @@ fn writes(sides: &mut Sides, sizes: &Sizes) -> Result<()> {
     let name = format!("{} watches of quiet prefixes resume", watchers::QUIET_KINDS);
     sides.each(&name, |store| watchers::touch_quiet_kinds(store))?;
     sides.repeated(&name, |store| watchers::resume_quiet_kinds(store))?;
-    let name = format!("{steady} updates, 100 a second");
+    let name = format!("{steady} updates at 100/s");
     sides.writing(&name, |store| store.update(steady, Updates::STEADY))?;
     sides.disk("after the updates")
 }
@@ -109,7 +109,7 @@ pub(super) fn three(programs: &Programs, sizes: &Sizes, table: &mut Table) -> Re
     sides.once(&format!("3 members: {objects} updates at a follower, 3 watchers"), |store| {
         store.update(objects, Updates { watchers: 3, ..Updates::FAST })
     })?;
-    sides.once(&format!("3 members: {steady} updates, 100 a second, 3 watchers"), |store| {
+    sides.once(&format!("3 members: {steady} updates at 100/s, 3 watchers"), |store| {
         store.update(steady, Updates { watchers: 3, ..Updates::STEADY })
     })?;
     sides.repeated("3 members: idle for 2 s", |_| {

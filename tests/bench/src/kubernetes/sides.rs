@@ -152,7 +152,7 @@ impl<'a> Sides<'a> {
             })?;
             Ok((usage, puts))
         })?;
-        self.table.add_load(&format!("{name}, beside puts"), both.map(|(usage, _)| usage));
+        self.table.add_load(&format!("{name}, during puts"), both.map(|(usage, _)| usage));
         let figures = both.map(|(_, Puts { longest, failed })| {
             let mut figure = Figure::new(Unit::Time, longest.as_secs_f64());
             if failed > 0 {
