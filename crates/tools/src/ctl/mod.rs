@@ -201,7 +201,7 @@ impl Environment for Native {
                 }
             }
             if !self.speaks_json.replace(true) {
-                self.stderr("The server does not support gRPC; using its JSON gateway.\n");
+                self.stderr(b"The server does not support gRPC; using its JSON gateway.\n");
             }
             Ok(Box::new(JsonClient::connect(&connection).await?) as Box<dyn Client>)
         })
