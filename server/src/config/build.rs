@@ -205,10 +205,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         },
         pre_vote: values.boolean("pre-vote"),
         auto_compaction: auto_compaction(values)?,
-        compaction_batch_limit: match usize::try_from(values.signed("compaction-batch-limit")) {
-            Ok(0) | Err(_) => coracle_core::limits::COMPACTION_BATCH,
-            Ok(limit) => limit,
-        },
+        compaction_batch_limit: compaction_batch_limit(values),
         compaction_sleep_interval: values.duration("compaction-sleep-interval"),
         backend_batch_interval: match values.duration("backend-batch-interval") {
             Duration::ZERO => DEFAULT_BATCH_INTERVAL,
@@ -253,6 +250,13 @@ fn require_advertised_client_urls(values: &Values) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn compaction_batch_limit(values: &Values) -> usize {
+    match usize::try_from(values.signed("compaction-batch-limit")) {
+        Ok(0) | Err(_) => coracle_core::limits::COMPACTION_BATCH,
+        Ok(limit) => limit,
+    }
 }
 
 /// A plain number counts hours or revisions, depending on the mode. Any other value is a duration;

@@ -20,7 +20,7 @@ const LAYERS: [&[&str]; 10] = [
     &["config", "system", "proto", "trust"],
 ];
 /// The crate's root, the binary's files, and what `proto` includes.
-const NO_LAYER: [&str; 4] = ["lib", "main", "allocator", "generated"];
+const NO_LAYER: [&str; 5] = ["lib", "main", "allocator", "memory_functions", "generated"];
 
 fn layer_of(module: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&module))
