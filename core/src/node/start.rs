@@ -380,6 +380,7 @@ async fn open_log<R: AsyncRuntime>(
         owner,
         cache_bytes,
         is_only_member: members.list().len() == 1,
+        keeps_page_cache: config.backup_log_bytes > 0,
         ..LogOptions::default()
     };
     // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that

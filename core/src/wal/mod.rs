@@ -60,6 +60,9 @@ const ZERO_PIECE: u64 = 256 * 1024;
 /// byte twice costs more than the syncs that allocate blocks.
 const LARGE_RECORD: usize = 2_000;
 
+/// Synced records leave the page cache in steps of this many bytes.
+const CACHE_STEP: u64 = 1024 * 1024;
+
 /// Sizes, in bytes.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
@@ -94,6 +97,8 @@ pub struct Wal {
     durable_to: u64,
     /// From `end` to this offset, the file contains zeroes.
     zeroed_to: u64,
+    /// The records before this offset were dropped from the page cache.
+    uncached_to: u64,
     /// The offset after the newest segment's `Start`; 0 if the segment was opened, not begun.
     start_end: u64,
     failed: bool,
@@ -127,6 +132,7 @@ impl Wal {
             end: newest.end,
             durable_to: newest.end,
             zeroed_to: newest.length,
+            uncached_to: 0,
             start_end: 0,
             failed: false,
             is_segment_ended: false,
@@ -167,6 +173,18 @@ impl Wal {
     /// Makes all written records durable.
     pub fn sync(&mut self) -> Result<(), Fatal> {
         self.guarded(|wal| wal.sync_newest())
+    }
+
+    /// Drops synced records from the page cache, so that the next writes reuse their pages. New
+    /// pages cost more than the copy into them, especially in a virtual machine.
+    pub fn drop_cache(&mut self) {
+        let end = self.durable_to - self.durable_to % CACHE_STEP;
+        if end > self.uncached_to {
+            // The kernel has kept a large folio that crossed the end of the previous range.
+            let start = self.uncached_to.saturating_sub(CACHE_STEP);
+            self.file.drop_cache(start, end - start);
+            self.uncached_to = end;
+        }
     }
 
     /// Removes all segments before `segment`, the oldest first, but never the newest.
@@ -221,7 +239,7 @@ impl Wal {
         self.segments.insert(next.number, next.file.clone());
         self.newest = next.number;
         self.file = next.file;
-        (self.end, self.durable_to, self.zeroed_to) = (0, 0, 0);
+        (self.end, self.durable_to, self.zeroed_to, self.uncached_to) = (0, 0, 0, 0);
         self.write_start(previous_end, state)
     }
 

@@ -302,3 +302,51 @@ fn a_segment_of_a_newer_release_is_not_called_corrupt() {
          1): start that release again, or restore a snapshot"
     );
 }
+
+/// Discards writes, and records the ranges that are dropped from the page cache.
+#[derive(Default)]
+struct DroppedRanges(crate::sync::Mutex<Vec<std::ops::Range<u64>>>);
+
+impl File for DroppedRanges {
+    fn read_at(&self, _: u64, _: &mut [u8]) -> std::io::Result<usize> {
+        Ok(0)
+    }
+
+    fn write_at(&self, _: u64, _: &[u8]) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn set_len(&self, _: u64) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn len(&self) -> std::io::Result<u64> {
+        Ok(0)
+    }
+
+    fn sync(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn drop_cache(&self, offset: u64, length: u64) {
+        self.0.lock().push(offset..offset + length);
+    }
+}
+
+#[test]
+fn synced_records_leave_the_page_cache_in_whole_steps_in_each_segment() {
+    let disk = Arc::new(MemoryDisk::default());
+    let mut wal = Wal::open(disk, WalOptions::default(), b"new", &mut |_| Ok(())).unwrap();
+    for _ in 0..2 {
+        let dropped = Arc::new(DroppedRanges::default());
+        wal.file = dropped.clone();
+        for _ in 0..13 {
+            commit(&mut wal, &[&vec![7; CACHE_STEP as usize / 4]]);
+            wal.drop_cache();
+        }
+        let steps = [0..1, 0..2, 1..3].map(|it| it.start * CACHE_STEP..it.end * CACHE_STEP);
+        assert_eq!(*dropped.0.lock(), steps);
+        wal.end_segment();
+        commit(&mut wal, &[]);
+    }
+}

@@ -87,6 +87,8 @@ pub struct LogOptions {
     pub owner: LogOwner,
     /// Whether the cluster has no other member.
     pub is_only_member: bool,
+    /// Whether all entries are read again soon, as by a continuous backup.
+    pub keeps_page_cache: bool,
 }
 
 impl Default for LogOptions {
@@ -98,6 +100,7 @@ impl Default for LogOptions {
             read_bytes: 1024 * 1024,
             owner: LogOwner::default(),
             is_only_member: false,
+            keeps_page_cache: false,
         }
     }
 }

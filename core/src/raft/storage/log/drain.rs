@@ -68,7 +68,10 @@ impl Shared {
             let result = failure.as_ref().map_or(Ok(()), |failure| Err(failure.error()));
             (queued.done)(result);
         }
-        // Requests do not wait for this.
+        // Requests do not wait for the rest.
+        if !self.options.keeps_page_cache {
+            writer.drop_cache();
+        }
         if failure.is_some() { Ok(()) } else { writer.remove_purged() }
     }
 

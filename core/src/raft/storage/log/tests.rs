@@ -100,7 +100,7 @@ pub(super) fn small() -> LogOptions {
         batch_bytes: 1024,
         read_bytes: 256,
         owner: LogOwner::default(),
-        is_only_member: false,
+        ..LogOptions::default()
     }
 }
 

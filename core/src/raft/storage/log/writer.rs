@@ -103,6 +103,10 @@ impl Writer {
         self.end_file.as_mut().map_or(Ok(()), |file| file.record(end, syncs))
     }
 
+    pub(super) fn drop_cache(&mut self) {
+        self.wal.drop_cache();
+    }
+
     pub(super) fn end(&self) -> End {
         End::of(&self.wal, &self.base)
     }

@@ -244,7 +244,7 @@ fn random_options(random: &mut SplitMix64) -> LogOptions {
         batch_bytes: 1 + random.below(2000) as usize,
         read_bytes: 1 + random.below(1000) as usize,
         owner: LogOwner { cluster_id: random.below(2), member_id: random.below(2) },
-        is_only_member: false,
+        ..LogOptions::default()
     }
 }
 
