@@ -398,11 +398,14 @@ impl Database {
     /// Writes `layer` without making it durable; the next [`Database::commit_packed`] does that.
     /// Only for a file that is not complete yet.
     pub(super) fn stage(&self, layer: &Layer) -> Result<Database, Fatal> {
-        let staged = self.write(layer, true, redb::Durability::None)?;
-        // Syncs now, so that the last sync is short.
-        let (file, name) = (&self.file.file, &self.file.name);
-        file.sync().map_err(|error| files::failed("syncing", name, error))?;
-        Ok(staged)
+        self.write(layer, true, redb::Durability::None)
+    }
+
+    /// Syncs what was staged, so that the last sync is short.
+    pub(super) fn sync_staged(&self) -> Result<(), Fatal> {
+        let DatabaseFile { file, values, name, .. } = &*self.file;
+        values.sync()?;
+        file.sync().map_err(|error| files::failed("syncing", name, error))
     }
 
     fn write(
@@ -418,6 +421,9 @@ impl Database {
         let large: Vec<_> = large.filter(|value| value.len() >= file.large_value_bytes).collect();
         file.values.reclaim();
         let added = file.values.write(&large, || self.locators())?;
+        if matches!(durability, redb::Durability::Immediate) {
+            file.values.sync()?;
+        }
         let mut removed = Vec::new();
         if file.file.allocated().is_some() {
             size.cover(self.disk_bytes);

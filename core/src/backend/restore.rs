@@ -25,6 +25,9 @@ pub struct Restorer {
     layer: Layer,
     /// The size at which `layer` is written.
     stage_bytes: usize,
+    /// The files are synced when `unsynced_bytes` reaches this.
+    sync_bytes: usize,
+    unsynced_bytes: usize,
     /// Received bytes of an incomplete frame.
     partial: BytesMut,
     records: u64,
@@ -40,12 +43,15 @@ impl Restorer {
         let number = files::highest(&*disk)? + 1;
         let database = Database::create(disk.clone(), number, options);
         let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
+        let stage_bytes = options.pending_bytes.min(STAGE_BYTES);
         Ok(Restorer {
             disk,
             number,
             database,
             layer: Layer::default(),
-            stage_bytes: options.pending_bytes.min(STAGE_BYTES),
+            stage_bytes,
+            sync_bytes: stage_bytes,
+            unsynced_bytes: 0,
             partial: BytesMut::new(),
             records: 0,
             ended: false,
@@ -56,6 +62,12 @@ impl Restorer {
     /// The number of the new file.
     pub(super) fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Writes in smaller stages, without syncing more often.
+    pub(crate) fn in_stages_of(mut self, bytes: usize) -> Restorer {
+        self.stage_bytes = bytes;
+        self
     }
 
     /// Replaces the sender's own records by `own`.
@@ -140,8 +152,12 @@ impl Restorer {
             return Ok(());
         }
         let layer = take(&mut self.layer);
-        if let Some(database) = &self.database {
-            self.database = Some(database.stage(&layer)?);
+        let Some(database) = &mut self.database else { return Ok(()) };
+        *database = database.stage(&layer)?;
+        self.unsynced_bytes += layer.bytes();
+        if self.unsynced_bytes >= self.sync_bytes {
+            database.sync_staged()?;
+            self.unsynced_bytes = 0;
         }
         Ok(())
     }

@@ -188,3 +188,25 @@ fn large_values_of_format_1_stay_readable_and_move_with_a_defragmentation() {
     drop(backend);
     assert!(open(&disk, OPTIONS).all(Bucket::Key).unwrap() == expected);
 }
+
+#[test]
+fn small_stages_add_no_syncs_and_their_values_survive_a_power_loss() {
+    let restore = |stage_bytes| {
+        let disk = FaultyDisk::default();
+        let restorer = Restorer::create(Arc::new(disk.clone()), OPTIONS).unwrap();
+        let mut restorer = restorer.in_stages_of(stage_bytes);
+        for number in 0..20 {
+            restorer.record(Bucket::Key, key(number), value(number, 5_000)).unwrap();
+        }
+        restorer.complete().unwrap();
+        disk
+    };
+    // Each value fills a stage, so the last commit has none of its own.
+    let disk = restore(1_000);
+    assert_eq!(disk.syncs(), restore(1 << 20).syncs());
+    let expected = Vec::from_iter((0..20).map(|number| (key(number), value(number, 5_000))));
+    for seed in 0..10 {
+        let backend = Backend::open(Arc::new(disk.crash(seed)), OPTIONS).unwrap();
+        assert!(backend.all(Bucket::Key).unwrap() == expected);
+    }
+}

@@ -122,6 +122,8 @@ struct Space {
     free: Option<FreeSpace>,
     /// Removed values, each with the last commit that has them; the oldest first.
     retired: VecDeque<(Weak<()>, Vec<Locator>)>,
+    /// Whether values were written since the last sync.
+    is_unsynced: bool,
 }
 
 impl ValueFile {
@@ -146,8 +148,8 @@ impl ValueFile {
         self.file.get().map(|file| &**file)
     }
 
-    /// Writes `values` durably, and returns their locators in the same order. `stored` returns the
-    /// locators of the last commit.
+    /// Writes `values`, and returns their locators in the same order. They are durable after
+    /// [`ValueFile::sync`]. `stored` returns the locators of the last commit.
     pub(super) fn write(
         &self,
         values: &[&Bytes],
@@ -157,7 +159,8 @@ impl ValueFile {
             return Ok(Vec::new());
         }
         let mut space = self.space();
-        let Space { free, retired } = &mut *space;
+        let Space { free, retired, is_unsynced } = &mut *space;
+        *is_unsynced = true;
         let free = match free {
             Some(free) => free,
             None => {
@@ -171,11 +174,17 @@ impl ValueFile {
             length: value.len() as u32,
             checksum: checksum(value),
         });
-        let written = self.created().and_then(|file| {
-            let written = write_runs(file, locators.zip(values))?;
-            file.sync().map(|()| written)
-        });
+        let written = self.created().and_then(|file| write_runs(file, locators.zip(values)));
         written.map_err(|error| files::failed("writing", &self.name, error))
+    }
+
+    pub(super) fn sync(&self) -> Result<(), Fatal> {
+        let mut space = self.space();
+        if let Some(file) = self.file().filter(|_| space.is_unsynced) {
+            file.sync().map_err(|error| files::failed("writing", &self.name, error))?;
+            space.is_unsynced = false;
+        }
+        Ok(())
     }
 
     fn created(&self) -> io::Result<&dyn File> {
@@ -202,7 +211,7 @@ impl ValueFile {
 
     /// Frees the space of removed values that no reader can reach any more.
     pub(super) fn reclaim(&self) {
-        let Space { free, retired } = &mut *self.space();
+        let Space { free, retired, .. } = &mut *self.space();
         while let Some((_, values)) = retired.pop_front_if(|(epoch, _)| epoch.upgrade().is_none()) {
             let Some(free) = free else { continue };
             for (offset, length) in values.iter().map(Locator::extent) {

@@ -109,6 +109,8 @@ impl NewCluster {
     }
 }
 
+const SMALL_BUFFER_BYTES: usize = 1 << 20;
+
 /// An unfinished backend. If it is dropped before [`Import::finish`], its file is removed.
 pub struct Import {
     restorer: Restorer,
@@ -135,15 +137,25 @@ impl Import {
 
     /// As [`Import::create`], within the memory that `options` allow.
     pub fn with_options(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Import, Fatal> {
-        let restorer = Restorer::create(disk, options)?;
-        Ok(Import {
+        Restorer::create(disk, options).map(Import::with)
+    }
+
+    /// Begins a native member's backend. An import appends in key order and reads nothing back, so
+    /// small buffers are enough.
+    pub fn with_small_buffers(disk: Arc<dyn Disk>) -> Result<Import, Fatal> {
+        let options = BackendOptions { cache_bytes: SMALL_BUFFER_BYTES, ..BackendOptions::DEFAULT };
+        Ok(Import::with(Restorer::create(disk, options)?.in_stages_of(SMALL_BUFFER_BYTES)))
+    }
+
+    fn with(restorer: Restorer) -> Import {
+        Import {
             restorer,
             latest: 1,
             term: 0,
             checksum: 0,
             unknown: BTreeMap::new(),
             times: Vec::new(),
-        })
+        }
     }
 
     /// Adds an entry from the snapshot's bucket `name`.

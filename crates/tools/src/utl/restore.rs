@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coracle_core::backend::BackendOptions;
 use coracle_core::platform::Disk;
 use coracle_core::snapshot::{Import, NewCluster};
 use coracle_ctl::args::Parsed;
@@ -15,10 +14,6 @@ use coracle_net::urls::parse_initial_cluster;
 use super::data_dir::restore_folder;
 use super::snapshot_file::{self, Positioned};
 use super::{DataDir, Failure, only_argument, salvage};
-
-/// An import appends in key order and reads nothing back, so larger buffers would not speed it up.
-pub(super) const IMPORT_OPTIONS: BackendOptions =
-    BackendOptions { cache_bytes: 1 << 20, pending_bytes: 2 << 20, ..BackendOptions::DEFAULT };
 
 pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
     let path = only_argument(parsed, "snapshot restore requires exactly one argument")?;
@@ -86,7 +81,7 @@ pub(super) fn import(
     cluster: &NewCluster,
     visit: &mut dyn FnMut(&str, &coracle_bolt::Entry) -> anyhow::Result<()>,
 ) -> Result<(), Failure> {
-    let mut import = Import::with_options(disk, IMPORT_OPTIONS).map_err(Failure::error)?;
+    let mut import = Import::with_small_buffers(disk).map_err(Failure::error)?;
     snapshot_file::for_each(database, |bucket, entry| match entry {
         None => Ok(()),
         Some((key, value)) => {

@@ -13,7 +13,6 @@ use coracle_core::platform::{self, DAMAGED_PREFIX, Disk};
 use coracle_core::snapshot::{Import, NewCluster};
 
 use super::Failure;
-use super::restore::IMPORT_OPTIONS;
 use super::snapshot_file::open_file;
 
 /// How many losses are logged individually.
@@ -89,7 +88,7 @@ pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> R
     let file = ReadOnly(open_file(path)?);
     let values = values_path(path.as_ref()).and_then(|path| File::open(path).ok()).map(ReadOnly);
     let values = values.as_ref().map(|values| values as &dyn platform::File);
-    let mut import = Import::with_options(disk, IMPORT_OPTIONS).map_err(Failure::error)?;
+    let mut import = Import::with_small_buffers(disk).map_err(Failure::error)?;
     let mut refusal = None;
     let losses = salvage(&file, values, &mut |bucket, key, value| {
         // If the reason for an alarm persists, it is raised again.
