@@ -9,7 +9,7 @@ use super::revision::Revision;
 
 /// How many changes are sorted at a time, and how many bytes of keys. Hosts with WebAssembly have
 /// little memory.
-const CHANGES: usize = if cfg!(target_family = "wasm") { 1 << 13 } else { 1 << 17 };
+const CHANGES: usize = if cfg!(target_family = "wasm") { 1 << 13 } else { 1 << 16 };
 const KEY_BYTES: usize = CHANGES * 128;
 
 #[derive(Default)]
@@ -29,6 +29,8 @@ struct Change {
 
 impl Unsorted {
     pub(super) fn add(&mut self, key: &[u8], revision: Revision, generation: Generation) {
+        // A growing vector would leave as much freed memory behind as it holds.
+        self.changes.reserve_exact(CHANGES.saturating_sub(self.changes.len()));
         let start = self.keys.len();
         self.keys.extend_from_slice(key);
         self.changes.push(Change { start, end: self.keys.len(), revision, generation });
