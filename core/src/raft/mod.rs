@@ -42,7 +42,7 @@
 //! ## Standing for election
 //!
 //! 1. A voter stands after 1.1 to 2 *T* without a leader, and sooner after a start or a lost
-//!    election. In a server, it draws a wait of 1.1 to 1.5 *T* for each leader that it follows.
+//!    election. In a server, it draws a new wait for each leader, at most 1.5 *T* with pre-votes.
 //!    openraft's timer is off, because its shortest wait is also its limit for a vote.
 //! 2. A member that lacks entries of another voter always waits the full time. Otherwise it would
 //!    raise the term before that voter can win. Without pre-votes, that voter stands in a term

@@ -102,3 +102,19 @@ fn a_silent_leader_is_replaced_soon_after_the_election_timeout() {
     // The election timeout is 100 ms, and an election takes up to 10 ms.
     assert!(pauses[0] >= 100 && pauses[12] <= 130 && pauses[24] <= 160, "{pauses:?}");
 }
+
+#[test]
+fn a_leader_that_fails_just_after_its_election_is_replaced_as_soon() {
+    for seed in 1..=10 {
+        let mut cluster = Cluster::seeded(seed, 5, |config| config.redraws_election_timeout = true);
+        cluster.run(Duration::from_millis(500));
+        cluster.kill(cluster.only_leader());
+        let leader = cluster.only_leader();
+        cluster.run(Duration::from_millis(10));
+        cluster.kill(leader);
+        let begin = cluster.executor.now();
+        cluster.only_leader();
+        let pause = (cluster.executor.now() - begin).as_millis();
+        assert!((100..=160).contains(&pause), "seed {seed}: {pause} ms");
+    }
+}

@@ -119,13 +119,19 @@ impl<R: AsyncRuntime> Consensus<R> {
             let term = timer.term_heard_after(begun);
             if context.options.redraws_election_timeout && term != drawn_for_term {
                 drawn_for_term = term;
-                leader_wait = term.map(|_| Next::AfterLeaderLoss.wait(random(), &context.timeouts));
+                let next = Next::after_leader(context.options.pre_vote);
+                leader_wait = term.map(|_| next.wait(random(), &context.timeouts));
             }
             let deadline = timer.deadline(leader_wait.unwrap_or(wait));
             let remaining = deadline.saturating_sub(context.now());
             if remaining.is_zero() && context.knows_other_logs() {
                 return Silence::Long;
             }
+            // A new leader does not end this sleep, and its timeout may be shorter.
+            let remaining = match context.options.redraws_election_timeout {
+                true => remaining.min(context.timeouts.election),
+                false => remaining,
+            };
             // The loop finds out which of the two has ended the wait.
             let _ = R::timeout(remaining.max(context.timeouts.poll), leader_ended.changed()).await;
         }

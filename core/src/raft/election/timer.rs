@@ -179,6 +179,12 @@ impl Next {
         }
     }
 
+    /// After a leader's last message (rule 1). Without pre-votes, candidates that stand together
+    /// split the vote (rule 6), so they need the wider range.
+    pub(super) fn after_leader(pre_vote: bool) -> Next {
+        if pre_vote { Next::AfterLeaderLoss } else { Next::AfterSilence }
+    }
+
     /// After a lost election (rules 1 and 2). Another member may have won, whose first message
     /// needs some round trips and syncs, so the wait grows with the time that the answers `took`.
     pub(super) fn after_defeat(lacks_entries: bool, took: Duration, timeouts: &Timeouts) -> Next {
@@ -214,7 +220,8 @@ mod tests {
         let defeat = |lacks, took| Next::after_defeat(lacks, Duration::from_millis(took), timeouts);
         for (case, next, shortest, longest) in [
             ("1: there is no leader", Next::AfterSilence, 1_100, 1_999),
-            ("1: the leader is silent", Next::AfterLeaderLoss, 1_100, 1_499),
+            ("1: the leader is silent", Next::after_leader(true), 1_100, 1_499),
+            ("1: the same without pre-votes", Next::after_leader(false), 1_100, 1_999),
             ("1: a start", start(true, false), 500, 1_299),
             ("1: a start without pre-votes", start(false, false), 1_100, 1_999),
             ("5: a start with leases", start(true, true), 1_100, 1_999),
