@@ -151,7 +151,7 @@ test("a member's console says only what it knows, and recovers from its own cras
   await click(page, "popover-close");
 
   await Promise.all([second.child.end(), third.child.end()]);
-  await shows(page, "situation", /^Writes through ada may fail.* cannot tell .* answer ada\.$/);
+  await shows(page, "situation", /^Writes through ada may fail.* cannot tell .* respond to ada\.$/);
   await shows(page, "member-2", "no response");
   await shows(page, "figure-requests", /only 1 of 3 members.*partial: without bob.* and cy/);
   await shows(page, "totals", "0 watchers on 1 of 3 members");
