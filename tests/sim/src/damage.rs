@@ -21,7 +21,7 @@ impl Damage {
     pub fn look(&mut self, node: NodeNumber, event: &Event) {
         match event {
             Event::Started { .. } => _ = self.0.remove(&node),
-            Event::Note(Note::SelfHealing { text }) if text.ends_with("no damage") => {
+            Event::Note(Note::SelfHealing { text }) if text.ends_with("no corruption") => {
                 self.0.entry(node).and_modify(|scrubs| *scrubs += 1);
             }
             _ => {}
