@@ -402,7 +402,7 @@ class ReleasedTest(unittest.TestCase):
     def stateful_set(self, chart, values: str) -> str:
         only = "--show-only=templates/stateful-set.yaml"
         text = run("helm", "template", "shop", chart, only, "--values=-", input=values)
-        return re.sub(r'(image: "coracle):[.0-9]+"', r"\1", text)
+        return re.sub(r'(image: "[^"]+):\d+\.\d+\.\d+"', r"\1", text)
 
     def test_unusual_values_give_the_same_stateful_set(self):
         for values in [*UNUSUAL, *RISKY]:
