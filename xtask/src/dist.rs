@@ -183,7 +183,7 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
     Ok(packages.into_iter().chain(containers).collect())
 }
 
-/// Packs the folder `page` with the manual and the licences. The files are at the top of the ZIP,
+/// Packs the site in `page` with the manual and licences. The files are at the top of the ZIP,
 /// because a learning platform looks for `imsmanifest.xml` there.
 fn site(page: &Path, dist: &Path) -> Result<PathBuf> {
     let site = paths::target().join("site");
