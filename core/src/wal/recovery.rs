@@ -135,10 +135,10 @@ fn drop_unborn(
 ) -> Result<(), Fatal> {
     let orphan = before.is_none() && number > 1;
     if !newest || orphan || tail.witness.is_some() {
-        return Err(corrupt(number, 0u64, "the segment's start record is corrupt"));
+        return Err(corrupt(number, 0u64, "the segment's start record is invalid"));
     }
     if let Some(before) = before.filter(|before| before.tail.dirty_to > before.tail.end) {
-        let detail = "corrupt, although a later segment exists";
+        let detail = "a record is invalid, although a later segment exists";
         return Err(corrupt(before.number, before.tail.end, detail));
     }
     let file = segment_name(number);
@@ -151,7 +151,8 @@ fn drop_unborn(
 fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
     let Opened { number, file, length, tail, unconfirmed } = segment;
     if let Some(witness) = tail.witness {
-        let detail = format!("corrupt, but the record at {witness} proves that it was durable");
+        let detail =
+            format!("a record is invalid, but the one at {witness} proves that it was durable");
         return Err(corrupt(number, tail.end, detail));
     }
     let dirty = tail.dirty_to.saturating_sub(tail.end);

@@ -14,7 +14,7 @@ use crate::set_aside::SetAside;
 use crate::sync::{Mutex, RwLock};
 
 pub(crate) const PREFIX: &str = "wal-";
-const DAMAGED: &str = "a record that was written here is corrupt";
+const DAMAGED: &str = "a record that was written here is invalid";
 
 /// The reader of the log. Clones share the segments, and any thread may read.
 #[derive(Clone, Default)]
