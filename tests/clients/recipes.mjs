@@ -24,7 +24,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { connect } from "../../edge/js/client/index.js";
-import { eventually, folder, HANG_MS, kill, startSingle } from "../npm/faults/processes.js";
+import { eventually, folder, HANG_MS, freePort, kill, startMember, startSingle } from "../npm/faults/processes.js";
 import { variable } from "../npm/install.mjs";
 
 const GOPATH = "/usr/share/gocode";
@@ -43,7 +43,7 @@ const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 function build(port) {
   const page = readFileSync(path("../../docs/clients.md"), "utf8").replaceAll("2379", port);
   const blocks = [...page.matchAll(/^```(\w+)\n(.*?)^```/gms)];
-  assert.deepEqual([...new Set(blocks.map(([, language]) => language))], LANGUAGES);
+  assert.deepEqual([...new Set(blocks.map(([, language]) => language))], [...LANGUAGES, "sh"]);
   const source = (wanted) => blocks.flatMap(([, language, text]) => (language === wanted ? text : [])).join("\n");
   // Debian 12 has the client 3.4, whose import path is older.
   const old = "go.etcd.io/etcd/clientv3";
@@ -52,6 +52,7 @@ function build(port) {
   writeFileSync(`${folder}/recipes.go`, isOld ? go.replaceAll("go.etcd.io/etcd/client/v3", old) : go);
   writeFileSync(`${folder}/recipes.py`, source("python"));
   writeFileSync(`${folder}/recipes.mjs`, source("js"));
+  writeFileSync(`${folder}/recipes.sh`, source("sh").replace("curl -N", "exec curl -N"));
   cpSync(path("recipes"), folder, { recursive: true });
   // The package's client needs no build.
   mkdirSync(`${folder}/node_modules`);
@@ -182,4 +183,30 @@ describe("the recipes", { concurrency: true }, () => {
     for (const { prints } of living) await prints("returned");
     await allSee([]);
   });
+});
+
+test("the JSON gateway: the watch replays the put and the swap", async (t) => {
+  const curl = spawn("sh", ["recipes.sh"], { cwd: folder, stdio: ["ignore", "pipe", "ignore"] });
+  t.after(() => kill(curl));
+  let output = "";
+  curl.stdout.on("data", (data) => (output += data));
+  await eventually(() => /"events".*"Mg=="/s.test(output));
+  assert.match(output, /"kvs".*"MQ==".*"succeeded":true.*"events".*"MQ==".*"Mg=="/s);
+});
+
+test("Python's session survives a restart of the member", async (t) => {
+  const instance = start(t, "python", "register", "restart");
+  const { lease } = await eventually(() => store.get("services/api/restart"));
+  await member.stop();
+  await sleep(TTL_MS / 10);
+  const restarted = startMember("coracle", {
+    "data-dir": `${folder}/${new URL(member.url).port}`,
+    "listen-client-urls": member.url,
+    "advertise-client-urls": member.url,
+    "listen-peer-urls": `http://127.0.0.1:${await freePort()}`,
+  });
+  t.after(() => kill(restarted));
+  await sleep(TTL_MS * 1.5);
+  assert.equal((await store.get("services/api/restart"))?.lease, lease);
+  assert.deepEqual(instance.lines, []);
 });

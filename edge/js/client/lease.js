@@ -86,7 +86,7 @@ export class Session {
 
   /** @param {AbortSignal} [signal] */
   async revoke(signal) {
-    this.scope.end(new LostError(`the lease ${this.id} was given up`));
+    this.scope.end(new LostError(`the lease ${this.id} was released`));
     // `close` has revoked it.
     if (this.#transport.scope.ended) return;
     try {
