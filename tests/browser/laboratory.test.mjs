@@ -253,6 +253,10 @@ test("the timeline keeps its width, has marks, follows a drag, and its moment ca
   await page.waitForURL(/#run=/);
   const other = await openPage(t, new URL(page.url()).hash, QUICK);
   await sees(id(other, "clock").getByText(moment));
+  await id(other, "timeline-range").fill("2000");
+  await settled(other);
+  assert.notEqual(await id(other, "clock").innerText(), moment);
+  assert.equal(await id(other, "replaying").count(), 0);
 });
 
 test("the timeline keeps its scale under the pointer, and gets the focus from the clock's menu", async (t) => {

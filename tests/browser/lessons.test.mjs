@@ -98,7 +98,10 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
       await id(page, "next").click();
       await id(page, "ending").getByRole("link", { name: "All lessons" }).click();
     },
-    () => page.reload(),
+    async () => {
+      await page.reload();
+      await id(page, "notice").getByText("Reloading closed your lesson file").waitFor();
+    },
   ];
   for (const leave of ways) {
     const file = { name: "own.md", mimeType: "text/markdown", buffer };

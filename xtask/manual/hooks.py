@@ -27,6 +27,10 @@ ROOT_PAGES = {
     "SECURITY.md": "security.md",
 }
 LOCAL_SITE = "http://127.0.0.1:8080/"
+# The pages that give addresses within the site as code, such as `#lesson=raft`.
+SITE_GUIDES = {"teaching.md", "laboratory.md"}
+# Such an address, unless it contains a placeholder in capitals.
+SITE_ADDRESS = re.compile(r"<code>((?:[#?][a-z]|class\.html|raft\.html)[a-z0-9#?=&;-]*)</code>")
 
 # The page that is being rendered.
 current: Page
@@ -136,6 +140,8 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
 
 def on_page_content(html: str, page: Page, config: MkDocsConfig, files: Files) -> str:
     site = "../" * (page.file.src_uri.count("/") + 1)
+    if page.file.src_uri in SITE_GUIDES:
+        html = SITE_ADDRESS.sub(lambda code: f'<a href="{site}{code[1]}">{code[0]}</a>', html)
     # A link that shows the address really means the local machine.
     local = re.escape(LOCAL_SITE)
     return re.sub(f'href="{local}(?![^>]*>{local})', f'href="{site}', html)

@@ -90,7 +90,10 @@ impl Visitor {
                     Some(Ok(lesson)) => self.show(name, lesson, &step),
                     Some(Err(problems)) => self.change(Change::View(View::Trouble(problems))),
                     // The page was reloaded, and no longer has the file.
-                    None => self.go(Place::Course),
+                    None => {
+                        self.go(Place::Course);
+                        self.notice(crate::words::classroom::FILE_GONE);
+                    }
                 }
             }
             Place::Lesson { name, step } => {

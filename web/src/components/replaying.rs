@@ -11,7 +11,9 @@ pub(crate) fn Replaying() -> Html {
     // In tenths of a second, because otherwise the page would be drawn again for each frame.
     let progress = use_slice((), |state, ()| {
         let tenths = |time| time / (100 * MILLISECOND);
-        state.lab.repeated_until.map(|until| (tenths(state.lab.time), tenths(until).max(1)))
+        // Rewinding shows frames that were recorded during the replay.
+        let until = state.lab.repeated_until.filter(|_| !state.is_looking_back());
+        until.map(|until| (tenths(state.lab.time), tenths(until).max(1)))
     });
     let Some((done, all)) = progress else { return html! {} };
     html! {

@@ -446,13 +446,14 @@ impl Visitor {
             let state = self.store.read();
             state.is_looking_back().then_some(state.lab.time)
         };
+        let copied = if until.is_some() { moments::COPIED_IN_PAST } else { moments::COPIED };
         let visitor = self.clone();
         spawn_local(async move {
             // The page shows the error.
             if let Ok(link) = visitor.engine.link(until).await {
                 address::push(&link);
                 let is_copied = address::copy(&link).await;
-                visitor.notice(if is_copied { moments::COPIED } else { moments::IN_ADDRESS });
+                visitor.notice(if is_copied { copied } else { moments::IN_ADDRESS });
             }
         });
     }

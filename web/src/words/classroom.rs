@@ -23,6 +23,8 @@ pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members started b
 pub(crate) const TABLE: &str = "See the full comparison";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
+pub(crate) const FILE_GONE: &str =
+    "Reloading closed your lesson file. Choose “Open a lesson file” at the bottom of this page.";
 pub(crate) const UNREADABLE: &str = "The file could not be read.";
 
 pub(crate) const STEPS: &str = "Steps";
@@ -75,7 +77,10 @@ pub(crate) mod server {
                                     clients, flags and commands. It requires Linux.";
     /// The commands with their descriptions, for the folder of the source code.
     pub(crate) const STEPS: [(&str, &str); 4] = [
-        ("Build it, with Rust and a C compiler:", "cargo build --release --bin coracle"),
+        (
+            "In a clone of Coracle's repository, build it with Rust and a C compiler:",
+            "cargo build --release --bin coracle",
+        ),
         (
             "Run a three-member demo until you press Ctrl-C. A released binary also serves this \
              site and a console, where you can kill a member with a click:",
@@ -84,7 +89,7 @@ pub(crate) mod server {
         ("Start a single-member server:", "target/release/coracle serve --data-dir=data"),
         ("In another terminal, write a key:", "target/release/coracle ctl put greeting hello"),
     ];
-    pub(crate) const MORE: &str = "For clusters, backups, upgrades and migrating from etcd, see ";
+    pub(crate) const MORE: &str = "For packages, clusters, backups and migrating from etcd, see ";
     pub(crate) const MANUAL: &str = "the manual";
     pub(crate) const MANUAL_IN_SOURCE: &str = "docs/README.md in the source code.";
 }

@@ -24,8 +24,8 @@ pub const OWN_LESSON: &str = "Address of your own lesson";
 pub const ADD: &str = "Add";
 
 pub const NAME: &str = "Your name";
-pub const NAME_ABOUT: &str = "Enter your full name before you begin. It determines your variants \
-                              of the tasks. This browser stores each name's work separately.";
+pub const NAME_ABOUT: &str = "Enter your full name before you begin. It selects your variant \
+                              of any incident. This browser stores each name's work separately.";
 pub const BEGIN: &str = "Begin";
 pub const OTHER_NAME: &str = "Use another name";
 pub const SHEET_ABOUT: &str = "Open each task from this list. This browser keeps your solved \

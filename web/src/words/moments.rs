@@ -2,6 +2,8 @@
 
 pub(crate) const COPIED: &str =
     "Link copied. It shows the cluster and the terminal as they are at this moment.";
+pub(crate) const COPIED_IN_PAST: &str =
+    "Link copied. It ends at this moment: to include what follows, choose “Back to now” first.";
 pub(crate) const IN_ADDRESS: &str =
     "The address bar now holds the link to this moment. Copy it from there.";
 pub(crate) const BROKEN: &str =

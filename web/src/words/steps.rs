@@ -70,13 +70,14 @@ pub(crate) fn summary(requests: &[Request]) -> Option<String> {
 }
 
 /// The same as [`waits`] for the line in the terminal, if the reason is in the cluster.
-pub(crate) fn waits_briefly(request: &Request) -> Option<&'static str> {
+pub(crate) fn waits_briefly(request: &Request) -> Option<String> {
     let has = |passed| request.first(passed, None).is_some();
-    match () {
+    let awaited = match () {
         () if has(Passed::Answered) || has(Passed::Committed) => None,
-        () if has(Passed::Appended) => Some("waiting for a majority"),
-        () => has(Passed::Arrived).then_some("waiting for a leader with a majority"),
-    }
+        () if has(Passed::Appended) => Some("a majority"),
+        () => has(Passed::Arrived).then_some("a leader"),
+    }?;
+    Some(format!("{} is waiting for {awaited}", nodes(&[request.node])))
 }
 
 /// Why a request has no answer yet.

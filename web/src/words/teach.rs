@@ -11,7 +11,7 @@ pub(crate) const GUIDE: &str = "The teacher’s guide";
 pub(crate) const TITLE: &str = "Teach Raft on a real cluster.";
 pub(crate) const ABOUT: &str = "Students need no account and install nothing. To share a step of \
                                 a lesson, copy the link from the address bar.";
-pub(crate) const MANUAL: &str = "Read more in the manual";
+pub(crate) const MANUAL: &str = "Read the teacher’s guide";
 
 pub(crate) const LECTURE: Link = Link {
     icon: Some(Icon::Projector),
@@ -35,10 +35,12 @@ pub(crate) const GRADE: Link = Link {
     note: "",
 };
 
+pub(crate) const WRITE_LESSON: &str = "Write your own lesson";
+
 pub(crate) const AFTER: &str = "After the lecture";
 pub(crate) const ABOUT_AFTER: &str = "Each student hands in one file. Nothing is sent to a server.";
 
-pub(crate) const SHOW: &str = "Show more";
+pub(crate) const SHOW: &str = "More demonstrations";
 pub(crate) const ABOUT_SHOW: &str = "Press x to enlarge any lesson for a projector.";
 pub(crate) const PROJECTED: [Link; 3] = [
     Link {
@@ -50,9 +52,9 @@ pub(crate) const PROJECTED: [Link; 3] = [
     },
     Link {
         icon: None,
-        title: "A cluster without instructions",
+        title: "The laboratory",
         address: "?projector#laboratory",
-        about: "Write, read, partition and heal, as the class asks.",
+        about: "Write, read, partition and heal. It keeps your cluster between visits.",
         note: "",
     },
     Link {
@@ -80,7 +82,7 @@ pub(crate) const PLAN: [Activity; 11] = [
         minutes: 10,
         title: "The story, up to randomized timeouts",
         address: "?projector#lesson=raft",
-        task: "Before each crash, ask what the other nodes can notice.",
+        task: "Before each crash, ask what the other nodes can observe.",
     },
     Activity {
         minutes: 10,
@@ -104,7 +106,7 @@ pub(crate) const PLAN: [Activity; 11] = [
         minutes: 10,
         title: "You are the node: votes",
         address: "class.html#node=vote&seed=1",
-        task: "Decide two situations together. Pairs continue until they get five in a row.",
+        task: "Work through two cases together. Pairs continue until they get five in a row.",
     },
     Activity { minutes: 5, title: "Break", address: "", task: "" },
     Activity {
@@ -123,7 +125,7 @@ pub(crate) const PLAN: [Activity; 11] = [
         minutes: 5,
         title: "You are the node: commits",
         address: "class.html#node=commit&seed=1",
-        task: "Pairs decide five situations.",
+        task: "Pairs answer five questions on commits.",
     },
     Activity {
         minutes: 10,

@@ -55,16 +55,24 @@ pub(crate) fn Teach() -> Html {
                 <div>
                     <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
                     <p class="lead">{ words::ABOUT }</p>
-                    if let Some(href) = crate::dom::manual("teaching.html") {
-                        <p class="hero-progress">
-                            <a {href}>{ words::MANUAL }{ icon(Icon::Forward) }</a>
-                        </p>
-                    }
+                    <p class="hero-progress">
+                        { manual_link("teaching.html", words::MANUAL) }
+                        { manual_link("lessons.html", words::WRITE_LESSON) }
+                    </p>
                 </div>
             </div>
             { section(words::LECTURE.title, words::ABOUT_PLAN, plan) }
             { section(words::SHOW, words::ABOUT_SHOW, links(&words::PROJECTED)) }
             { section(words::AFTER, words::ABOUT_AFTER, links(&[words::HOMEWORK, words::GRADE])) }
         </div>
+    }
+}
+
+/// A link to a page of the manual, if this copy of the site includes the manual.
+fn manual_link(page: &str, label: &'static str) -> Html {
+    html! {
+        if let Some(href) = crate::dom::manual(page) {
+            <a {href}>{ label }{ icon(Icon::Forward) }</a>
+        }
     }
 }
