@@ -194,6 +194,10 @@ async fn denials_are_aggregated_and_contain_no_secrets() -> Result<()> {
         ensure!(ctl(&cluster, &format!("--user=app:secret {denied}")).is_err(), "{denied}");
     }
     ctl(&cluster, "--user=root:secret snapshot save x.db")?;
+    // With several endpoints, the client probes them before it logs in. That is not a denial.
+    let endpoints = format!("--endpoints={0},{0}", cluster.endpoint(0));
+    let mut get = coracle_tests::commands::coracle_ctl()?;
+    crate::snapshots::run(get.args(["get", "a", "--user=root:secret", &endpoints]))?;
     cluster.stop(0)?;
 
     let text = fs::read_to_string(cluster.folder().join("audit.log"))?;

@@ -44,6 +44,8 @@ const UNSENT_PAUSE: Duration = Duration::from_millis(100);
 /// etcd's client).
 const MAX_REFUSALS: u32 = 100;
 const REFUSAL_PAUSE: Duration = Duration::from_millis(25);
+/// The standard health check, which needs no login.
+pub(super) const HEALTH_RPC: &str = "/grpc.health.v1.Health/Check";
 
 /// A client of one cluster. Clones share its connections and token.
 #[derive(Clone)]
@@ -256,7 +258,10 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
     match PATHS
         .iter()
         .chain(&[("Moment", moment::PATH), ("EndBackup", backup::END_PATH)])
-        .chain(&[CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC].map(|path| (path, path)))
+        .chain(
+            &[CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC, HEALTH_RPC]
+                .map(|path| (path, path)),
+        )
         .find(|(name, _)| name.eq_ignore_ascii_case(rpc))
     {
         Some((_, path)) => Ok(PathAndQuery::from_static(path)),
@@ -284,9 +289,10 @@ async fn unary(
     Ok(grpc.client_streaming(request.map(only), path_of(rpc)?, BytesCodec).await?.into_inner())
 }
 
-/// Calls `Status` once, to see whether a gRPC server answers on `channel`.
+/// Checks whether a gRPC server answers on `channel`. It runs before the login, so it uses the
+/// health service: `Status` would be logged as a denied request.
 pub(super) async fn probe(channel: &Channel) -> Result<(), Status> {
-    unary(channel.clone(), Limits::DEFAULT, "Status", Request::new(Bytes::new())).await.map(drop)
+    unary(channel.clone(), Limits::DEFAULT, HEALTH_RPC, Request::new(Bytes::new())).await.map(drop)
 }
 
 /// The requests of a call that has one.

@@ -21,7 +21,7 @@ use tonic::{Request, Status, Streaming};
 use super::channels::{causes, code_of, configured, is_unsent};
 use super::codec::BytesCodec;
 use super::dial::Dialers;
-use super::grpc::{Limits, only, ready, rpc_error, status_error};
+use super::grpc::{HEALTH_RPC, Limits, only, ready, rpc_error, status_error};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_LIMIT: Duration = Duration::from_secs(3);
@@ -115,10 +115,7 @@ impl Upstream {
     async fn probe(&self, target: Target, needs_leader: bool) -> Result<Target, RpcError> {
         let metadata = vec![("hasleader", needs_leader.to_string())];
         let call = async {
-            self.start(&target, "/grpc.health.v1.Health/Check", &metadata, only(Bytes::new()))
-                .await?
-                .message()
-                .await
+            self.start(&target, HEALTH_RPC, &metadata, only(Bytes::new())).await?.message().await
         };
         match timeout(PROBE_LIMIT, call).await {
             Err(_) => Err(rpc_error(Code::Unavailable, "i/o timeout".to_owned())),
