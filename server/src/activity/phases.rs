@@ -23,7 +23,7 @@ impl Recorder {
         let Some(member) = self.member() else { return Vec::new() };
         let mut writes =
             ["/LeaseGrant", "/LeaseRevoke", "/Compact"].iter().any(|it| ended.path.ends_with(it));
-        let mut needs_leader = writes;
+        let mut needs_leader = writes || ended.path.ends_with("/Authenticate");
         if let Some(kind) = Kind::of(ended.path) {
             operations::visit(kind, ended.request, ended.answer, 0, &mut |operation| {
                 writes |= operation.counts.writes > 0;

@@ -35,7 +35,12 @@ fn failed_calls(member: &Member, recent: &Recent) -> Option<Warning> {
     let FailedCalls { method, code, share } = all.max_by_key(|it| it.share.count)?;
     let title =
         format!("{} {method} requests on {} failed in the last minute", part(*share), name(member));
+    let is_join = ["MemberAdd", "MemberPromote"].contains(&method.as_str());
     let cause = match code.as_str() {
+        "Unavailable" if is_join => {
+            "Membership changes are rejected without a leader, and until the members have been \
+             connected for a few seconds. A member with --join retries automatically."
+        }
         "ResourceExhausted" => {
             "The quota is exhausted, a message is too large, or a limit rejected them."
         }
@@ -49,8 +54,9 @@ fn failed_calls(member: &Member, recent: &Recent) -> Option<Warning> {
     };
     let found =
         warning("failed-requests", title, format!("Most failed with the code {code}. {cause}"));
-    // Scripts that create what may exist already get this code from a healthy cluster.
-    let is_harmless = recent.sample.failed == 0 || code == "FailedPrecondition";
+    // A healthy cluster also rejects joining members' first attempts, and scripts that create what
+    // may exist already.
+    let is_harmless = recent.sample.failed == 0 || code == "FailedPrecondition" || is_join;
     Some(found.note_if(is_harmless).see(Details::Clients))
 }
 

@@ -355,14 +355,17 @@ fn slow_requests(seen: &Observation) -> Option<Warning> {
     let spent = match &slowest.phases[..] {
         [] => String::new(),
         spent => format!(
-            "The slowest, {} on {}, took about {}. ",
+            "The slowest, {} on {}, needed about {}. ",
             slowest.method,
             name(member),
             phases(spent)
         ),
     };
-    let advice =
-        spent + "Paginate large ranges (--limit); for slow writes, check the disks and the links.";
+    let advice = if slowest.method.contains("Range") && !slowest.method.contains("Delete") {
+        spent + "Paginate large ranges (--limit), and check the leader and the links."
+    } else {
+        spent + "Check the leader, the disks and the links."
+    };
     // Up to one in a hundred is usual on a busy machine.
     let are_rare = recent.iter().all(|(member, _)| {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);

@@ -137,12 +137,13 @@ impl Backup {
             {
                 bail!(
                     "cannot restore {target}: the cluster was idle before it, or its backup had \
-                     stopped. The newest keys are those of --rev={}. The backup has:\n{listed}",
+                     stopped. Use --rev={} for the latest state. The backup has:\n{listed}",
                     newest.revision
                 )
             }
             _ => bail!(
-                "cannot restore {target} of the generation {}. The backup has:\n{listed}",
+                "cannot restore {target}: generation {} does not cover it. The backup \
+                 has:\n{listed}",
                 last.history
             ),
         }

@@ -147,7 +147,7 @@ impl Verification<'_> {
             if hash_at(state, hash.revision)? != hash {
                 bail!("the restored keys differ from the cluster's at revision {}", hash.revision);
             }
-            print(&format!("  revision {}: the hash equals the cluster's\n", hash.revision));
+            print(&format!("  revision {}: the hash matches the cluster's\n", hash.revision));
             Ok(())
         };
         compare(&state)?;

@@ -118,7 +118,7 @@ fn print_next_steps(
     say(&format!("On {},{copy} run this{own}:", others.join(", ")));
     let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
     say(&format!("  coracle restore {}", words.join(" ")));
-    say("Start the members when all are restored.");
+    say("Start the members once all of them have been restored.");
 }
 
 impl MemberSettings {
