@@ -107,10 +107,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         Some(path) => given(path)?,
         None => steps.step("server", "the binary of the packages", dist::binary)?,
     };
-    steps.step("build", "the load generator", || {
-        run(cargo().args(["build", "--release", "-p", "coracle-bench"]))
-    })?;
-    let mut command = Command::new(paths::target().join("release/coracle-bench"));
+    let mut command = Command::new(steps.step("build", "the load generator", generator)?);
     command.current_dir(paths::root());
     command.arg(kind);
     command.arg("--etcd").arg(etcd).arg("--coracle").arg(coracle);
@@ -131,6 +128,12 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     })?;
     steps.print();
     Ok(())
+}
+
+/// Builds `coracle-bench`, and returns its path.
+pub(crate) fn generator() -> Result<PathBuf> {
+    run(cargo().args(["build", "--release", "-p", "coracle-bench"]))?;
+    Ok(paths::target().join("release/coracle-bench"))
 }
 
 /// The absolute path of a program that an option names; the benchmark runs in another folder.
@@ -167,6 +170,6 @@ fn laboratory(revisions: &[String]) -> Result<()> {
 }
 
 /// The folder for the members' data, on the same disk for both systems.
-fn scratch() -> PathBuf {
+pub(crate) fn scratch() -> PathBuf {
     paths::target().join("bench")
 }

@@ -32,7 +32,7 @@ use clap::ValueEnum;
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
-use crate::{containers, edge, manual, paths, setup, texts, www};
+use crate::{containers, edge, manual, paths, pgo, setup, texts, www};
 
 /// Rust's targets, without the architecture.
 const MUSL: &str = "unknown-linux-musl";
@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// Link glibc statically, even if musl is available.
     #[arg(long)]
     pub(crate) glibc: bool,
+    /// Optimise the binary with a profile of the benchmark's workloads; this compiles it twice.
+    #[arg(long)]
+    pub(crate) pgo: bool,
     /// Install the Debian package in a minimal Debian system and use it there.
     #[arg(long)]
     pub(crate) try_out: bool,
@@ -120,13 +123,13 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
         return Ok(());
     }
     ensure!(
-        options.wants(Part::Server) || !(options.glibc || options.try_out),
-        "--glibc and --try-out apply only to the part `server`: add that part, or leave them out"
+        options.wants(Part::Server) || !(options.glibc || options.pgo || options.try_out),
+        "--glibc, --pgo and --try-out apply only to the part `server`: add it, or leave them out"
     );
     let mut steps = Steps::default();
     let results = if options.binary {
         let target = target_step(options, &mut steps)?;
-        vec![steps.step("build", "the static binary", || build(target, None))?]
+        vec![build_steps(options, &mut steps, target, None)?]
     } else {
         build_parts(options, &mut steps)?
     };
@@ -167,8 +170,7 @@ fn build_parts(options: &Options, steps: &mut Steps) -> Result<Vec<PathBuf>> {
 
 fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Result<Vec<PathBuf>> {
     let target = target_step(options, steps)?;
-    let binary =
-        steps.step("build", "the static binary with the page", || build(target, Some(page)))?;
+    let binary = build_steps(options, steps, target, Some(page))?;
     steps.step("lay out", "binary, links, Dockerfile, units, manifests", || {
         lay_out(&binary, dist)
     })?;
@@ -227,7 +229,7 @@ pub(crate) fn containers_with(binary: &Path) -> Result<PathBuf> {
 
 /// Builds the binary of the packages without the page, which changes none of its code.
 pub(crate) fn binary() -> Result<PathBuf> {
-    build(target()?, None)
+    build(target()?, None, &[])
 }
 
 fn target_step(options: &Options, steps: &mut Steps) -> Result<&'static str> {
@@ -254,8 +256,24 @@ fn target() -> Result<&'static str> {
     Ok(MUSL)
 }
 
-/// Builds the binary for `target` with the files in `page`, and checks that it is static.
-fn build(target: &str, page: Option<&Path>) -> Result<PathBuf> {
+fn build_steps(
+    options: &Options,
+    steps: &mut Steps,
+    target: &str,
+    page: Option<&Path>,
+) -> Result<PathBuf> {
+    let mut flags = Vec::new();
+    if options.pgo {
+        flags = steps.step("profile", "an instrumented binary under load", || {
+            pgo::train(|flags| build(target, page, flags))
+        })?;
+    }
+    steps.step("build", "the static binary", || build(target, page, &flags))
+}
+
+/// Builds the binary for `target` with the files in `page` and these compiler flags, and checks
+/// that it is static.
+fn build(target: &str, page: Option<&Path>, flags: &[String]) -> Result<PathBuf> {
     let triple = format!("{ARCH}-{target}");
     let mut command = cargo();
     command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", &triple]);
@@ -266,8 +284,13 @@ fn build(target: &str, page: Option<&Path>) -> Result<PathBuf> {
     if let Some(page) = page {
         command.env("CORACLE_EMBED_PAGE", page);
     }
+    let mut flags = flags.to_vec();
     if target == GLIBC {
-        command.env("RUSTFLAGS", "-C target-feature=+crt-static");
+        flags.push("-Ctarget-feature=+crt-static".to_owned());
+    }
+    if !flags.is_empty() {
+        // Unlike RUSTFLAGS, this variable allows spaces in paths.
+        command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     }
     run(&mut command)?;
     let binary = builds.join(triple).join("dist/coracle");

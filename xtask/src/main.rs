@@ -40,6 +40,7 @@ mod manual;
 mod offline;
 mod package;
 mod paths;
+mod pgo;
 mod released;
 mod run;
 mod runner;

@@ -1,0 +1,79 @@
+//! Profile-guided optimisation for `cargo xtask dist --pgo`: records a profile of an instrumented
+//! binary under the benchmark's workloads.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::run::{capture, run};
+use crate::{bench, paths, setup};
+
+/// The arguments of `coracle-bench` for each training run.
+const WORKLOADS: [&[&str]; 2] = [
+    &["compare", "--rounds=1", "--seconds=2", "--keys=20000"],
+    &["kubernetes", "--objects=5000", "--only=objects,large,three,front"],
+];
+/// A function that only a running member executes.
+const SERVER_FUNCTION: &str = "next_report";
+/// The counters' continuous mode (`%c`) does not support value profiling. Both builds must agree.
+const NO_VALUE_PROFILE: &str = "-Cllvm-args=-disable-vp";
+
+/// Returns the compiler flags that apply the profile. `build` compiles the binary with more flags.
+pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<Vec<String>> {
+    let profdata = llvm_profdata()?;
+    let (etcd, h2load, generator) = (setup::etcd()?, setup::h2load()?, bench::generator()?);
+    let directory = paths::target().join("pgo");
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
+    }
+    let counters = directory.join("counters");
+    fs::create_dir_all(&counters)?;
+    // The benchmark writes its tables into an existing page.
+    let report = directory.join("report.md");
+    fs::copy(paths::root().join("docs/results/benchmarks.md"), &report)?;
+    // A member ends by a signal, so it would never write its counters at exit. With this option and
+    // `%c` below, they are mapped from the file instead.
+    let flags = ["-Cprofile-generate", "-Cllvm-args=-runtime-counter-relocation", NO_VALUE_PROFILE];
+    let instrumented = build(&flags.map(str::to_owned))?;
+    for arguments in WORKLOADS {
+        let mut command = Command::new(&generator);
+        command.args(arguments).env("LLVM_PROFILE_FILE", counters.join("%m%c.profraw"));
+        command.arg("--etcd").arg(&etcd).arg("--coracle").arg(&instrumented);
+        command.arg("--folder").arg(bench::scratch());
+        command.arg("--output").arg(&report);
+        if arguments[0] == "kubernetes" {
+            command.arg("--h2load").arg(&h2load);
+        }
+        run(&mut command)?;
+    }
+    let profile = directory.join("coracle.profdata");
+    run(Command::new(&profdata).arg("merge").arg(&counters).arg("--output").arg(&profile))?;
+    check_server_ran(&profdata, &profile)?;
+    Ok(vec![format!("-Cprofile-use={}", profile.display()), NO_VALUE_PROFILE.to_owned()])
+}
+
+/// With a profile that lacks the server's counts, the compiler would optimise the server for size.
+fn check_server_ran(profdata: &Path, profile: &Path) -> Result<()> {
+    let covered = capture(Command::new(profdata).args(["show", "--covered"]).arg(profile))?;
+    ensure!(
+        covered.contains(SERVER_FUNCTION),
+        "{} has no counts for the server's `{SERVER_FUNCTION}`; build without --pgo",
+        paths::shown(profile)
+    );
+    Ok(())
+}
+
+/// Installs the `llvm-profdata` that matches the compiler's LLVM, and returns its path.
+fn llvm_profdata() -> Result<PathBuf> {
+    let in_root = |program: &str| {
+        let mut command = Command::new(program);
+        command.current_dir(paths::root());
+        command
+    };
+    run(in_root("rustup").args(["component", "add", "llvm-tools"]))
+        .context("--pgo needs rustup's component llvm-tools")?;
+    let libraries = capture(in_root("rustc").arg("--print=target-libdir"))?;
+    Ok(Path::new(&libraries).with_file_name("bin").join("llvm-profdata"))
+}
