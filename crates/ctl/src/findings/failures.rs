@@ -35,9 +35,10 @@ fn failed_calls(member: &Member, recent: &Recent) -> Option<Warning> {
     let FailedCalls { method, code, share } = all.max_by_key(|it| it.share.count)?;
     let title =
         format!("{} {method} requests on {} failed in the last minute", part(*share), name(member));
-    let is_join = ["MemberAdd", "MemberPromote"].contains(&method.as_str());
+    let is_join =
+        code == "Unavailable" && ["MemberAdd", "MemberPromote"].contains(&method.as_str());
     let cause = match code.as_str() {
-        "Unavailable" if is_join => {
+        _ if is_join => {
             "Membership changes are rejected without a leader, and until the members have been \
              connected for a few seconds. A member with --join retries automatically."
         }

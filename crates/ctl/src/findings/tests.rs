@@ -179,13 +179,17 @@ fn failed_calls_warn_from_a_hundredth_and_only_while_they_go_on() {
 
 #[test]
 fn retries_of_a_joining_member_are_only_a_note() {
-    let findings = found(|it| {
-        let share = Share { count: 27, of: 29 };
-        it.minute.failed_calls =
-            vec![FailedCalls { method: "MemberAdd".into(), code: "Unavailable".into(), share }];
-        it.sample.failed = 1;
-    });
-    assert_eq!(findings[0].severity, Severity::Note);
+    let severity = |code: &'static str| {
+        let findings = found(|it| {
+            let share = Share { count: 27, of: 29 };
+            it.minute.failed_calls =
+                vec![FailedCalls { method: "MemberAdd".into(), code: code.into(), share }];
+            it.sample.failed = 1;
+        });
+        findings[0].severity
+    };
+    assert_eq!(severity("Unavailable"), Severity::Note);
+    assert_eq!(severity("Internal"), Severity::Warning);
 }
 
 #[test]
