@@ -68,7 +68,7 @@ fn coracle_and_etcd_serve_an_encrypted_backup_of_eca9a973() -> Result<()> {
 
 fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
     let verified = backup.utl(&format!("verify {flags}"))?;
-    assert!(verified.contains("have equal hashes") && verified.contains("equals the cluster's"));
+    assert!(verified.contains("have equal hashes") && verified.contains("matches the cluster's"));
     for kind in [Kind::Coracle, Kind::Etcd] {
         let restored = backup.restore(kind, 1, flags)?.started()?;
         assert_eq!(ctl(&restored, QUESTIONS)?, ANSWERS, "{kind:?}");
