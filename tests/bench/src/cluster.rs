@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
-use anyhow::{Context, Result};
-use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
+use anyhow::{Context, Result, bail};
+use coracle_api::etcdserverpb::{RangeRequest, RangeResponse, StatusRequest, StatusResponse};
 use coracle_api::sync::Mutex;
 use coracle_harness::cluster::{Kind, initial_cluster};
 use coracle_harness::member::Member;
@@ -382,6 +382,28 @@ impl Cluster {
 
     pub(crate) fn endpoints(&self) -> Vec<SocketAddr> {
         self.endpoints.clone()
+    }
+
+    /// The endpoints, with the leader's first. Otherwise the election would decide whether a single
+    /// client's requests are forwarded, and could do so differently for each system.
+    pub(crate) fn endpoints_from_leader(&self) -> Result<Vec<SocketAddr>> {
+        let mut endpoints = self.endpoints();
+        endpoints.rotate_left(self.leader()?);
+        Ok(endpoints)
+    }
+
+    /// The leader's index in [`Cluster::endpoints`].
+    pub(crate) fn leader(&self) -> Result<usize> {
+        block_on(async {
+            for (number, endpoint) in self.endpoints.iter().enumerate() {
+                let connection = Connection::open(*endpoint).await?;
+                let status: StatusResponse = connection.ask(Rpc::Status, &StatusRequest {}).await?;
+                if status.header.is_some_and(|header| header.member_id == status.leader) {
+                    return Ok(number);
+                }
+            }
+            bail!("no member is the leader")
+        })
     }
 
     pub(crate) fn processes(&self) -> Vec<u32> {

@@ -127,7 +127,7 @@ fn measure(options: &Options, cell: &Cell, clusters: &[(System, Cluster)]) -> Re
 }
 
 fn run(cell: &Cell, cluster: &Cluster) -> Result<Outcome> {
-    let (endpoints, processes) = (cluster.endpoints(), cluster.processes());
+    let (endpoints, processes) = (cluster.endpoints_from_leader()?, cluster.processes());
     match cell {
         Cell::Requests(load) => load::run(load, &endpoints, &processes),
         Cell::Watch(load) => watch::run(load, &endpoints, &processes),

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
-use super::{ANSWER_LIMIT, Column, leader, put};
+use super::{ANSWER_LIMIT, Column, put};
 use crate::client::{Connection, Rpc};
 use crate::cluster::Cluster;
 use crate::load::{block_on, median};
@@ -30,13 +30,13 @@ const CALM_MILLIS: std::ops::Range<u64> = 1000..1100;
 
 /// Causes each fault so many times; returns the median and the longest time without writes.
 pub(super) fn measure(cluster: &mut Cluster, repetitions: usize) -> Result<Column> {
-    let endpoint = cluster.endpoints()[leader(cluster)?];
+    let endpoint = cluster.endpoints()[cluster.leader()?];
     block_on(fill_log(endpoint))?;
     let (mut random, mut column) = (StdRng::seed_from_u64(1), Column::new());
     for (name, signal) in FAULTS {
         let mut pauses = Vec::new();
         for _ in 0..repetitions {
-            let number = leader(cluster)?;
+            let number = cluster.leader()?;
             let calm = Duration::from_millis(random.random_range(CALM_MILLIS));
             let pause = block_on(pause(cluster, number, signal, calm)).context(name)?;
             eprintln!("    {name}: {}", Unit::Time.show(pause.as_secs_f64()));

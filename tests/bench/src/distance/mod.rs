@@ -10,14 +10,13 @@ mod waits;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
-use coracle_api::etcdserverpb::{PutRequest, StatusRequest, StatusResponse};
+use coracle_api::etcdserverpb::PutRequest;
 
-use crate::client::{Connection, Rpc, framed};
+use crate::client::framed;
 use crate::cluster::{Cluster, Programs, SYSTEMS, System};
-use crate::load::block_on;
 use crate::{machine, report};
 
 const ROUND_TRIPS: [u64; 2] = [2, 40];
@@ -165,20 +164,6 @@ fn rows(millis: u64, columns: &[Column]) -> String {
         text += &format!("| {millis} ms | {name} | {} |\n", cells.join(" | "));
     }
     text
-}
-
-/// The number of the member that is the leader.
-pub(crate) fn leader(cluster: &Cluster) -> Result<usize> {
-    block_on(async {
-        for (number, endpoint) in cluster.endpoints().into_iter().enumerate() {
-            let connection = Connection::open(endpoint).await?;
-            let status: StatusResponse = connection.ask(Rpc::Status, &StatusRequest {}).await?;
-            if status.header.is_some_and(|header| header.member_id == status.leader) {
-                return Ok(number);
-            }
-        }
-        bail!("no member is the leader")
-    })
 }
 
 /// A framed put of a value with so many bytes.

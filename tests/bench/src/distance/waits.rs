@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{ANSWER_LIMIT, Column, leader, put};
+use super::{ANSWER_LIMIT, Column, put};
 use crate::client::{Connection, Rpc, framed};
 use crate::cluster::Cluster;
 use crate::load::block_on;
@@ -30,7 +30,7 @@ enum Pace {
 
 /// Runs each load for `length`; returns the median and p99 in round trips.
 pub(super) fn measure(cluster: &Cluster, round_trip: Duration, length: Duration) -> Result<Column> {
-    let (endpoints, number) = (cluster.endpoints(), leader(cluster)?);
+    let (endpoints, number) = (cluster.endpoints(), cluster.leader()?);
     let (at_leader, at_follower) = (endpoints[number], endpoints[(number + 1) % endpoints.len()]);
     let mut column = Column::new();
     for (name, endpoint, rpc, pace) in [
@@ -41,7 +41,7 @@ pub(super) fn measure(cluster: &Cluster, round_trip: Duration, length: Duration)
         ("100 gets/s at a follower", at_follower, Rpc::Range, Pace::Random),
     ] {
         let mut waits = block_on(run(endpoint, rpc, pace, length)).context(name)?;
-        ensure!(leader(cluster)? == number, "the leader has changed during {name}");
+        ensure!(cluster.leader()? == number, "the leader has changed during {name}");
         waits.sort();
         let figures = [50, 99].map(|percent| {
             two_digits(waits[waits.len() * percent / 100].div_duration_f64(round_trip))

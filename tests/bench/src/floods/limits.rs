@@ -11,7 +11,7 @@ use socket2::{Domain, Socket, Type};
 use super::flood::{Flood, LARGE_BYTES, LIST_BYTES};
 use super::{OTHER, Options};
 use crate::cluster::{Cluster, Programs, System};
-use crate::{distance, load, process};
+use crate::{load, process};
 
 const CALLERS: u32 = 100_000;
 
@@ -41,7 +41,7 @@ pub(super) fn measure(options: &Options) -> Result<String> {
     text += "|---|---|--:|--:|\n";
     for Case { flood, field, limit, each } in CASES {
         let cluster = start(&options.programs, 3, &format!("address: {OTHER}, {field}: {limit}"))?;
-        let leader = distance::leader(&cluster)?;
+        let leader = cluster.leader()?;
         load::block_on(flood.prepare(cluster.endpoints()[leader]))?;
         text += &format!("| {} | `{field}: {limit}` |", flood.name());
         for member in [leader, (leader + 1) % 3] {

@@ -14,7 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::flood::Flood;
 use crate::cluster::{self, Cluster, Cores, Programs, SYSTEMS, Setup, System};
-use crate::{distance, load, machine, report};
+use crate::{load, machine, report};
 
 /// The flood's address.
 const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
@@ -87,7 +87,7 @@ fn measure(options: &Options, system: System, flood: Flood, way: Way) -> Result<
     // Deleting the last cluster's files keeps the disk busy.
     rustix::fs::sync();
     let cluster = start(&options.programs, system, 3, &[])?;
-    let leader = distance::leader(&cluster)?;
+    let leader = cluster.leader()?;
     let flooded = cluster.endpoints()[(leader + usize::from(way == Way::ToFollower)) % 3];
     let from = if way == Way::FromSameAddress { Ipv4Addr::LOCALHOST } else { OTHER };
     let length = Duration::from_secs(options.seconds);

@@ -134,7 +134,7 @@ fn observe(
     work: impl FnOnce(&Target, &dyn Fn() -> bool) -> Result<Work>,
 ) -> Result<Outcome> {
     thread::sleep(PAUSE);
-    let leader = store.leader()?;
+    let leader = store.cluster.leader()?;
     let target = Target::plain(store.cluster.endpoints()[leader]);
     let process = store.cluster.processes()[leader];
     let id = Pid::from_raw(process.try_into()?).context("the leader has no process")?;

@@ -103,7 +103,7 @@ pub(super) fn three(programs: &Programs, sizes: &Sizes, table: &mut Table) -> Re
     let mut sides = Sides::start(programs, 3, &setup(), table)?;
     sides.fill(objects)?;
     sides.each("finding a follower", |store| {
-        store.target = Target::plain(store.cluster.endpoints()[(store.leader()? + 1) % 3]);
+        store.target = Target::plain(store.cluster.endpoints()[(store.cluster.leader()? + 1) % 3]);
         Ok(())
     })?;
     sides.once(&format!("3 members: {objects} updates at a follower, 3 watchers"), |store| {

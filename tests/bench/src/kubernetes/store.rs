@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use coracle_api::etcdserverpb::request_op::Request;
@@ -114,17 +114,6 @@ impl Store {
             revision: 0,
             bytes_put: 0,
         })
-    }
-
-    /// The number of the member that is the leader.
-    pub(super) fn leader(&self) -> Result<usize> {
-        for (number, endpoint) in self.cluster.endpoints().into_iter().enumerate() {
-            let status = Target::plain(endpoint).status()?;
-            if status.header.is_some_and(|header| header.member_id == status.leader) {
-                return Ok(number);
-            }
-        }
-        bail!("no member is the leader")
     }
 
     /// The bytes of the objects' newest values.

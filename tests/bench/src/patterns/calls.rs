@@ -60,8 +60,9 @@ impl Calls {
     }
 
     pub(super) fn run(&self, cluster: &Cluster) -> Result<Outcome> {
+        let endpoints = cluster.endpoints_from_leader()?;
         block_on(async {
-            let connections = connect(&cluster.endpoints(), self.connections).await?;
+            let connections = connect(&endpoints, self.connections).await?;
             let shared = connections.iter().cycle().take(self.clients);
             let clients = try_join_all(shared.map(|it| Client::new(it, self.call))).await?;
             let next = Cell::new(0);

@@ -153,8 +153,9 @@ impl<'a> Pair<'a> {
 }
 
 fn watches(pair: &mut Pair) -> Result<()> {
-    let run =
-        |load, cluster: &Cluster| watch::run(load, &cluster.endpoints(), &cluster.processes());
+    let run = |load, cluster: &Cluster| {
+        watch::run(load, &cluster.endpoints_from_leader()?, &cluster.processes())
+    };
     pair.measure("`watch-latency`", |cluster| run(&STEADY_EVENTS, cluster))?;
     pair.measure("`watch`", |cluster| run(&BURST_OF_EVENTS, cluster))?;
     pair.measure("`watch-get`", past::run)

@@ -28,8 +28,8 @@ const GET_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The operations of the outcome are watchers, and its latencies are those of the gets.
 pub(super) fn run(cluster: &Cluster) -> Result<Outcome> {
+    let endpoints = cluster.endpoints_from_leader()?;
     block_on(async {
-        let endpoints = cluster.endpoints();
         let connections = connect(&endpoints, STREAMS).await?;
         let put = PutRequest { key: KEY.into(), value: "value".into(), ..Default::default() };
         for _ in 0..EVENTS {
