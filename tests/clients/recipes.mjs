@@ -194,6 +194,11 @@ test("the JSON gateway: the watch replays the put and the swap", async (t) => {
   assert.match(output, /"kvs".*"MQ==".*"succeeded":true.*"events".*"MQ==".*"Mg=="/s);
 });
 
+test("Python's session reports the loss while a keep-alive hangs", async (t) => {
+  const instance = start(t, "python", "hang");
+  await instance.prints("lost");
+});
+
 test("Python's session survives a restart of the member", async (t) => {
   const instance = start(t, "python", "register", "restart");
   const { lease } = await eventually(() => store.get("services/api/restart"));

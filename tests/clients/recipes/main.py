@@ -20,10 +20,17 @@ def work(lost):
         pass
 
 
+def hang():
+    with recipes.session(ttl=3) as (lease, lost):
+        lease.refresh = threading.Event().wait
+        print("lost" if lost.wait(10) else "held", flush=True)
+
+
 command, argument = sys.argv[1:]
 COMMANDS = {
     "watch": lambda: recipes.watch_prefix(argument, lambda values: ask(json.dumps(values))),
     "lock": lambda: recipes.run_locked(lambda: ask("locked")),
+    "hang": hang,
     "lead": lambda: recipes.lead(argument, work),
     "register": lambda: recipes.register(argument),
 }
