@@ -51,6 +51,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
         (own.replace("saved.db", "n1.log"), "not an intact snapshot"),
     ] {
         refused(restore(&arguments), error)?;
+        ensure!(!data_dir.join("member/snap/from-backup.tmp").exists(), "{arguments}");
     }
     ensure!(fs::read_dir(&data_dir)?.count() == 1, "a failed restore has left files");
 

@@ -17,7 +17,7 @@ use super::state::{Finished, Source};
 use super::{MemberSettings, Owner, say};
 use crate::utl::data_dir::{files, restore_folder};
 use crate::utl::source::{StoppedMember, count_keys, overlay};
-use crate::utl::staging::{Staged, finish_restore, staging_folder};
+use crate::utl::staging::{STAGING, Staged, finish_restore, staging_folder};
 use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
 
 /// What is in the member's directories before the restore.
@@ -260,6 +260,7 @@ struct Locked {
     owner: Option<Owner>,
     /// The directories that get the owner. A failed restore leaves them to their present one.
     own: Vec<PathBuf>,
+    staging: PathBuf,
     /// If the process is killed, this keeps an empty member from bootstrapping a cluster.
     _marker: tempfile::TempDir,
     _disk: NativeDisk,
@@ -288,7 +289,8 @@ impl Locked {
             }
         }
         finish_restore(dir)?;
-        Ok(Locked { owner, own, _marker: restore_folder(&dir.root)?, _disk: disk })
+        let staging = dir.snap.join(STAGING);
+        Ok(Locked { owner, own, staging, _marker: restore_folder(&dir.root)?, _disk: disk })
     }
 
     fn commit(self, staged: Staged) -> Result<()> {
@@ -305,5 +307,12 @@ impl Locked {
             false => say(&format!("Restored. The old files are in {}.", kept.join(" and "))),
         }
         Ok(())
+    }
+}
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // A refused restore leaves this directory empty.
+        _ = std::fs::remove_dir(&self.staging);
     }
 }
