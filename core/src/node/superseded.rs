@@ -25,8 +25,8 @@ use crate::raft::storage::snapshot::load_applied;
 /// What an operator can do about members with different cluster IDs.
 pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, restore the same snapshot or \
     backup on each member that was left out, with the command that `coracle restore` printed; if a \
-    member's disk was wiped since, move its `member` directory aside and start it with \
-    --initial-cluster-state=existing; otherwise check --data-dir, --initial-cluster, \
+    member's disk was wiped since, move its `member` directory and any --wal-dir aside and start \
+    it with --initial-cluster-state=existing; otherwise check --data-dir, --initial-cluster, \
     --initial-cluster-state and --initial-cluster-token";
 
 /// Asks the voters for their cluster while this member has no leader.
