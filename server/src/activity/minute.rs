@@ -113,8 +113,8 @@ fn is_ordinary(rpc: &Rpc<'_>, code: Code) -> bool {
         Code::DeadlineExceeded => waits,
         // An election has no leader, or a contender has given up.
         Code::Unknown => matches!(rpc.name, "Leader" | "Lock" | "Campaign"),
-        // Authentication is off, or a learner has not caught up yet.
-        Code::FailedPrecondition => matches!(rpc.name, "Authenticate" | "MemberPromote"),
+        // Authentication is off, a learner has not caught up yet, or a client probes a learner.
+        Code::FailedPrecondition => matches!(rpc.name, "Authenticate" | "MemberPromote" | "Check"),
         // A stream also ends so when its client goes away.
         Code::Unavailable => rpc.kind != "unary",
         _ => false,
@@ -129,4 +129,19 @@ fn above(histogram: &Histogram, seconds: f64) -> Share {
 
 fn between(then: Share, now: Share) -> Share {
     Share { count: now.count.saturating_sub(then.count), of: now.of.saturating_sub(then.of) }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_gateway::metrics::Counters;
+
+    use super::*;
+
+    #[test]
+    fn a_health_check_that_a_learner_rejects_is_not_a_failure() {
+        let counters = &Counters::default();
+        let rpc = Rpc { service: "grpc.health.v1.Health", name: "Check", kind: "unary", counters };
+        assert!(is_ordinary(&rpc, Code::FailedPrecondition));
+        assert!(!is_ordinary(&rpc, Code::Unavailable));
+    }
 }
