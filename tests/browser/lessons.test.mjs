@@ -100,7 +100,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
     },
     async () => {
       await page.reload();
-      await id(page, "notice").getByText("Reloading closed your lesson file").waitFor();
+      await id(page, "notice").getByText("The lesson file is not in this link").waitFor();
     },
   ];
   for (const leave of ways) {

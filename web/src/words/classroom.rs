@@ -24,7 +24,7 @@ pub(crate) const TABLE: &str = "See the full comparison";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
 pub(crate) const FILE_GONE: &str =
-    "Reloading closed your lesson file. Choose “Open a lesson file” at the bottom of this page.";
+    "The lesson file is not in this link. Choose “Open a lesson file” at the bottom of this page.";
 pub(crate) const UNREADABLE: &str = "The file could not be read.";
 
 pub(crate) const STEPS: &str = "Steps";
