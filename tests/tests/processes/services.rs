@@ -462,7 +462,20 @@ fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
             }
             Ok(())
         });
+        ctl_prefers_the_voter(&mut cluster, learner).expect("ctl works with a learner's endpoint");
     }
+}
+
+/// As with etcdctl, `--endpoints` may start with a learner.
+fn ctl_prefers_the_voter(cluster: &mut Cluster, learner: usize) -> Result<()> {
+    let endpoints = format!("--endpoints={},{}", cluster.endpoint(learner), cluster.endpoint(0));
+    let ctl = |line: &str| {
+        let mut command = coracle_tests::commands::coracle_ctl()?;
+        crate::snapshots::run(command.arg(&endpoints).args(line.split(' ')))
+    };
+    ctl("put a b")?;
+    cluster.kill(0)?;
+    ctl("get a --consistency=s").map(drop)
 }
 
 /// Connects to the learner, once it knows that it is a learner.

@@ -17,7 +17,7 @@ use tonic::{ConnectError, Status};
 
 use super::dial::{Dialer, Dialers};
 use super::fetch;
-use super::grpc::{probe, rpc_error};
+use super::grpc::{is_from_learner, probe, rpc_error};
 
 /// gRPC servers treat shorter intervals as abuse; etcd's client uses the same minimum.
 const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(super) struct Channels {
 }
 
 impl Channels {
-    /// Connects, starting with the endpoint that answers first.
+    /// Connects, starting with the voter that answers first.
     pub(super) async fn connect(connection: &Connection) -> Result<Channels, RpcError> {
         // As in Go, zero means no limit.
         let limit = match connection.dial_timeout {
@@ -82,10 +82,10 @@ impl Channels {
         (number, self.all[number].clone())
     }
 
-    /// Records a failed call on connection `number`: after `Unavailable`, the next connection is
-    /// used.
+    /// Records a failed call on connection `number`: after `Unavailable` or a learner's rejection,
+    /// the next connection is used.
     pub(super) fn failed(&self, number: usize, status: &Status) {
-        if code_of(status) == tonic::Code::Unavailable {
+        if code_of(status) == tonic::Code::Unavailable || is_from_learner(status) {
             let next = (number + 1) % self.all.len();
             // Does nothing if another call has already switched.
             _ = self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -98,6 +98,12 @@ struct Target<'a> {
     text: &'a str,
     endpoint: Endpoint,
     dialer: Dialer,
+}
+
+/// A connection on which a server has answered.
+enum Probed {
+    Voter(Channel),
+    Learner(Channel),
 }
 
 impl Target<'_> {
@@ -138,19 +144,21 @@ impl Target<'_> {
     }
 
     /// Connects and waits for an answer, because a process that hangs still accepts connections.
-    async fn dial_and_ask(&self, limit: Duration) -> Result<Channel, RpcError> {
+    async fn dial_and_ask(&self, limit: Duration) -> Result<Probed, RpcError> {
         let channel = self.dial().await?;
         match timeout(limit, probe(&channel)).await {
             Ok(Err(status)) if is_page(&status) => Err(no_grpc()),
+            Ok(Err(status)) if is_from_learner(&status) => Ok(Probed::Learner(channel)),
             // An error is an answer, too.
-            Ok(_) => Ok(channel),
+            Ok(_) => Ok(Probed::Voter(channel)),
             Err(_) => Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into())),
         }
     }
 }
 
 /// Dials the targets in order, each one when the one before has failed or was silent for a while.
-/// Returns the index and connection of the first that answers.
+/// Returns the index and connection of the first voter that answers. A learner rejects most calls,
+/// so it is chosen only if all other targets have failed or were silent for a while.
 async fn first_to_answer(
     targets: &[Target<'_>],
     limit: Duration,
@@ -161,15 +169,20 @@ async fn first_to_answer(
     let mut failure = rpc_error(Code::Unavailable, "no endpoints available".to_owned());
     let mut waiting = targets.iter().enumerate();
     let mut dialled = FuturesUnordered::new();
+    let mut learner = None;
     loop {
         if let Some((place, target)) = waiting.next() {
             let answered = target.dial_and_ask(limit);
-            dialled.push(answered.map_ok(move |channel| (place, channel)));
+            dialled.push(answered.map_ok(move |probed| (place, probed)));
         }
         match timeout(HEAD_START, dialled.next()).await {
-            Ok(Some(Ok(found))) => return Ok(found),
+            Ok(Some(Ok((place, Probed::Voter(channel))))) => return Ok((place, channel)),
+            Ok(Some(Ok((place, Probed::Learner(channel))))) => {
+                learner.get_or_insert((place, channel));
+            }
             Ok(Some(Err(error))) => failure = error,
-            Ok(None) => return Err(failure),
+            Ok(None) => return learner.ok_or(failure),
+            Err(_) if waiting.len() == 0 && learner.is_some() => return learner.ok_or(failure),
             // Start the next one in parallel.
             Err(_) => {}
         }

@@ -196,6 +196,7 @@ impl GrpcClient {
             let is_unsent = causes(&status).any(is_unsent);
             let is_unavailable = is_unsent || code_of(&status) == tonic::Code::Unavailable;
             match effect {
+                _ if is_from_learner(&status) && !is_round_over => {}
                 None if is_unavailable && !is_round_over => {}
                 // A member that refuses clients has not carried the call out.
                 Some(_) if (is_unsent || status.message() == REFUSAL) && !is_round_over => {}
@@ -293,6 +294,12 @@ async fn unary(
 /// health service: `Status` would be logged as a denied request.
 pub(super) async fn probe(channel: &Channel) -> Result<(), Status> {
     unary(channel.clone(), Limits::DEFAULT, HEALTH_RPC, Request::new(Bytes::new())).await.map(drop)
+}
+
+/// Whether a learner has rejected the call without executing it. Only the text identifies this
+/// error, because etcd changed its code in 3.6.
+pub(super) fn is_from_learner(status: &Status) -> bool {
+    status.message() == Error::NotSupportedForLearner.message()
 }
 
 /// The requests of a call that has one.
