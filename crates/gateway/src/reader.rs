@@ -50,7 +50,13 @@ impl Reader {
         if self.seen == 0 {
             self.begin_value();
         }
-        while let Some(byte) = self.buffer.get(self.seen).copied() {
+        loop {
+            // Strings hold the keys and values, which are most of a body.
+            if self.in_string && !self.escaped {
+                let unread = &self.buffer[self.seen..];
+                self.seen += memchr::memchr2(b'"', b'\\', unread).unwrap_or(unread.len());
+            }
+            let byte = *self.buffer.get(self.seen)?;
             // A number or a word outside of braces ends at white space.
             if self.depth == 0 && !self.in_string && self.seen > 0 && byte.is_ascii_whitespace() {
                 return Some(self.cut());
@@ -60,7 +66,6 @@ impl Reader {
                 return Some(self.cut());
             }
         }
-        None
     }
 
     /// Whether `byte` ends a value.
