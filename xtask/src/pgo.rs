@@ -15,8 +15,9 @@ const WORKLOADS: [&[&str]; 2] = [
     &["compare", "--rounds=1", "--seconds=2", "--keys=20000"],
     &["kubernetes", "--objects=5000", "--only=objects,large,three,front"],
 ];
-/// A function that only a running member executes.
-const SERVER_FUNCTION: &str = "next_report";
+/// The mangled name of `replication::pipeline`, a module that only a running leader executes.
+/// A single function could be inlined before the instrumentation.
+const SERVER_MODULE: &str = "11replication8pipeline";
 /// The counters' continuous mode (`%c`) does not support value profiling. Both builds must agree.
 const NO_VALUE_PROFILE: &str = "-Cllvm-args=-disable-vp";
 
@@ -58,8 +59,8 @@ pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<
 fn check_server_ran(profdata: &Path, profile: &Path) -> Result<()> {
     let covered = capture(Command::new(profdata).args(["show", "--covered"]).arg(profile))?;
     ensure!(
-        covered.contains(SERVER_FUNCTION),
-        "{} has no counts for the server's `{SERVER_FUNCTION}`; build without --pgo",
+        covered.contains(SERVER_MODULE),
+        "{} has no counts for Raft's replication; build without --pgo",
         paths::shown(profile)
     );
     Ok(())
