@@ -546,6 +546,10 @@ pub(crate) fn node_package(package: &str) -> Result<PathBuf> {
     let modules = folder.join("node_modules");
     let (name, _) =
         package.rsplit_once('@').with_context(|| format!("{package} has no version"))?;
+    // npm takes no lock, and concurrent installations delete each other's packages.
+    fs::create_dir_all(&folder)?;
+    let lock = fs::File::open(&folder)?;
+    lock.lock()?;
     if !modules.join(name).join("package.json").exists() {
         npm_install(&folder, &[package])?;
     }
