@@ -193,7 +193,11 @@ fn times_and_backups_leave_the_way_back_open() -> Result<()> {
     backup.attach(&mut cluster);
     for (kind, key) in [(Kind::Coracle, "k2"), (Kind::Released, "k3"), (Kind::Coracle, "k4")] {
         ctl(&cluster, &format!("put {key} v"))?;
-        cluster.kill(0)?;
+        // After a clean stop, the first backup must begin although no command is applied.
+        match key {
+            "k2" => cluster.stop(0).map(drop)?,
+            _ => cluster.kill(0)?,
+        }
         cluster.move_to(kind)?;
         if kind == Kind::Coracle {
             backed_up(&cluster, 0)?;

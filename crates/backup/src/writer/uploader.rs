@@ -179,7 +179,12 @@ impl Uploader {
 
     fn upload(&mut self) -> Result<()> {
         let writer = self.writer.clone();
-        // This comes first, because the lag must show the loss also while all uploads fail.
+        // Data from before 0.3.0 has no position until a command is applied, which may never happen
+        // in an idle cluster. Beginning a snapshot applies one.
+        if writer.source.position().is_none() {
+            drop(writer.source.snapshot()?);
+        }
+        // This precedes all requests, because the lag must show the loss even if they fail.
         let is_saved = writer.source.mark().is_some_and(|mark| mark.saved.is_some());
         if is_saved && self.turn.as_ref().is_some_and(|turn| turn.is_broken) {
             writer.renew(|mark| BackupMark { saved: None, ..mark });
@@ -195,9 +200,7 @@ impl Uploader {
         if self.turn.is_none() {
             self.turn = self.claimant.claim()?;
         }
-        let Some(turn) = self.turn.as_mut().filter(|_| writer.source.position().is_some()) else {
-            return Ok(());
-        };
+        let Some(turn) = &mut self.turn else { return Ok(()) };
         if turn.end.snapshots.is_empty() {
             self.claimant.look(turn.history)?;
             writer.destination.create(&turn.history.to_string())?;

@@ -55,10 +55,13 @@ pub(super) struct Shared {
     pub(super) salt: u64,
     /// Added to the revisions, as by a restore.
     pub(super) raised: i64,
+    /// As after an upgrade from a release without backups, until the next command.
+    pub(super) lacks_position: bool,
 }
 
 impl Shared {
     fn write(&mut self) {
+        self.lacks_position = false;
         let index = self.log.len() as u64 + 1;
         let request = Some(Request::Put(Default::default()));
         self.log.push(
@@ -120,7 +123,8 @@ impl Source for Node {
     }
 
     fn position(&self) -> Option<Position> {
-        Some(self.applied().position)
+        let position = self.applied().position;
+        (!self.shared.lock().lacks_position).then_some(position)
     }
 
     fn mark(&self) -> Option<BackupMark> {
@@ -146,7 +150,11 @@ impl Source for Node {
     }
 
     fn snapshot(&self) -> Result<(Position, Export)> {
-        let position = self.connected()?.applied.position;
+        let mut shared = self.connected()?;
+        if shared.lacks_position {
+            shared.write();
+        }
+        let position = shared.applied.position;
         let content = Piece::Bytes { bytes: "a secret".into(), remaining: 0 };
         let mut pieces = [content, Piece::Checksum("sum".into())].into_iter();
         Ok((position, Box::new(move || Ok(pieces.next().unwrap()))))

@@ -63,6 +63,17 @@ fn error_of(cluster: &Cluster, member: usize) -> String {
 }
 
 #[test]
+fn an_idle_cluster_without_a_position_is_backed_up() {
+    let (mut cluster, _) = start(1, OPTIONS);
+    let destination = Memory::default();
+    cluster.members[0].destination = Arc::new(destination.clone());
+    cluster.shared().applied.mark = None;
+    cluster.shared().lacks_position = true;
+    cluster.start(0);
+    assert_eq!(complete(&mut cluster, &destination), 0);
+}
+
+#[test]
 fn random_faults_leave_no_gap_and_no_false_report() {
     const FAULTS: [Fault; 5] =
         [Fault::Down, Fault::Full, Fault::LosesAnswers, Fault::WriteOnce, Fault::NoDeletions];
