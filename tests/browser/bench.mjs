@@ -329,8 +329,8 @@ row(`${MINUTES} virtual minutes of 3 nodes`, hours, ({ seconds }) => `${twoDigit
 row("memory at each quarter of them", hours, ({ samples }) => mib(samples.slice(1)));
 
 const report = [
-  `- Machine: ${cpus().length} cores of ${cpus()[0].model.trim()}; Chromium without a window, ` +
-    "drawing in software; browser and measuring script share it.",
+  `- Machine: ${cpus().length} cores of ${cpus()[0].model.trim()}; headless Chromium, ` +
+    "software rendering; browser and measuring script share it.",
   "",
   ...table,
 ].join("\n");
