@@ -522,6 +522,7 @@ fn separate_node_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
     let folder = paths::cache().join(name);
     let list = folder.join("installed");
     let wanted = packages.join("\n");
+    let _lock = lock_packages(&folder)?;
     if !fs::read_to_string(&list).is_ok_and(|installed| installed == wanted) {
         npm_install(&folder, packages)?;
         fs::write(list, wanted)?;
@@ -529,12 +530,20 @@ fn separate_node_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
     Ok(folder.join("node_modules"))
 }
 
+/// Creates and locks a directory of npm packages. npm takes no lock, and concurrent installations
+/// delete each other's packages.
+fn lock_packages(folder: &Path) -> Result<fs::File> {
+    fs::create_dir_all(folder)?;
+    let lock = fs::File::open(folder)?;
+    lock.lock()?;
+    Ok(lock)
+}
+
 fn npm_install(folder: &Path, packages: &[&str]) -> Result<()> {
     if paths::program("npm").is_none() {
         apt(&["nodejs", "npm"])?;
     }
     println!("    installing from npm into {}: {}", paths::shown(folder), packages.join(" "));
-    fs::create_dir_all(folder)?;
     let mut npm = Command::new("npm");
     npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]);
     run::run(npm.arg(folder).args(packages)).context("npm's packages cannot be installed")
@@ -546,10 +555,7 @@ pub(crate) fn node_package(package: &str) -> Result<PathBuf> {
     let modules = folder.join("node_modules");
     let (name, _) =
         package.rsplit_once('@').with_context(|| format!("{package} has no version"))?;
-    // npm takes no lock, and concurrent installations delete each other's packages.
-    fs::create_dir_all(&folder)?;
-    let lock = fs::File::open(&folder)?;
-    lock.lock()?;
+    let _lock = lock_packages(&folder)?;
     if !modules.join(name).join("package.json").exists() {
         npm_install(&folder, &[package])?;
     }
