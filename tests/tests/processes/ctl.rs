@@ -287,6 +287,45 @@ fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
     });
 }
 
+#[test]
+fn ctl_06_a_watch_skips_a_learner_while_the_voter_is_down() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut add = Program::Coracle.command(&cluster)?;
+    let learner = cluster.join(|url| {
+        let added = add.args(["member", "add", "n2", "--learner", "--peer-urls", url]).output()?;
+        added.status.success().then_some(()).context(text(&added.stderr))
+    })?;
+    let is_rejected = |endpoints: &str, verb: &str| {
+        let mut command = Program::Coracle.command(&cluster)?;
+        let output = command.env("ETCDCTL_ENDPOINTS", endpoints).args([verb, "w"]).output()?;
+        Ok(text(&output.stderr).contains("rpc not supported for learner"))
+    };
+    let address = cluster.client_address(learner);
+    eventually("only learners", || is_rejected(&format!("{address},{address}"), "get"))?;
+    assert!(is_rejected(&address, "watch")?);
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut client = HttpClient::new(&address);
+    let mut watch_calls = || -> Result<Vec<String>> {
+        let metrics = runtime.block_on(client.get("/metrics"))?.text();
+        let lines = metrics.lines().filter(|line| line.contains("grpc_method=\"Watch\""));
+        Ok(lines.map(str::to_owned).collect())
+    };
+    let mut watch = Program::Coracle.start(&cluster, &["watch", "w", "--rev=1"])?;
+    put(Program::Coracle, &cluster, "w", "before")?;
+    assert_eq!([watch.line()?, watch.line()?, watch.line()?], ["PUT", "w", "before"]);
+    let before = watch_calls()?;
+    cluster.kill(0)?;
+    eventually("a watch at the learner", || Ok(watch_calls()? != before))?;
+    // A watch ends at a member without a leader, so it must not reconnect during the election.
+    watch.pause()?;
+    cluster.restart(0)?;
+    put(Program::Coracle, &cluster, "w", "after")?;
+    watch.signal(Signal::CONT)?;
+    assert_eq!([watch.line()?, watch.line()?, watch.line()?], ["PUT", "w", "after"]);
+    Ok(())
+}
+
 /// The results of `endpoint status` at these members.
 fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Value>> {
     let endpoints = Vec::from_iter(members.iter().map(|index| cluster.client_address(*index)));

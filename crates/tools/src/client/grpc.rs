@@ -174,7 +174,7 @@ impl GrpcClient {
     ) -> Result<Bytes, Status> {
         // The user's limits apply to the command, and not to its log-in.
         let limits = effect.map_or(Limits::DEFAULT, |_| self.limits);
-        let (mut tried, mut refusals) = (0, 0);
+        let (mut tried, mut refusals, mut learners) = (0, 0, 0);
         loop {
             let (number, channel) = self.channels.current();
             let request = with_token(message.clone(), token.as_ref());
@@ -191,12 +191,17 @@ impl GrpcClient {
                 Err(status) => status,
             };
             self.channels.failed(number, &status);
+            // A learner does not count as a try, so that a voter's error decides what follows.
+            learners = if is_from_learner(&status) { learners + 1 } else { 0 };
+            if (1..self.channels.count()).contains(&learners) {
+                continue;
+            }
             tried += 1;
             let is_round_over = tried % self.channels.count() == 0;
             let is_unsent = causes(&status).any(is_unsent);
             let is_unavailable = is_unsent || code_of(&status) == tonic::Code::Unavailable;
             match effect {
-                _ if is_from_learner(&status) && !is_round_over => {}
+                _ if learners > 0 => return Err(status),
                 None if is_unavailable && !is_round_over => {}
                 // A member that refuses clients has not carried the call out.
                 Some(_) if (is_unsent || status.message() == REFUSAL) && !is_round_over => {}
@@ -371,7 +376,11 @@ impl GrpcClient {
             let (number, channel) = client.channels.current();
             let failed = move |status| {
                 client.channels.failed(number, &status);
-                status_error(status)
+                // Callers reopen a stream after `Unavailable`, and then reach the next endpoint.
+                match is_from_learner(&status) && client.channels.count() > 1 {
+                    true => rpc_error(Code::Unavailable, status.message().to_owned()),
+                    false => status_error(status),
+                }
             };
             let mut grpc = ready(channel, client.limits).await.map_err(&failed)?;
             let path = path_of(rpc).map_err(status_error)?;
