@@ -142,7 +142,7 @@ pub(crate) fn marked(text: String, is_etcd_better: bool) -> String {
 /// Comparisons as a Markdown table.
 pub(crate) fn comparisons(rows: &[Comparison]) -> String {
     let [etcd, coracle] = SYSTEMS;
-    let mut text = format!("| | {etcd} | {coracle} | times better |\n");
+    let mut text = format!("| | {etcd} | {coracle} | improvement |\n");
     text += "|---|--:|--:|--:|\n";
     for row in rows {
         let _ = writeln!(text, "{row}");
@@ -183,8 +183,8 @@ fn table(section: &Section) -> String {
     let mut text = format!("\n### {} {plural}\n\n", section.members);
     let [etcd, coracle] = SYSTEMS;
     text += &format!(
-        "| load | {etcd} /s | {coracle} /s | times better | etcd p50 / p99 ms | {coracle} p50 / \
-         p99 ms | etcd CPU µs | {coracle} CPU µs | times better |\n"
+        "| workload | {etcd} /s | {coracle} /s | improvement | etcd p50 / p99 ms | {coracle} p50 / \
+         p99 ms | etcd CPU µs | {coracle} CPU µs | improvement |\n"
     );
     text += "|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
     for Row { name, figures } in &section.rows {

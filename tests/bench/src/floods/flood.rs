@@ -46,11 +46,11 @@ impl Flood {
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Flood::SmallPuts => "small puts: 256 bytes, 4,000 at once",
-            Flood::LargePuts => "large puts: 300 kB, 100 at once",
-            Flood::Lists => "lists of 5 MB, 40 at once",
+            Flood::SmallPuts => "small puts: 256 bytes, 4,000 concurrent",
+            Flood::LargePuts => "large puts: 300 kB, 100 concurrent",
+            Flood::Lists => "lists of 5 MB, 40 concurrent",
             Flood::Watchers => "30,000 watchers of the quiet client's key (responses)",
-            Flood::Leases => "new leases of 5 seconds, 4,000 at once",
+            Flood::Leases => "new leases of 5 seconds, 4,000 concurrent",
             Flood::Connections => "new connections with one read each, 4,000 kept open",
         }
     }

@@ -37,7 +37,8 @@ const CASES: [Case; 4] = [
 
 pub(super) fn measure(options: &Options) -> Result<String> {
     let length = Duration::from_secs(options.seconds);
-    let mut text = "| flood | limit | the flood gets, at the leader | at a follower |\n".to_owned();
+    let mut text =
+        "| flood | limit | share of the limit, at the leader | at a follower |\n".to_owned();
     text += "|---|---|--:|--:|\n";
     for Case { flood, field, limit, each } in CASES {
         let cluster = start(&options.programs, 3, &format!("address: {OTHER}, {field}: {limit}"))?;
@@ -73,7 +74,7 @@ fn memory(programs: &Programs) -> Result<String> {
     }
     Ok(format!(
         "\nA member's anonymous memory at its start and after each 25,000 of 100,000 callers, each \
-         with a limit of its own: {} MB.\n",
+         with its own limit: {} MB.\n",
         megabytes.join(", ")
     ))
 }

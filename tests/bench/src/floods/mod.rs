@@ -52,8 +52,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     options.programs.prepare()?;
     let is_wanted = |name: &str| options.only.as_ref().is_none_or(|only| name.contains(only));
     let mut text = format!("- Machine: {}.\n\n", machine::description());
-    text += &format!("Each cell has the figure of {}, and then that of Coracle.\n\n", System::Etcd);
-    text += "| flood | its operations/s | quiet client: p50, ms | p99, ms | failed requests ";
+    text += &format!("Each cell shows {} / Coracle.\n\n", System::Etcd);
+    text += "| flood | operations/s | quiet client: p50, ms | p99, ms | failed requests ";
     text += "| lost leases |\n|---|--:|--:|--:|--:|--:|\n";
     let ways = [Way::ToFollower, Way::FromSameAddress].map(|way| (Flood::LargePuts, way));
     for (flood, way) in Flood::ALL.map(|flood| (flood, Way::ToLeader)).into_iter().chain(ways) {

@@ -92,7 +92,7 @@ fn rows(programs: &Programs, gigabytes: f64) -> Result<Vec<String>> {
         row
     };
     let alone = read_plain_file(programs.folder(), gigabytes)?;
-    let mut rows = vec![row("the disk alone: random reads", alone, "– | –")];
+    let mut rows = vec![row("disk baseline: random reads", alone, "– | –")];
     let quota = cluster::QUOTA.max((gigabytes * DISK_FACTOR * 1e9) as u64);
     let mut store = Store::start(programs, System::Coracle, 1, Setup { quota, ..setup() })?;
     for (name, stage) in STAGES {

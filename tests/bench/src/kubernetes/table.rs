@@ -83,21 +83,21 @@ impl fmt::Display for Table {
             writeln!(f, ".\n")?;
             writeln!(
                 f,
-                "| load | etcd CPU | {coracle} CPU | times better | etcd memory | {coracle} memory \
-                 |\n|---|--:|--:|--:|--:|--:|"
+                "| workload | etcd CPU | {coracle} CPU | improvement | etcd memory | \
+                 {coracle} memory |\n|---|--:|--:|--:|--:|--:|"
             )?;
             writeln!(f, "{}", self.loads.join("\n"))?;
         }
         if !self.operations.is_empty() {
             writeln!(
                 f,
-                "\n| load | {etcd} CPU | {coracle} CPU | times better | etcd p99 | {coracle} p99 \
-                 |\n|---|--:|--:|--:|--:|--:|"
+                "\n| workload | {etcd} CPU | {coracle} CPU | improvement | etcd p99 | \
+                 {coracle} p99 |\n|---|--:|--:|--:|--:|--:|"
             )?;
             writeln!(f, "{}", self.operations.join("\n"))?;
         }
         if !self.figures.is_empty() {
-            writeln!(f, "\n| | {etcd} | {coracle} | times better |\n|---|--:|--:|--:|")?;
+            writeln!(f, "\n| | {etcd} | {coracle} | improvement |\n|---|--:|--:|--:|")?;
             writeln!(f, "{}", self.figures.join("\n"))?;
         }
         Ok(())

@@ -34,7 +34,7 @@ pub(super) fn table(options: &Options) -> Result<String> {
     let far = listener.local_addr()?;
     let _relay = Relay::start(listener, address, RoundTrip(ROUND_TRIP))?;
     let mut text = format!(
-        "| command | {logs} logs | for each log | at that rate | memory |\n|---|--:|--:|--:|--:|\n"
+        "| command | {logs} logs | per log | extrapolated | memory |\n|---|--:|--:|--:|--:|\n"
     );
     let snapshot = format!("--snapshot={}", folder.join("restored.db").display());
     for (words, count, period) in

@@ -140,7 +140,7 @@ fn cost(options: &Options) -> Result<String> {
 }
 
 fn restores(options: &Options) -> Result<String> {
-    let mut text = "| store | restore | per GB | CPU per GB | memory | memory of the member |\n\
+    let mut text = "| store | restore | per GB | CPU per GB | memory | member's memory |\n\
                     |--:|--:|--:|--:|--:|--:|\n"
         .to_owned();
     for gigabytes in &options.gigabytes {
