@@ -303,6 +303,7 @@ fn ctl_06_a_watch_skips_a_learner_while_the_voter_is_down() -> Result<()> {
     let address = cluster.client_address(learner);
     eventually("only learners", || is_rejected(&format!("{address},{address}"), "get"))?;
     assert!(is_rejected(&address, "watch")?);
+    assert!(is_rejected(&format!("{address},{address}"), "watch")?);
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut client = HttpClient::new(&address);

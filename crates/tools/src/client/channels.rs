@@ -39,6 +39,8 @@ const HEAD_START: Duration = Duration::from_millis(250);
 pub(super) struct Channels {
     all: Arc<[Channel]>,
     current: Arc<AtomicUsize>,
+    /// How many connections in a row were left because a learner rejected a call.
+    skipped_learners: Arc<AtomicUsize>,
 }
 
 impl Channels {
@@ -69,7 +71,7 @@ impl Channels {
         targets.rotate_left(place);
         let others = targets.into_iter().skip(1).map(Target::dial_when_needed);
         let all = iter::once(first).chain(others).collect();
-        Ok(Channels { all, current: Arc::default() })
+        Ok(Channels { all, current: Arc::default(), skipped_learners: Arc::default() })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -85,11 +87,22 @@ impl Channels {
     /// Records a failed call on connection `number`: after `Unavailable` or a learner's rejection,
     /// the next connection is used.
     pub(super) fn failed(&self, number: usize, status: &Status) {
-        if code_of(status) == tonic::Code::Unavailable || is_from_learner(status) {
-            let next = (number + 1) % self.all.len();
-            // Does nothing if another call has already switched.
-            _ = self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed);
+        let is_learner = is_from_learner(status);
+        if !is_learner && code_of(status) != tonic::Code::Unavailable {
+            return;
         }
+        let next = (number + 1) % self.all.len();
+        match self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed) {
+            Ok(_) if is_learner => _ = self.skipped_learners.fetch_add(1, Ordering::Relaxed),
+            Ok(_) => self.skipped_learners.store(0, Ordering::Relaxed),
+            // Another call has already switched.
+            Err(_) => {}
+        }
+    }
+
+    /// Whether an endpoint may be a voter: false if the last failure of each came from a learner.
+    pub(super) fn may_have_voter(&self) -> bool {
+        self.skipped_learners.load(Ordering::Relaxed) < self.all.len()
     }
 }
 

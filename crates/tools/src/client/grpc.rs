@@ -377,7 +377,7 @@ impl GrpcClient {
             let failed = move |status| {
                 client.channels.failed(number, &status);
                 // Callers reopen a stream after `Unavailable`, and then reach the next endpoint.
-                match is_from_learner(&status) && client.channels.count() > 1 {
+                match is_from_learner(&status) && client.channels.may_have_voter() {
                     true => rpc_error(Code::Unavailable, status.message().to_owned()),
                     false => status_error(status),
                 }
