@@ -288,7 +288,7 @@ fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
 }
 
 #[test]
-fn ctl_06_a_watch_skips_a_learner_while_the_voter_is_down() -> Result<()> {
+fn ctl_06_streams_skip_a_learner_while_the_voter_is_down() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     let mut add = Program::Coracle.command(&cluster)?;
     let learner = cluster.join(|url| {
@@ -307,23 +307,35 @@ fn ctl_06_a_watch_skips_a_learner_while_the_voter_is_down() -> Result<()> {
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut client = HttpClient::new(&address);
-    let mut watch_calls = || -> Result<Vec<String>> {
+    let mut probes = || -> Result<u64> {
         let metrics = runtime.block_on(client.get("/metrics"))?.text();
-        let lines = metrics.lines().filter(|line| line.contains("grpc_method=\"Watch\""));
-        Ok(lines.map(str::to_owned).collect())
+        let mut lines =
+            metrics.lines().filter(|line| line.starts_with("grpc_server_started_total"));
+        let line = lines.find(|line| line.contains("grpc_method=\"Check\""));
+        Ok(line.and_then(|line| line.rsplit(' ').next()).context("no health checks")?.parse()?)
     };
     let mut watch = Program::Coracle.start(&cluster, &["watch", "w", "--rev=1"])?;
     put(Program::Coracle, &cluster, "w", "before")?;
     assert_eq!([watch.line()?, watch.line()?, watch.line()?], ["PUT", "w", "before"]);
-    let before = watch_calls()?;
+    let before = probes()?;
     cluster.kill(0)?;
-    eventually("a watch at the learner", || Ok(watch_calls()? != before))?;
+    eventually("a watch at the learner", || Ok(probes()? > before))?;
     // A watch ends at a member without a leader, so it must not reconnect during the election.
     watch.pause()?;
     cluster.restart(0)?;
     put(Program::Coracle, &cluster, "w", "after")?;
     watch.signal(Signal::CONT)?;
     assert_eq!([watch.line()?, watch.line()?, watch.line()?], ["PUT", "w", "after"]);
+    drop(watch);
+
+    // This command never reopens its stream. It probes the learner when it connects, and again
+    // before it opens the stream.
+    cluster.pause(0)?;
+    let before = probes()?;
+    let mut get = Program::Coracle.start(&cluster, &["get", "w", "--stream"])?;
+    eventually("two probes of the learner", || Ok(probes()? >= before + 2))?;
+    cluster.resume(0)?;
+    assert_eq!([get.line()?, get.line()?], ["w", "after"]);
     Ok(())
 }
 

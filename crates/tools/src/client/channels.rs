@@ -30,6 +30,9 @@ const GREETING_LIMIT: Duration = Duration::from_secs(1);
 const PAGE_LIMIT: Duration = Duration::from_secs(5);
 /// The error of [`Channels::connect`] for a server that speaks only HTTP/1.
 const NO_GRPC: &str = "the server does not support gRPC";
+/// The cause reported if a server closes the connection instead of sending an HTTP/2 frame.
+const NO_GREETING: &str =
+    "no HTTP/2 response; check whether the server requires TLS or a client certificate";
 /// How long to wait for one endpoint before the next one is tried in parallel (RFC 8305, section
 /// 5).
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -39,8 +42,6 @@ const HEAD_START: Duration = Duration::from_millis(250);
 pub(super) struct Channels {
     all: Arc<[Channel]>,
     current: Arc<AtomicUsize>,
-    /// How many connections in a row were left because a learner rejected a call.
-    skipped_learners: Arc<AtomicUsize>,
 }
 
 impl Channels {
@@ -71,7 +72,7 @@ impl Channels {
         targets.rotate_left(place);
         let others = targets.into_iter().skip(1).map(Target::dial_when_needed);
         let all = iter::once(first).chain(others).collect();
-        Ok(Channels { all, current: Arc::default(), skipped_learners: Arc::default() })
+        Ok(Channels { all, current: Arc::default() })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -84,25 +85,33 @@ impl Channels {
         (number, self.all[number].clone())
     }
 
+    /// Like [`Channels::current`], but returns a learner only if all endpoints are learners.
+    /// Streams need this check beforehand, because their requests cannot be sent again.
+    pub(super) async fn skip_learners(&self) -> Result<(usize, Channel), Status> {
+        let mut number = self.current.load(Ordering::Relaxed);
+        for _ in 1..self.count() {
+            match probe(&self.all[number]).await {
+                Err(status) if is_from_learner(&status) => self.failed(number, &status),
+                // Opening the stream would wait for the dial timeout a second time.
+                Err(status) if code_of(&status) == tonic::Code::Unavailable => {
+                    self.failed(number, &status);
+                    return Err(status);
+                }
+                _ => break,
+            }
+            number = (number + 1) % self.count();
+        }
+        Ok((number, self.all[number].clone()))
+    }
+
     /// Records a failed call on connection `number`: after `Unavailable` or a learner's rejection,
     /// the next connection is used.
     pub(super) fn failed(&self, number: usize, status: &Status) {
-        let is_learner = is_from_learner(status);
-        if !is_learner && code_of(status) != tonic::Code::Unavailable {
-            return;
+        if code_of(status) == tonic::Code::Unavailable || is_from_learner(status) {
+            let next = (number + 1) % self.all.len();
+            // Does nothing if another call has already switched.
+            _ = self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed);
         }
-        let next = (number + 1) % self.all.len();
-        match self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed) {
-            Ok(_) if is_learner => _ = self.skipped_learners.fetch_add(1, Ordering::Relaxed),
-            Ok(_) => self.skipped_learners.store(0, Ordering::Relaxed),
-            // Another call has already switched.
-            Err(_) => {}
-        }
-    }
-
-    /// Whether an endpoint may be a voter: false if the last failure of each came from a learner.
-    pub(super) fn may_have_voter(&self) -> bool {
-        self.skipped_learners.load(Ordering::Relaxed) < self.all.len()
     }
 }
 
@@ -131,16 +140,20 @@ impl Target<'_> {
                 return no_grpc();
             }
             let cause = error.source().map_or_else(|| error.to_string(), |e| e.to_string());
-            rpc_error(Code::Unavailable, format!("cannot connect to {}: {cause}", self.text))
+            self.unreachable(&cause)
         })?;
-        // A server that is about to stop looks the same, but does not send a page.
-        if self.dialer.speaks_no_http2(GREETING_LIMIT).await {
-            let page = fetch::read(self.dialer.clone(), "/version");
-            if let Ok(Ok(_)) = timeout(PAGE_LIMIT, page).await {
-                return Err(no_grpc());
-            }
+        if !self.dialer.speaks_no_http2(GREETING_LIMIT).await {
+            return Ok(channel);
         }
-        Ok(channel)
+        // A server that is stopping or rejects our TLS settings looks the same, but sends no page.
+        match timeout(PAGE_LIMIT, fetch::read(self.dialer.clone(), "/version")).await {
+            Ok(Ok(_)) => Err(no_grpc()),
+            _ => Err(self.unreachable(NO_GREETING)),
+        }
+    }
+
+    fn unreachable(&self, cause: &str) -> RpcError {
+        rpc_error(Code::Unavailable, format!("cannot connect to {}: {cause}", self.text))
     }
 
     /// Connects to the only endpoint. Web servers with TLS speak HTTP/2 as well, so a first request
@@ -227,7 +240,14 @@ pub(super) fn code_of(status: &Status) -> tonic::Code {
     // A member that becomes unavailable inside a message resets the stream with this reason.
     let is_lost =
         |error: &h2::Error| error.is_io() || error.reason() == Some(h2::Reason::INTERNAL_ERROR);
-    let is_broken = |cause: Cause<'_>| cause.downcast_ref().is_some_and(is_lost);
+    // Before the response headers, hyper reports a plain I/O error. TLS alerts have other kinds.
+    let is_closed = |error: &io::Error| {
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+        matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
+    };
+    let is_broken = |cause: Cause<'_>| {
+        cause.downcast_ref().is_some_and(is_lost) || cause.downcast_ref().is_some_and(is_closed)
+    };
     // An etcd with TLS that stops ends its streams without a status.
     let is_cut_off = status.message().starts_with("protocol error: missing grpc-status trailer");
     match is_cut_off || causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
@@ -255,4 +275,51 @@ fn is_without_http2(cause: Cause<'_>) -> bool {
 /// Whether the call was never sent: there was no connection, or it had ended.
 pub(super) fn is_unsent(cause: Cause<'_>) -> bool {
     cause.is::<ConnectError>() || cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_ctl::environment::Tls;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn connecting_fails_with_a_hint_if_the_server_closes_each_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let text = &format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                // Closing earlier could fail the client's handshake, which has its own error.
+                _ = socket.readable().await;
+            }
+        });
+        let (endpoint, dialer) = Dialers::new(&Tls::default()).unwrap().endpoint(text).unwrap();
+        let error = Target { text, endpoint, dialer }.dial().await.unwrap_err();
+        let message = format!("cannot connect to {text}: {NO_GREETING}");
+        assert_eq!(error, rpc_error(Code::Unavailable, message));
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_ends_before_the_response_headers_is_unavailable() {
+        for is_reset in [true, false] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let channel = Endpoint::from_shared(url).unwrap().connect_lazy();
+            let server = async {
+                let (socket, _) = listener.accept().await.unwrap();
+                if is_reset {
+                    socket.set_zero_linger().unwrap();
+                }
+                let mut connection = h2::server::handshake(socket).await.unwrap();
+                let _request = connection.accept().await.unwrap().unwrap();
+                drop(connection);
+            };
+            let (response, ()) = tokio::join!(probe(&channel), server);
+            let status = response.unwrap_err();
+            assert_eq!(code_of(&status), tonic::Code::Unavailable, "{status:?}");
+            // The server may have executed the call, so a write must not be retried.
+            assert!(!causes(&status).any(is_unsent), "{status:?}");
+        }
+    }
 }

@@ -224,6 +224,15 @@ pub(super) struct FirstByteProbe {
     greeting: Option<Arc<watch::Sender<Option<bool>>>>,
 }
 
+impl Drop for FirstByteProbe {
+    /// A write can fail before anything is read, if the server closes the connection at once.
+    fn drop(&mut self) {
+        if let Some(greeting) = self.greeting.take() {
+            greeting.send_replace(Some(false));
+        }
+    }
+}
+
 impl AsyncRead for FirstByteProbe {
     fn poll_read(
         mut self: Pin<&mut Self>,

@@ -373,14 +373,10 @@ impl GrpcClient {
             if leader == Leader::Required {
                 request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
             }
-            let (number, channel) = client.channels.current();
+            let (number, channel) = client.channels.skip_learners().await.map_err(status_error)?;
             let failed = move |status| {
                 client.channels.failed(number, &status);
-                // Callers reopen a stream after `Unavailable`, and then reach the next endpoint.
-                match is_from_learner(&status) && client.channels.may_have_voter() {
-                    true => rpc_error(Code::Unavailable, status.message().to_owned()),
-                    false => status_error(status),
-                }
+                status_error(status)
             };
             let mut grpc = ready(channel, client.limits).await.map_err(&failed)?;
             let path = path_of(rpc).map_err(status_error)?;
