@@ -6,7 +6,8 @@
 //! that uses HTTP/1.1 on the same port.
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -338,6 +339,31 @@ fn ctl_01_files_that_cannot_be_used_are_bad_arguments() -> Result<()> {
         let etcdctl = commands::etcdctl(EtcdctlRelease::V35)?;
         let (coracle, etcdctl) = (run(coracle)?, run(etcdctl)?);
         ensure!(coracle == etcdctl, "{flags:?}: {coracle:?} instead of {etcdctl:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn tls_01_ctl_reports_why_the_server_rejects_its_certificate() -> Result<()> {
+    let pki = Pki::new()?;
+    let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
+    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+    for (flags, alert) in
+        [(CA, "CertificateRequired"), (STRANGER, "UnknownCA"), (EXPIRED, "CertificateExpired")]
+    {
+        let mut ctl = commands::coracle_ctl()?
+            .arg(format!("--endpoints=https://{}", server.address))
+            .arg(format!("--dial-timeout={}s", DEADLINE.as_secs()))
+            .args(pki.fill(flags).split_whitespace())
+            .args(["lock", "name", "true"])
+            .stderr(Stdio::piped())
+            .spawn()?;
+        // This command prints the first failure immediately and retries. Once connected, it exits.
+        let line = ctl.stderr.take().and_then(|stderr| BufReader::new(stderr).lines().next());
+        ctl.kill()?;
+        ctl.wait()?;
+        let line = line.context("no error message")??;
+        ensure!(line.ends_with(alert), "expected {alert}: {line}");
     }
     Ok(())
 }

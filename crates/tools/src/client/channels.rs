@@ -148,6 +148,10 @@ impl Target<'_> {
         // A server that is stopping or rejects our TLS settings looks the same, but sends no page.
         match timeout(PAGE_LIMIT, fetch::read(self.dialer.clone(), "/version")).await {
             Ok(Ok(_)) => Err(no_grpc()),
+            // In TLS 1.3, a rejected client certificate is reported only after the handshake.
+            Ok(Err(error)) if is_tls_error(error.root_cause()) => {
+                Err(self.unreachable(&error.root_cause().to_string()))
+            }
             _ => Err(self.unreachable(NO_GREETING)),
         }
     }
@@ -270,6 +274,12 @@ fn chain(first: Option<Cause<'_>>) -> impl Iterator<Item = Cause<'_>> {
 fn is_without_http2(cause: Cause<'_>) -> bool {
     let error = cause.downcast_ref::<io::Error>();
     error.is_some_and(|error| error.kind() == io::ErrorKind::Unsupported)
+}
+
+/// Whether rustls failed, for example because the server sent an alert.
+fn is_tls_error(cause: Cause<'_>) -> bool {
+    let error = cause.downcast_ref::<io::Error>();
+    error.is_some_and(|error| error.kind() == io::ErrorKind::InvalidData)
 }
 
 /// Whether the call was never sent: there was no connection, or it had ended.
