@@ -12,8 +12,8 @@ use crate::run::{capture, cargo_in_copy, run};
 use crate::{build, paths};
 
 /// The commits of the released versions, the newest first.
-pub(crate) const COMMITS: [&str; 6] =
-    ["eca9a973", "57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
+pub(crate) const COMMITS: [&str; 7] =
+    ["69dfca8d", "eca9a973", "57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
 
 /// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
 pub(crate) const BEFORE_THE_CHART: &str = "4d8cd792";

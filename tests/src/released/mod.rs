@@ -26,13 +26,14 @@ use self::description::describe;
 use self::member::{Connection, Member};
 use crate::grpc::MaintenanceClient;
 
-/// The folders of releases that have every kind of data.
-pub const RELEASES: [&str; 5] = [
+/// The folders of releases that have every kind of data, the oldest first.
+pub const RELEASES: [&str; 6] = [
     "data/released/0387762",
     "data/released/3637d15",
     "data/released/4d8cd792",
     "data/released/57013dc0",
     "data/released/eca9a973",
+    "data/released/69dfca8d",
 ];
 
 /// The folder in which a test stores this version's data: `CORACLE_KEEP_DATA`, or `temporary`.

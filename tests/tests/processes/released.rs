@@ -22,6 +22,7 @@ use tempfile::TempDir;
 
 /// The oldest data, which has no clusters of three voters.
 const FORMAT_1: &str = "data/released/format-1";
+const NEWEST: &str = RELEASES[RELEASES.len() - 1];
 
 /// Starts copies of the stored members; every member must have the stored data. Then runs `check`
 /// with the folder of the running members.
@@ -126,7 +127,7 @@ async fn open_all(format: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn data_of_released_versions_is_read_completely() -> Result<()> {
-    for format in [FORMAT_1].into_iter().chain(RELEASES) {
+    for format in [FORMAT_1, NEWEST] {
         open_all(Path::new(format)).await.context(format)?;
     }
     Ok(())
@@ -139,10 +140,31 @@ async fn open_voters(format: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn three_voters_of_released_versions_keep_their_data() -> Result<()> {
-    for release in RELEASES {
+    for release in [RELEASES[0], NEWEST] {
         open_voters(Path::new(release)).await.context(release)?;
     }
     Ok(())
+}
+
+/// `cargo xtask test` leaves these to `--rest`.
+mod intermediate_releases {
+    use super::*;
+
+    #[tokio::test]
+    async fn their_data_is_read_completely() -> Result<()> {
+        for format in &RELEASES[..RELEASES.len() - 1] {
+            open_all(Path::new(format)).await.context(*format)?;
+        }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn their_three_voters_keep_their_data() -> Result<()> {
+        for release in &RELEASES[1..RELEASES.len() - 1] {
+            open_voters(Path::new(release)).await.context(*release)?;
+        }
+        Ok(())
+    }
 }
 
 /// These test the commands that make the stored data of the next release.

@@ -28,6 +28,10 @@ enum Restorer {
 }
 
 impl Restorer {
+    fn is_available(self) -> bool {
+        !matches!(self, Restorer::Etcdctl34) || programs::has_etcd34()
+    }
+
     fn command(self) -> Result<Command> {
         Ok(match self {
             Restorer::Coracle => coracle_utl()?,
@@ -211,8 +215,9 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
     let coracle = Cluster::start(Kind::Coracle, 1)?;
     let expected = member(&coracle, 0).await?.fill().await?;
     add_users(&coracle)?;
-    save(&coracle, EtcdctlRelease::V34, &path)?;
-    save(&coracle, EtcdctlRelease::V35, &path)?;
+    for &release in EtcdctlRelease::available() {
+        save(&coracle, release, &path)?;
+    }
     let saved = std::fs::read(&path)?;
     let mut command = commands::coracle_ctl()?;
     command.args(["--endpoints", &coracle.endpoint(0), "snapshot", "save"]);
@@ -228,6 +233,9 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
         (Kind::Etcd, 3, Restorer::Etcdutl),
         (Kind::Coracle, 1, Restorer::Coracle),
     ] {
+        if !restorer.is_available() {
+            continue;
+        }
         let cluster = restored(kind, size, restorer, &path, &[])?;
         check(&cluster, &expected).await.with_context(|| format!("{kind:?} by {restorer:?}"))?;
         let revision = member(&cluster, 0).await?.put("/after", b"1", 77).await?;
@@ -356,6 +364,9 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
     for (size, restorer) in
         [(1, Restorer::Etcdutl), (3, Restorer::Etcdutl), (1, Restorer::Etcdctl34)]
     {
+        if !restorer.is_available() {
+            continue;
+        }
         let mut cluster = restored(Kind::Coracle, size, restorer, &path, &[])?;
         check(&cluster, &expected).await.with_context(|| format!("{size} by {restorer:?}"))?;
         member(&cluster, 0).await?.put("/after", b"1", 77).await?;

@@ -33,8 +33,12 @@ use crate::bench::Bench;
 use crate::{LESSONS, MINUTE_MS, lessons, sample};
 
 /// The newest one comes last.
-const RELEASES: [&str; 2] =
-    ["../../tests/data/released/57013dc0", "../../tests/data/released/eca9a973"];
+const RELEASES: [&str; 3] = [
+    "../../tests/data/released/57013dc0",
+    "../../tests/data/released/eca9a973",
+    "../../tests/data/released/69dfca8d",
+];
+const OLDEST_AND_NEWEST: &[&str] = &[RELEASES[0], RELEASES[RELEASES.len() - 1]];
 
 /// A student who solves every task, and pauses for this long before each action.
 struct Student {
@@ -132,9 +136,9 @@ fn unchecked(course: &[(String, Lesson)], file: &str) -> Vec<String> {
     faults
 }
 
-fn expect_checked(student: &Student) {
+fn expect_checked(releases: &[&str], student: &Student) {
     let course = lessons();
-    for release in RELEASES {
+    for &release in releases {
         let files: Vec<String> = read_json(release, &format!("homework-{}.json", student.name));
         assert!(files.len() > 10, "a file for each lesson with goals");
         let played = files.iter().filter(|file| plays(release, file));
@@ -145,7 +149,11 @@ fn expect_checked(student: &Student) {
 
 #[test]
 fn seeds_keep_their_first_leaders() {
-    for release in RELEASES {
+    expect_first_leaders(OLDEST_AND_NEWEST);
+}
+
+fn expect_first_leaders(releases: &[&str]) {
+    for &release in releases {
         let stored: Vec<Leaders> = read_json(release, "leaders.json");
         assert_eq!(stored.len(), 100);
         let found: Vec<Leaders> = stored.iter().map(|it| leaders(it.seed, it.nodes)).collect();
@@ -156,7 +164,11 @@ fn seeds_keep_their_first_leaders() {
 
 #[test]
 fn links_that_crash_or_cut_off_the_leader_keep_their_leaders_and_keys() {
-    for release in RELEASES {
+    expect_ends_of_links(OLDEST_AND_NEWEST);
+}
+
+fn expect_ends_of_links(releases: &[&str]) {
+    for &release in releases {
         let links: Vec<Link> = read_json(release, "links.json");
         assert!(!links.is_empty());
         let mut faults = Vec::new();
@@ -176,7 +188,7 @@ fn links_that_crash_or_cut_off_the_leader_keep_their_leaders_and_keys() {
 
 #[test]
 fn solved_homework_is_still_checked() {
-    expect_checked(&QUICK);
+    expect_checked(OLDEST_AND_NEWEST, &QUICK);
 }
 
 /// A task without the texts that only a reader sees.
@@ -191,12 +203,16 @@ fn played(task: &Task) -> Task {
     task
 }
 
-/// Other tests play today's course, so this one plays the tasks that have changed since.
 #[test]
 fn lesson_files_are_read_and_solved_without_edits() {
+    expect_lessons_solved(OLDEST_AND_NEWEST);
+}
+
+/// Other tests play today's course, so this plays the tasks that have changed since.
+fn expect_lessons_solved(releases: &[&str]) {
     let course = lessons();
     let mut faults = Vec::new();
-    for release in RELEASES {
+    for &release in releases {
         let files: BTreeMap<String, String> = read_json(release, "lessons.json");
         assert!(files.len() > 20, "the whole course");
         for (file, text) in files {
@@ -228,12 +244,26 @@ fn lesson_files_are_read_and_solved_without_edits() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
+/// `cargo xtask test` leaves this to `--rest`.
+mod intermediate_releases {
+    use super::*;
+
+    #[test]
+    fn their_seeds_links_homework_and_lessons_keep_their_results() {
+        let releases = &RELEASES[1..RELEASES.len() - 1];
+        expect_first_leaders(releases);
+        expect_ends_of_links(releases);
+        expect_checked(releases, &QUICK);
+        expect_lessons_solved(releases);
+    }
+}
+
 mod long {
     use super::*;
 
     #[test]
     fn homework_that_was_solved_slowly_is_still_checked() {
-        expect_checked(&SLOW);
+        expect_checked(&RELEASES, &SLOW);
     }
 
     /// Tests the code that makes the stored data of the next release.

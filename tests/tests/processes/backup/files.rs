@@ -66,6 +66,18 @@ fn coracle_and_etcd_serve_an_encrypted_backup_of_eca9a973() -> Result<()> {
     expect_stored_content(&stored("eca9a973-encrypted")?, &encrypted::identity()?)
 }
 
+#[test]
+#[ignore = "needs etcd"]
+fn coracle_and_etcd_serve_a_backup_of_69dfca8d() -> Result<()> {
+    expect_stored_content(&stored("69dfca8d")?, "")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn coracle_and_etcd_serve_an_encrypted_backup_of_69dfca8d() -> Result<()> {
+    expect_stored_content(&stored("69dfca8d-encrypted")?, &encrypted::identity()?)
+}
+
 fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
     let verified = backup.utl(&format!("verify {flags}"))?;
     assert!(verified.contains("have equal hashes") && verified.contains("matches the cluster's"));

@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::time::timeout;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -79,7 +80,8 @@ impl Member {
     pub(super) async fn serves(&self, pki: &Pki, chain: &Chain) -> Result<bool> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(pki.folder().join("ca.pem"))?)?;
-        let config = ClientConfig::builder()
+        let config = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_cert_resolver(chain.identity.clone());
         let stream = match self {
@@ -101,8 +103,10 @@ impl Member {
 async fn client_accepts(kind: Kind, pki: &Pki, chain: &Chain) -> Result<bool> {
     let other = fs::read_to_string(pki.folder().join("ca.pem"))?;
     fs::write(pki.folder().join("trusted.pem"), other + &chain.trusted)?;
-    let mut config =
-        ServerConfig::builder().with_no_client_auth().with_cert_resolver(chain.identity.clone());
+    let mut config = ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_cert_resolver(chain.identity.clone());
     config.alpn_protocols.push(b"h2".to_vec());
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let command = match kind {
