@@ -13,7 +13,13 @@ PACKAGES = Path(os.environ["CORACLE_PACKAGES"])
 (ARCHIVE,) = PACKAGES.glob("*.oci.tar")
 (CHART,) = PACKAGES.glob("coracle-chart-*.tgz")
 VERSION = CHART.stem.removeprefix("coracle-chart-")
-RELEASES = {"0.4.0": "57013dc0", "0.5.0": "eca9a973"}
+RELEASES = {"0.4.0": "57013dc0", "0.5.0": "eca9a973", "0.6.0": "69dfca8d"}
+SERVICE_NAMES = [
+    "coracle",
+    "coracle.default",
+    "coracle.default.svc",
+    "coracle.default.svc.cluster.local",
+]
 AGE_KEY = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87"
 # It only ends a test that hangs.
 DEADLINE_SECONDS = 240

@@ -1,6 +1,8 @@
 """Helm and a real API server accept the chart, and refuse values and changes that would do harm."""
 
+import itertools
 import json
+import re
 
 from release import SECURE, STATEFUL_SET, ApiTest
 from support import AGE_KEY, CHART, REPOSITORY, VERSION, Failed, blocks, eventually, released_chart
@@ -70,7 +72,7 @@ class ChangesTest(ApiTest):
         self.refusal("", "make-mirror")
         self.helm(SECURE)
 
-    def test_an_upgrade_from_the_last_release_keeps_the_pod_template(self):
+    def test_an_upgrade_from_0_5_0_keeps_the_pod_template(self):
         def template() -> dict:
             return self.api.call("GET", STATEFUL_SET)["spec"]["template"]
 
@@ -84,6 +86,86 @@ class ChangesTest(ApiTest):
         self.assertEqual(template(), released)
         self.shell(f"helm upgrade coracle {CHART.name} --reset-values {values}")
         self.assertEqual(template(), released)
+
+    def exposure(self, name: str) -> tuple[str, int | None]:
+        spec = self.api.get(f"services/{name}")["spec"]
+        return spec["type"], spec["ports"][0].get("nodePort")
+
+    def patch_service(self, name: str, kind: str):
+        patch = json.dumps({"spec": {"type": kind}})
+        self.shell(f"kubectl patch service {name} -p '{patch}'")
+
+    def test_upgrades_keep_the_service_and_the_pods(self):
+        # With a pinned tag, the image says nothing about the version of the installed chart.
+        own = "--set=replicas=1,image.tag=0.5.0"
+        # --server-side=false applies changes as Helm 3 does.
+        cases = itertools.product(
+            ["0.5.0", "0.6.0"],
+            ["--server-side=true", "--server-side=false"],
+            ["--reuse-values", own],
+            ["ClusterIP", "NodePort"],
+        )
+        for number, (version, apply, values, kind) in enumerate(cases):
+            with self.subTest(version, apply=apply, values=values, type=kind):
+                name = f"coracle{number}"
+                pods = f"kubectl get statefulset {name} -o jsonpath={{.spec.template}}"
+                self.shell(f"helm install {name} {released_chart(version)} {apply} {own}")
+                self.patch_service(name, kind)
+                before = self.exposure(name), self.shell(pods)
+                # The second upgrade starts from the manifest and the values of the first.
+                for _ in range(2):
+                    self.shell(f"helm upgrade {name} {CHART.name} {apply} {values}")
+                    self.assertEqual((self.exposure(name), self.shell(pods)), before)
+                self.assertNotIn("type: ClusterIP", self.shell(f"helm get manifest {name}"))
+
+    def test_a_rollback_leaves_a_patched_type_alone(self):
+        charts = {"0.5.0": released_chart("0.5.0"), "current": CHART.name}
+        cases = itertools.product(charts, ["--server-side=true", "--server-side=false"])
+        for number, (version, apply) in enumerate(cases):
+            with self.subTest(version, apply=apply):
+                name = f"coracle{number}"
+                upgrade = f"helm upgrade {name} {CHART.name} --set=replicas=1 {apply}"
+                rollback = f"helm rollback {name} {apply}"
+                self.shell(f"helm install {name} {charts[version]} --set=replicas=1 {apply}")
+                self.patch_service(name, "LoadBalancer")
+                exposed = self.exposure(name)
+                self.assertIn("The Service is exposed", self.shell(upgrade))
+                self.assertNotRegex(self.shell(f"helm get manifest {name}"), r"(?m)^  type:")
+                for command in [rollback, upgrade, upgrade]:
+                    self.shell(command)
+                    self.assertEqual(self.exposure(name), exposed)
+                self.patch_service(name, "ClusterIP")
+                for command in [upgrade, rollback]:
+                    self.shell(command)
+                    self.assertEqual(self.exposure(name), ("ClusterIP", None))
+
+    def test_an_exposed_service_can_be_closed(self):
+        closed = ("ClusterIP", None)
+        for name, apply in {"coracle-a": "true --force-conflicts", "coracle-b": "false"}.items():
+            with self.subTest(apply):
+                flags = f"--set=replicas=1 --server-side={apply}"
+                upgrade = f"helm upgrade {name} {CHART.name} {flags}"
+                install = f"helm install {name} {released_chart('0.6.0')} {flags}"
+                self.shell(f"{install} --set=service.type=LoadBalancer")
+                self.shell(f"{upgrade} --reuse-values")
+                self.assertEqual(self.exposure(name)[0], "LoadBalancer")
+                self.shell(f"{upgrade} --reuse-values --set=service.type=ClusterIP")
+                self.assertEqual(self.exposure(name), closed)
+
+                # With the defaults of 0.6.0, ClusterIP cannot override a patch.
+                self.patch_service(name, "NodePort")
+                notes = self.shell(f"{upgrade} --reuse-values")
+                self.shell(re.search("To close it, run: (.*)", notes)[1])
+                self.shell(f"{upgrade} --reuse-values")
+                self.assertEqual(self.exposure(name), closed)
+
+                self.patch_service(name, "NodePort")
+                self.shell(f"{upgrade} --set=service.type=ClusterIP")
+                self.assertEqual(self.exposure(name), closed)
+                self.shell(f"{upgrade} --set=service.type=NodePort")
+                self.assertEqual(self.exposure(name)[0], "NodePort")
+                self.shell(upgrade)
+                self.assertEqual(self.exposure(name), closed)
 
     def test_an_issuer_without_a_stable_ca_is_refused(self):
         self.define("cert-manager.io", "Certificate", "Issuer", "ClusterIssuer")

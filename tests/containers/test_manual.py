@@ -4,10 +4,20 @@ import functools
 import json
 import shlex
 import unittest
+from pathlib import Path
 
+from cert_manager import issue
 from engine import Container, Mount, load_image, network
 from release import MembersTest
-from support import ARCHIVE, VERSION, Failed, blocks, eventually, new_folder, shell
+from support import ARCHIVE, SERVICE_NAMES, VERSION, Failed, blocks, eventually, new_folder, shell
+
+# A certificate for root from the issuer above the CA.
+STRANGER = """
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: { name: stranger }
+spec: { commonName: root, secretName: stranger, issuerRef: { name: coracle-self-signed } }
+"""
 
 
 class KubernetesTest(MembersTest):
@@ -66,40 +76,46 @@ class KubernetesTest(MembersTest):
         self.lose_volumes(0, 1, 2)
         self.settled(3)
 
-    def issue_certificate(self) -> str:
-        """Does what cert-manager's CA issuer would do for the Certificate; returns the new one."""
-        spec = json.loads(self.shell("kubectl get certificate coracle -o json"))["spec"]
-        names = ",".join(f"DNS:{name}" for name in spec["dnsNames"])
-        usages = [it.replace(" auth", "Auth") for it in spec["usages"] if it.endswith(" auth")]
-        return self.shell(f"""openssl ecparam -genkey -noout -name prime256v1 -out tls.key
-            openssl req -new -key tls.key -subj /CN={spec["commonName"]} |
-                openssl x509 -req -out tls.crt -CA ca.crt -CAkey ca.key -extfile <(printf '%s\\n' \
-                    'subjectAltName={names}' extendedKeyUsage={",".join(usages)} \
-                    keyUsage=critical,digitalSignature)
-            kubectl create secret generic {spec["secretName"]} --dry-run=client -o yaml \
-                --from-file=tls.crt,tls.key,ca.crt | kubectl apply -f - >&2
-            cat tls.crt""")
-
-    def test_the_installation_with_cert_manager_and_a_renewal(self):
+    def test_the_installation_with_cert_manager_and_renewals(self):
         self.define("cert-manager.io", "Certificate", "Issuer")
-        self.create_issuer("Issuer", "ca", {"ca": {"secretName": "ca"}})
-        self.shell("""openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt \
-            -subj /CN=ca""")
-        (recipe,) = blocks("chart.md", "Install with cert-manager")
+        manifest, recipe = blocks("chart.md", "Install with cert-manager")
+        self.shell(manifest)
         # The pods cannot become ready before this test has issued the certificate.
         self.shell(recipe.replace("--wait", ""))
-        self.issue_certificate()
+        root, issued, client = (issue(name) for name in ["coracle-ca", "coracle", "app"])
         members = self.settled(3)
         self.put("issued")
 
-        renewed = self.issue_certificate()
+        def version(secret: Path, host: str = "coracle") -> str:
+            flags = f"--cacert {client}/ca.crt --cert {secret}/tls.crt --key {secret}/tls.key"
+            flags += f" --resolve {host}:2379:{self.pod(0).container.address}"
+            return self.shell(f"curl -sSf {flags} https://{host}:2379/version")
+
+        for host in SERVICE_NAMES:
+            self.assertIn("etcdserver", version(client, host))
+
+        # The members trust only the CA that the issuer signs with, which outlives their renewals.
+        self.assertEqual((issued / "ca.crt").read_text(), (root / "tls.crt").read_text())
+        self.shell(f"openssl x509 -in {root}/tls.crt -checkend {9 * 365 * 86400}")
+        self.shell("kubectl create -f -", input=STRANGER)
+        stranger = issue("stranger")
+        with self.assertRaises(Failed):
+            version(stranger)
+
+        issue("coracle-ca")
+        renewed = issue("coracle")
+        self.assertNotEqual((renewed / "ca.crt").read_text(), (client / "ca.crt").read_text())
+        self.shell(f"cp {renewed}/* .")
 
         def serves_renewed(number: int) -> bool:
-            return renewed in self.shell(f"""openssl s_client -cert tls.crt -key tls.key \
+            served = self.shell(f"""openssl s_client -cert tls.crt -key tls.key \
                 -connect {self.pod(number).container.address}:2379""")
+            return (renewed / "tls.crt").read_text() in served
 
         for number in range(3):
             eventually("the renewed certificate", functools.partial(serves_renewed, number))
+        # This client still has its first certificate, and the first version of the CA's.
+        self.assertIn("etcdserver", version(client))
         with self.writer("https"):
             self.lose_volumes(2)
             self.assertEqual(self.settled(3), members)

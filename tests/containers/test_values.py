@@ -1,5 +1,8 @@
 """Ordinary spellings of a value give the right objects, alone and under a parent chart."""
 
+import contextlib
+import functools
+import itertools
 import json
 import re
 import shutil
@@ -10,12 +13,14 @@ from support import (
     CHART,
     RELEASES,
     REPOSITORY,
+    SERVICE_NAMES,
     VERSION,
     Failed,
     blocks,
     new_folder,
     released_chart,
     run,
+    shell,
 )
 
 DIGEST = "sha256:" + "a" * 64
@@ -77,6 +82,7 @@ SPELLINGS = {
     "service: {type: LoadBalancer, annotations: {internal: true}}": (
         'annotations:\n    internal: "true"\nspec:\n  type: LoadBalancer\n'
     ),
+    "service: {type: ClusterIP}": "spec:\n  type: ClusterIP\n",
     "serviceAccount: {create: true}": "serviceAccountName: shop-coracle\n",
     "serviceAccount: {create: true, annotations: {id: 123456789012}}": 'id: "123456789012"\n',
     "serviceAccount: {create: true}\nserviceAccountName: own": 'Account\nmetadata:\n  name: "own"',
@@ -108,6 +114,8 @@ DEFAULTS = [
     "service:\nserviceAccount:\naffinity: {podAntiAffinity: null}",
     "tls: {clientCertAuth: null}\nbackup: {startFromBackup: null, encryptTo: null}",
     "service: {type: null}\nserviceAccount: {create: 'false'}",
+    "service: {type: ''}",
+    "tls: {secret: null}\nrootPassword: {secret: null}\nbackup: {s3: null, claim: null}",
     "extraArgs:\nextraEnv:\npodLabels:\ntolerations:\naffinity:\nfullnameOverride:",
     "image: {tag: null, pullSecrets: null}\nstorage: {className: null}\nlimits: {rules: null}",
     "startFromSnapshot: 'false'\nadmissionPolicy: 'false'\nconsole: {enabled: 'false'}",
@@ -225,6 +233,12 @@ RISKY = {
     "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]": "--config-file",
     "extraArgs: [--force-new-cluster]": "--force-new-cluster",
     f"{BACKUP}encryptTo: ''": "not encrypted",
+    # A variable may have been unset.
+    f"{BACKUP}encryptTo:": "not encrypted",
+    "tls: {secret: null}": "TLS is disabled",
+    "rootPassword: {secret: null}": "authentication is not enabled",
+    "backup: {s3: null}": "no backup",
+    "backup: {claim: null}": "no backup",
     # A webhook injects the volume, or its mount too.
     "extraVolumeMounts: [{name: a, mountPath: /a}]\nextraArgs: [--wal-dir=/a]": "unknown volume a",
     "extraArgs: [--data-dir=/bitnami/etcd]": "not in a persistent volume",
@@ -253,14 +267,9 @@ RISKY = {
 DECISIVE = [
     ("tls.clientCertAuth", "tls: {secret: a}"),
     ("tls.clientCertAuth", "tls: {issuer: {name: ca}}"),
-    ("tls.secret", ""),
     ("tls.issuer", ""),
     ("tls.issuer.name", ""),
-    ("rootPassword.secret", ""),
-    ("backup.s3", ""),
-    ("backup.claim", ""),
     ("backup.startFromBackup", "backup: {s3: 's3://bucket'}"),
-    ("backup.encryptTo", "backup: {claim: backups}"),
     ("service.annotations.internal", "service: {type: LoadBalancer}"),
 ]
 
@@ -315,7 +324,12 @@ class AloneTest(unittest.TestCase):
         self.assertEqual(others.strip(), own)
         recipe = blocks("chart.md", "Install with TLS and a password")[0]
         names = re.findall(r"(?m)^    - '?([^'\n]+)", certificate)
-        self.assertEqual(names, re.findall(r"DNS:([^,']+)", recipe))
+        listed = shell(re.search("(?m)^names=.*", recipe)[0] + '; echo "$names"')
+        self.assertEqual(names, re.findall(r"DNS:([^,]+)", listed))
+        self.assertLessEqual(set(SERVICE_NAMES), set(names))
+
+    def test_the_service_has_no_type_by_default(self):
+        self.assertNotRegex(self.render(""), r"(?m)^  type:")
 
     def test_the_audit_log_goes_to_standard_output(self):
         self.assertIn("--audit-log=stdout", str(self.render("auditLog: true")))
@@ -409,6 +423,37 @@ class ReleasedTest(unittest.TestCase):
             with self.subTest(values):
                 former = self.stateful_set(released_chart("0.5.0"), values)
                 self.assertEqual(self.stateful_set(CHART, values), former)
+
+    def test_a_blank_key_that_meant_its_default_still_does(self):
+        released = released_chart("0.5.0")
+        keys, parents = [], []
+        for indent, name in re.findall(r"(?m)^( *)(\w+):", (released / "values.yaml").read_text()):
+            parents[len(indent) // 2 :] = [name]
+            keys.append(parents.copy())
+        self.assertIn(["backup", "encryptTo"], keys)
+
+        @functools.cache
+        def render(chart, values: str, flag: str) -> str | None:
+            with contextlib.suppress(Failed):
+                return run("helm", "template", "shop", chart, "-f-", *flag.split(), input=values)
+
+        # A section's other keys matter only if its feature is enabled.
+        features = {"tls": "secret=a", "backup": "claim=a", "console": "enabled=true"}
+        rejected = []
+        for key, blank in itertools.product(keys, [None, ""]):
+            values = json.dumps(functools.reduce(lambda value, it: {it: value}, key[::-1], blank))
+            has_feature = len(key) > 1 and key[0] in features
+            for flag in ["", *([f"--set={key[0]}.{features[key[0]]}"] if has_feature else [])]:
+                if render(released, values, flag) == render(released, "", flag):
+                    with self.subTest(values, flag=flag):
+                        self.assertEqual(render(CHART, values, flag), render(CHART, "", flag))
+                elif render(released, values, flag) and not render(CHART, values, flag):
+                    rejected.append(".".join(key))
+        # Kubernetes cannot read the empty strings that 0.5.0 wrote into resources.
+        self.assertCountEqual(
+            [key for key in rejected if not key.startswith("resources.")],
+            ["tls.clientCertAuth", "backup.startFromBackup"],
+        )
 
     def test_the_defaults_of_a_released_chart_suffice(self):
         """`helm upgrade --reuse-values` renders the new templates with them."""

@@ -1,5 +1,8 @@
 # The chart's settings. docs/chart.md in Coracle's manual has examples, and says which can change.
-# The chart rejects a key without a value if it decides TLS, the password or the backup.
+# A blank key that decides TLS, the password or the backup gets a warning or an error.
+
+# Do not set this. It tells these defaults from those that `helm upgrade --reuse-values` carries over.
+defaultsVersion: 1
 
 # The number of members: 1, 3 or 5. You can raise it later.
 replicas: 3
@@ -46,7 +49,7 @@ tls:
   # that clients use. TLS cannot be turned on or off later.
   secret: ""
   # With a name here, cert-manager issues and renews the certificate, and stores it in `secret`, by
-  # default NAME-tls. The issuer needs a stable CA, so SelfSigned and ACME issuers do not work.
+  # default NAME-tls. The issuer needs a dedicated root CA with a fixed key; docs/chart.md creates one.
   issuer:
     name: ""
     # Issuer or ClusterIssuer; or the kind and the group of an external issuer.
@@ -54,7 +57,8 @@ tls:
     group: cert-manager.io
     # The chart reads the issuer to check its type. Skip that if you lack the permission.
     skipCheck: false
-  # More names and addresses for cert-manager's certificate, such as those of a load balancer.
+  # More names and addresses for cert-manager's certificate, such as those of a load balancer, or
+  # the Service's full name if the cluster's domain is not cluster.local.
   dnsNames: []
   ipAddresses: []
   # Whether clients need a certificate from the authority in ca.crt.
@@ -62,8 +66,8 @@ tls:
 
 # The clients' Service.
 service:
-  # ClusterIP, NodePort or LoadBalancer.
-  type: ClusterIP
+  # ClusterIP, NodePort or LoadBalancer. If empty, it is ClusterIP unless you have patched the Service.
+  type: ""
   annotations: {}
 
 rootPassword:

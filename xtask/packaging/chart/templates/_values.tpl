@@ -15,6 +15,7 @@ Any value that the schema does not require can be missing: Helm deletes one that
     {{- $_ = set $values . (get $values . | default dict) -}}
   {{- end -}}
   {{- include "coracle.checkEmptyValues" $values -}}
+  {{- include "coracle.warnOfEmptyValues" . -}}
   {{- $_ = set $values "replicas" (int $values.replicas) -}}
   {{- include "coracle.readSwitches" $values -}}
   {{- include "coracle.readTexts" $values -}}
@@ -24,6 +25,7 @@ Any value that the schema does not require can be missing: Helm deletes one that
   {{- include "coracle.readLimits" $values.limits -}}
   {{- include "coracle.readIssuer" . -}}
   {{- include "coracle.readServiceAccount" . -}}
+  {{- include "coracle.readServiceType" . -}}
 {{- end -}}
 {{- end -}}
 
@@ -40,13 +42,8 @@ that has run without it. A whole section that is null still means "none".
 {{- $knowsIssuer := or (hasKey .tls "issuer") (hasKey .tls "dnsNames") -}}
 {{- $rules := list
   (list $hasTls "tls.clientCertAuth" .tls.clientCertAuth "true to require client certificates, or to false")
-  (list (and .tls (not $hasTls)) "tls.secret" .tls.secret `a Secret's name, or to "" for no TLS`)
   (list (and $knowsIssuer (not $hasTls)) "tls.issuer.name" (.tls.issuer | default dict).name `an issuer's name, or to "" for no TLS`)
-  (list .rootPassword "rootPassword.secret" .rootPassword.secret `a Secret's name, or to "" for no authentication`)
-  (list (and .backup (not $hasBackup)) "backup.s3" .backup.s3 `s3://BUCKET/PREFIX, or to "" for no backup`)
-  (list (and .backup (not $hasBackup)) "backup.claim" .backup.claim `a claim's name, or to "" for no backup`)
   (list $hasBackup "backup.startFromBackup" .backup.startFromBackup "true to restore the backup when all volumes are lost, or to false")
-  (list $hasBackup "backup.encryptTo" .backup.encryptTo "a list of public keys, or to [] for no encryption")
 -}}
 {{- /* An annotation decides whether a load balancer is internal or public. */ -}}
 {{- range $key, $value := .service.annotations -}}
@@ -57,6 +54,82 @@ that has run without it. A whole section that is null still means "none".
     {{- fail (printf "%s is empty: set it to %s." (index . 1) (index . 3)) -}}
   {{- end -}}
 {{- end -}}
+{{- end -}}
+
+{{/* These blank keys mean the same as their defaults, and existing values files rely on that. */}}
+{{- define "coracle.warnOfEmptyValues" -}}
+{{- with .Values -}}
+  {{- $hasTls := or .tls.secret (.tls.issuer | default dict).name -}}
+  {{- $hasBackup := or .backup.s3 .backup.claim -}}
+  {{- range list
+    (list (and .tls (not $hasTls)) "tls.secret" .tls.secret "TLS is disabled" `a Secret's name, or to ""`)
+    (list .rootPassword "rootPassword.secret" .rootPassword.secret "authentication is not enabled" `a Secret's name, or to ""`)
+    (list (and .backup (not $hasBackup)) "backup.s3" .backup.s3 "there is no backup" `s3://BUCKET/PREFIX, or to ""`)
+    (list (and .backup (not $hasBackup)) "backup.claim" .backup.claim "there is no backup" `a claim's name, or to ""`)
+    (list $hasBackup "backup.encryptTo" .backup.encryptTo "the backup is not encrypted" "a list of public keys, or to []")
+  -}}
+    {{- if and (index . 0) (kindIs "invalid" (index . 2)) -}}
+      {{- include "coracle.warn" (list $ (printf "%s is empty, so %s. Set it to %s if you intend that." (index . 1) (index . 3) (index . 4))) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Without service.type, the Service keeps a type that the user has patched in. The manifest omits the
+field, so that `helm rollback` leaves it alone too. But if the previous revision had the field, Helm's
+client-side apply would delete it, which means ClusterIP, so the manifest then has the patched type.
+*/}}
+{{- define "coracle.readServiceType" -}}
+{{- $service := .Values.service -}}
+{{- /* Only the defaults of 0.6.0 have ClusterIP, and only they have auditLog but no version. */ -}}
+{{- $isInherited := and (eq (toString $service.type) "ClusterIP") (hasKey .Values "auditLog") (not .Values.defaultsVersion) -}}
+{{- if or $isInherited (not $service.type) -}}
+  {{- $name := include "coracle.name" . -}}
+  {{- $live := lookup "v1" "Service" .Release.Namespace $name -}}
+  {{- $patched := include "coracle.patchedServiceType" $live -}}
+  {{- $_ := set $service "patchedType" $patched -}}
+  {{- $_ = set $service "type" "" -}}
+  {{- if and $patched (not (dig "metadata" "annotations" "coracle/omits-type" "" $live)) -}}
+    {{- if not (include "coracle.predatesServiceType" .) }}{{ $_ = set $service "type" $patched }}{{ end -}}
+  {{- end -}}
+  {{- if and $isInherited $patched -}}
+    {{- include "coracle.warn" (list . (printf `the Service keeps its patched type %s, because ClusterIP may be a default from --reuse-values. To close it, run: kubectl -n %s patch service %s -p '{"spec":{"type":"ClusterIP"}}'` $patched .Release.Namespace $name)) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Whether the installed chart is older than 0.6.0, the first with service.type. Templates cannot read
+the previous revision, and its objects differ from those of 0.6.0 only in the default image tag.
+*/}}
+{{- define "coracle.predatesServiceType" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "coracle.name" .) -}}
+{{- $isPinned := or .Values.image.tag (regexMatch `:[^/]*$` (toString .Values.image.repository)) -}}
+{{- with dig "spec" "template" "spec" "containers" list $installed -}}
+  {{- if and (not $isPinned) (regexMatch `:0\.[45]\.0$` (first .).image) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Takes a Service, and returns its type if a tool other than Helm has exposed it. A program that embeds
+Helm has its own field manager, which owns the release's annotation if it installed the release.
+*/}}
+{{- define "coracle.patchedServiceType" -}}
+{{- $installers := list -}}
+{{- $owners := list -}}
+{{- range dig "metadata" "managedFields" list . -}}
+  {{- $fields := .fieldsV1 | default dict -}}
+  {{- if or (contains "helm" (lower (toString .manager))) (hasKey (dig "f:metadata" "f:annotations" dict $fields) "f:meta.helm.sh/release-name") -}}
+    {{- $installers = append $installers .manager -}}
+  {{- end -}}
+  {{- if hasKey (dig "f:spec" dict $fields) "f:type" -}}
+    {{- $owners = append $owners .manager -}}
+  {{- end -}}
+{{- end -}}
+{{- range $installers }}{{ $owners = without $owners . }}{{ end -}}
+{{- $type := dig "spec" "type" "" . -}}
+{{- if and $owners (has $type (list "NodePort" "LoadBalancer")) }}{{ $type }}{{ end -}}
 {{- end -}}
 
 {{/* The other templates ask only tls.secret whether TLS is enabled. */}}

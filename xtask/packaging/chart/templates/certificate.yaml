@@ -3,9 +3,14 @@
 {{- if $tls.issuer.name }}
 {{- include "coracle.checkIssuer" . }}
 {{- $name := include "coracle.name" . }}
-{{- $domain := printf ".%s.svc" .Release.Namespace }}
-{{- $peers := printf "*.%s-peers" $name }}
-{{- $names := list $peers (print $peers $domain) $name (print $name $domain) "localhost" }}
+{{- $namespace := .Release.Namespace }}
+{{- $names := list }}
+{{- range $host := list (printf "*.%s-peers" $name) $name }}
+  {{- range list "" (print "." $namespace) (print "." $namespace ".svc") (print "." $namespace ".svc.cluster.local") }}
+    {{- $names = append $names (print $host .) }}
+  {{- end }}
+{{- end }}
+{{- $names = append $names "localhost" }}
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -19,12 +19,16 @@ kind: Service
 metadata:
   name: {{ include "coracle.name" . | quote }}
   {{- include "coracle.metadata" . | nindent 2 }}
-  {{- with .Values.service.annotations }}
+  {{- /* The next upgrade reads this annotation (coracle.readServiceType). */}}
+  {{- $own := empty .Values.service.type | ternary (dict "coracle/omits-type" "true") dict }}
+  {{- with merge $own (.Values.service.annotations | default dict) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type | default "ClusterIP" }}
+  {{- with .Values.service.type }}
+  type: {{ . }}
+  {{- end }}
   selector: { {{ include "coracle.selector" . }} }
   ports:
     - { name: client, port: 2379, appProtocol: tcp }
