@@ -83,7 +83,7 @@ class Mount:
 
 @dataclass
 class Container:
-    """A new address and a read-only root, in which a command can be started several times."""
+    """A new address and a new root, in which a command can be started several times."""
 
     image: Image
     command: list[str]
@@ -92,6 +92,7 @@ class Container:
     user: int = 0
     group: int = 0
     resolver_settings: str = ""
+    has_writable_root: bool = False
     process: subprocess.Popen | None = None
 
     def __post_init__(self):
@@ -128,7 +129,8 @@ class Container:
             else:
                 target.touch()
             run("mount", "-o", "bind,ro" if mount.read_only else "bind", mount.source, target)
-        run("mount", "-o", "remount,bind,ro", root)
+        if not self.has_writable_root:
+            run("mount", "-o", "remount,bind,ro", root)
 
     def entry(self) -> list[str]:
         """The words before a command that make it run in this container."""

@@ -1,13 +1,17 @@
-"""skopeo reads the archive, and the program finds the certificates and time zones in it."""
+"""skopeo reads the archive, and the program finds its certificates, time zones and volumes."""
 
+import contextlib
 import json
 import ssl
+import tempfile
 import unittest
+from pathlib import Path
 
 from engine import Container, Mount, load_image
 from support import ARCHIVE, VERSION, Failed, eventually, new_folder, run, shell
 
 AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
+OWN = "/var/lib/coracle"
 
 
 class ImageTest(unittest.TestCase):
@@ -53,3 +57,135 @@ class ImageTest(unittest.TestCase):
             self.serve(variables, tls).run("etcdctl put greeting hello")
         trusting = self.serve(variables, tls, Mount(files / "bundle", f"/{AUTHORITIES}"))
         self.assertEqual(trusting.run("etcdctl put greeting hello"), "OK")
+
+
+class EtcdVolumeTest(unittest.TestCase):
+    """Each container is new, so only its mounts keep data."""
+
+    def setUp(self):
+        self.volume = Mount(new_folder(), "/var/lib/etcd")
+
+    def start(self, command: str, *mounts: Mount, user: int = 0) -> Container:
+        container = Container(
+            load_image(), command.split(), {}, list(mounts), user, user, has_writable_root=True
+        )
+        self.addCleanup(container.remove)
+        container.start()
+        return container
+
+    @contextlib.contextmanager
+    def member(self, command: str, *mounts: Mount):
+        container = self.start(command, *mounts)
+        log = container.log.read_text
+        eventually("the member", lambda: "ready to serve" in log() or not container.is_running())
+        self.assertTrue(container.is_running(), log())
+        yield container
+        container.remove()
+
+    def expect_failure(self, container: Container, reason: str):
+        eventually("the exit", lambda: not container.is_running())
+        self.assertIn(reason, container.log.read_text())
+
+    def test_default_and_relative_directories_are_in_the_volume(self):
+        files = Mount(new_folder(), "/files")
+        (files.source / "etcd.yaml").write_text("name: b\nwal-dir: log")
+        for command, expected in {
+            "etcd": {"default.etcd"},
+            "etcd --container --name=a": {"a.etcd"},
+            "coracle serve --data-dir=./data --wal-dir=wal": {"data", "wal"},
+            "etcd --config-file=files/etcd.yaml": {"b.etcd", "log"},
+        }.items():
+            with self.subTest(command):
+                volume = Mount(new_folder(), "/var/lib/etcd")
+                with self.member(command, volume, files, Mount(new_folder(), OWN)) as member:
+                    member.run("etcdctl put a kept")
+                with self.member(command, volume, files, Mount(new_folder(), OWN)) as member:
+                    self.assertEqual(member.run("etcdctl get a"), "a\nkept")
+                self.assertEqual({it.name for it in volume.source.iterdir()}, expected)
+
+    def test_a_member_outside_the_volume_stays(self):
+        with self.member("etcd", self.volume) as member:
+            member.run("etcdctl put a volume")
+        for command, path, warning in [
+            ("etcd", "/default.etcd", "has one too"),
+            ("etcd --container", OWN, "has one too"),
+            ("etcd --data-dir=data", "/data", "outside the volume"),
+        ]:
+            with self.subTest(command):
+                own = Mount(new_folder(), path)
+                with self.member(command, own) as member:
+                    member.run("etcdctl put a own")
+                with self.member(command, own, self.volume) as member:
+                    self.assertEqual(member.run("etcdctl get a"), "a\nown")
+                    self.assertIn(warning, member.log.read_text())
+
+    def test_data_never_moves_from_a_volume_into_the_container(self):
+        certificates = Mount(new_folder(), "/var/lib/etcd/certs", read_only=True)
+        for command, path in [
+            ("etcd --container", OWN),
+            ("etcd", "/default.etcd"),
+            ("etcd --data-dir=data/a --wal-dir=data/wal", "/data"),
+        ]:
+            with self.subTest(command):
+                own = Mount(new_folder(), path)
+                with self.member(command, own, certificates) as member:
+                    member.run("etcdctl put a kept")
+                with self.member(command, own, certificates) as member:
+                    self.assertEqual(member.run("etcdctl get a"), "a\nkept")
+                    self.assertNotIn("/var/lib/etcd", member.log.read_text())
+
+    def test_which_of_two_mounts_gets_a_new_member(self):
+        memory = new_folder()
+        run("mount", "-t", "tmpfs", "tmpfs", memory)
+        self.addCleanup(run, "umount", "--lazy", memory)
+        # The tests' own directory may be a tmpfs too.
+        disk = Path(tempfile.mkdtemp(dir="/var/tmp"))
+        self.addCleanup(run, "rm", "-rf", disk)
+        own, other = disk / "own", disk / "other"
+        for command, path, etcds, expected in [
+            ("etcd --container", OWN, Mount(memory, "/var/lib/etcd"), own),
+            ("etcd --container", OWN, Mount(other, "/var/lib/etcd"), other),
+            ("etcd --container", OWN, Mount(other, "/var/lib/etcd/default.etcd"), other),
+            ("etcd --data-dir=data", "/data", Mount(other, "/var/lib/etcd"), own),
+        ]:
+            with self.subTest(command, etcds=etcds):
+                shell("rm -rf own other; mkdir own other", cwd=disk)
+                with self.member(command, Mount(own, path), etcds):
+                    used = [it for it in [memory, own, other] if any(it.iterdir())]
+                self.assertEqual(used, [expected])
+
+    def test_an_unwritable_volume_is_reported_and_its_member_never_replaced(self):
+        read_only = Mount(self.volume.source, self.volume.target, read_only=True)
+        with self.member("etcd --container", read_only, Mount(new_folder(), OWN)) as member:
+            self.assertIn("is not writable", member.log.read_text())
+        self.expect_failure(self.start("etcd", self.volume, user=1000), "is not writable")
+
+        with self.member("etcd", self.volume) as member:
+            member.run("etcdctl put a kept")
+        for volume, user in [(read_only, 0), (self.volume, 1000)]:
+            own = Mount(new_folder(), OWN)
+            own.source.chmod(0o777)
+            refused = self.start("etcd --container", volume, own, user=user)
+            self.expect_failure(refused, "/var/lib/etcd/default.etcd")
+            self.assertEqual(list(own.source.iterdir()), [])
+
+    def test_the_tools_use_the_same_directories(self):
+        scratch = Mount(new_folder(), "/tmp")
+        with self.member("etcd --name=saved", self.volume, scratch) as member:
+            member.run("etcdctl put a restored")
+            member.run("etcdctl snapshot save tmp/a.db")
+            member.run("etcdutl snapshot restore tmp/a.db")
+            member.run("etcdutl defrag --data-dir=default.etcd")
+            member.run("etcdutl snapshot restore tmp/a.db --data-dir=b --wal-dir=b-wal")
+            cluster = "--name=default --initial-cluster=default=http://localhost:2380"
+            member.run(f"coracle restore tmp/a.db --data-dir=c {cluster}")
+        for command in ["etcd", "etcd --data-dir=b --wal-dir=b-wal", "etcd --data-dir=c"]:
+            with self.subTest(command), self.member(command, self.volume) as member:
+                self.assertEqual(member.run("etcdctl get a"), "a\nrestored")
+
+        command = """etcd --container --start-from-snapshot --name=d
+            --initial-cluster=d=http://localhost:2380 --join=http://localhost:2379"""
+        waiting = self.start(command, self.volume, scratch)
+        eventually("the reason", lambda: "coracle restore" in waiting.log.read_text())
+        waiting.run("coracle restore tmp/a.db")
+        self.assertEqual(eventually("the key", lambda: waiting.run("etcdctl get a")), "a\nrestored")

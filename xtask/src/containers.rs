@@ -18,6 +18,9 @@ use crate::run::run;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const PEM_COLUMNS: usize = 64;
+/// Tells the program that it runs in the image (`crates/tools/src/utl/image.rs`).
+const MARKER: &str = "etc/coracle-image";
+const MARKER_TEXT: &str = "With this file, Coracle stores its data in a volume at /var/lib/etcd.\n";
 /// How the chart's file begins. Helm's usual name, `coracle-VERSION.tgz`, is the npm package's.
 pub(crate) const CHART_PREFIX: &str = "coracle-chart-";
 
@@ -25,6 +28,7 @@ pub(crate) const CHART_PREFIX: &str = "coracle-chart-";
 pub(crate) fn pack(dist: &Path) -> Result<[PathBuf; 2]> {
     add_authorities(&dist.join("root"))?;
     add_time_zones(&dist.join("root"))?;
+    write(&dist.join("root").join(MARKER), MARKER_TEXT.as_bytes())?;
     Ok([image(dist)?, chart(dist)?])
 }
 

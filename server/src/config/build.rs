@@ -1,6 +1,7 @@
 //! Makes the configuration from the values, or returns a sentence about what is wrong with them
 //! (CFG-04).
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_api::go;
@@ -9,6 +10,7 @@ use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
 use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
+use coracle_tools::utl::{Directories, EtcdVolume};
 
 use super::cluster::{
     advertised_client_urls, advertised_peer_urls, discovery_config, initial_cluster,
@@ -69,10 +71,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
     let root_password = join::root_password(&values)?;
     let doubt = root_password.as_deref().and_then(own::odd_password);
     values.warn(doubt.map(|doubt| format!("--root-password-file {doubt}")));
-    let data_dir = match values.get("data-dir") {
-        "" => format!("{}.etcd", node.name),
-        path => path.to_owned(),
-    };
+    let directories = directories(&mut values, &node.name);
     let max_streams =
         values.number_or_default("max-concurrent-streams").min(MAX_CONCURRENT_STREAMS);
     let client_urls = [&listen_client_urls[..], &listen_client_http_urls].concat();
@@ -89,11 +88,11 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         join: join::read(&values, &node)?,
         root_password,
         former_peers_wait: values.duration("former-peers-wait"),
-        data_dir: data_dir.into(),
+        data_dir: directories.data,
         limits_file: Some(values.text("limits-file"))
             .filter(|path| !path.is_empty())
             .map(Into::into),
-        wal_dir: Some(values.text("wal-dir")).filter(|path| !path.is_empty()).map(Into::into),
+        wal_dir: directories.wal,
         listen_client_urls,
         listen_client_http_urls,
         listen_peer_urls,
@@ -117,6 +116,22 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         warnings: std::mem::take(&mut values.warnings),
         node,
     })
+}
+
+/// The data and WAL directories of the member `name`.
+fn directories(values: &mut Values, name: &str) -> Directories {
+    let etcds_default = PathBuf::from(format!("{name}.etcd"));
+    let data = match values.get("data-dir") {
+        "" => etcds_default.clone(),
+        path => PathBuf::from(path),
+    };
+    let wal = Some(values.get("wal-dir")).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let given = Directories { data, wal };
+    let Some(volume) = EtcdVolume::find() else { return given };
+    let placement =
+        volume.place(given, values.has_container_dir.then_some(etcds_default.as_path()));
+    values.warn(placement.warning);
+    placement.directories
 }
 
 fn http_config(values: &Values, log_level: tracing::Level) -> HttpConfig {

@@ -2,8 +2,8 @@
 //!
 //! `table` lists the flags, `sources` and `file` read their values, `build` and its helpers
 //! interpret them, `own` warns of slips in the flags that etcd lacks, and [`settings`] holds the
-//! result. This module depends only on its arguments and the files that they name; it binds,
-//! creates and logs nothing.
+//! result. This module depends only on its arguments, the files that they name and the container
+//! image's volume; it binds, creates and logs nothing.
 
 mod auth;
 mod backup;

@@ -22,6 +22,8 @@ pub(super) struct Values {
     /// Feature gates that were set by old flags: flag, gate, value.
     former: Vec<(&'static str, &'static str, String)>,
     pub(super) from_file: bool,
+    /// Whether `--container` has chosen the data directory.
+    pub(super) has_container_dir: bool,
     /// Each value for [`backup::KEYS`] from any source, also if it is empty or overridden.
     pub(super) backup_keys: Vec<String>,
     pub(super) warnings: Vec<Warning>,
@@ -287,6 +289,7 @@ fn from_flags_and_environment(
 
 /// Defaults for a member in a container with the host name `host`.
 fn in_container(values: &mut Values, host: &str) -> Result<(), String> {
+    values.has_container_dir = !values.is_given("data-dir");
     for (name, value) in [
         ("data-dir", "/var/lib/coracle".to_owned()),
         ("listen-client-urls", "http://0.0.0.0:2379".to_owned()),

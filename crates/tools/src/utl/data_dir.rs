@@ -24,7 +24,7 @@ const EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not
     To make a backup: etcdctl snapshot save FILE\n\
     To go back to etcd: coracle utl to-etcd --data-dir DIRECTORY\n";
 
-const RESTORE_PREFIX: &str = "restoring-";
+pub(super) const RESTORE_PREFIX: &str = "restoring-";
 
 /// Makes the private temporary folder of a restore. If the restore is killed, the folder remains,
 /// and keeps a member from starting empty in `parent`.

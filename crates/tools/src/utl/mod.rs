@@ -15,6 +15,7 @@ mod etcd_records;
 mod forget_cluster;
 mod former;
 mod hashkv;
+mod image;
 mod inspect;
 mod maintain;
 mod member_restore;
@@ -33,6 +34,7 @@ mod takeover;
 mod to_etcd;
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 pub use backup::{BackupEnd, FoundEnd, MissingKey, StagedRestore, dry_run_start};
@@ -46,6 +48,7 @@ use coracle_native::logging::{LogConfig, LogOutput};
 pub use data_dir::DataDir;
 pub use forget_cluster::FORMER_CLUSTER_FILE;
 pub use former::from_etcdctl_arguments;
+pub use image::{Directories, EtcdVolume, Placement};
 pub use member_restore::{
     MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
 };
@@ -135,7 +138,7 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         print_error(&misuse(invocation, &path, message));
         ExitCode::from(command.error_exit)
     };
-    let parsed = match Parsed::parse(&[command.flags, &GLOBAL], &words) {
+    let mut parsed = match Parsed::parse(&[command.flags, &GLOBAL], &words) {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => return print(&commands::usage(&path, invocation)),
         Err(FlagError::Bad(message)) => return misused(&message),
@@ -167,7 +170,31 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         json: false,
         outputs,
     });
+    use_etcds_volume(&path, &mut parsed);
     finish(command, run(&parsed))
+}
+
+/// In the image, points `--data-dir` and `--wal-dir` to where a member with these flags looks.
+fn use_etcds_volume(path: &[&Command], parsed: &mut Parsed) {
+    let (Some(volume), [.., parent, command]) = (EtcdVolume::find(), path) else { return };
+    let data = match (parent.name, command.name, parsed.text("data-dir")) {
+        ("snapshot", "restore", "") => format!("{}.etcd", parsed.text("name")),
+        (_, _, "") => return,
+        (_, _, given) => given.to_owned(),
+    };
+    let wal = Some(parsed.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from);
+    let Placement { directories, warning } =
+        volume.place(Directories { data: data.into(), wal }, None);
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
+    for (name, value) in [("data-dir", Some(directories.data)), ("wal-dir", directories.wal)] {
+        let flag = command.flags.iter().find(|flag| flag.name == name);
+        if let (Some(flag), Some(value)) = (flag, value) {
+            // A string flag accepts every value.
+            _ = parsed.set(flag, value.display().to_string());
+        }
+    }
 }
 
 /// Prints the output or the error of `command`.

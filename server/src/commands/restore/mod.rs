@@ -6,14 +6,14 @@
 mod environment_file;
 mod service;
 
-use std::env;
-use std::path::{self, Path};
+use std::path::{self, Path, PathBuf};
+use std::{env, fs};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_ctl::args::{FlagError, Parsed};
 use coracle_ctl::{FlagOutline, Outline, describe_flag};
 use coracle_net::urls::parse_initial_cluster;
-use coracle_tools::utl::{self, DataDir, MemberSettings, RESTORE_FLAGS, Receiver};
+use coracle_tools::utl::{self, DataDir, EtcdVolume, MemberSettings, RESTORE_FLAGS, Receiver};
 
 use self::service::Service;
 use crate::config::{self, Config};
@@ -110,8 +110,13 @@ impl Given {
         let config::Parsed::Serve(mut config) = config::parse(&arguments, &environment)? else {
             bail!("these arguments do not start a member");
         };
+        let volume = EtcdVolume::find();
+        let is_data_dir = |path: &str| {
+            Path::new(path) == config.data_dir
+                || volume.as_ref().is_some_and(|it| it.path().join(path) == config.data_dir)
+        };
         let is_ignored = self.get("name").is_some_and(|name| name != config.node.name)
-            || self.get("data-dir").is_some_and(|path| Path::new(path) != config.data_dir);
+            || self.get("data-dir").is_some_and(|path| !is_data_dir(path));
         ensure!(!is_ignored, "the configuration file sets a different --name or --data-dir");
         config.data_dir = path::absolute(&config.data_dir)?;
         config.wal_dir = config.wal_dir.as_deref().map(path::absolute).transpose()?;
@@ -182,9 +187,19 @@ fn find_member(parsed: &Parsed, given: &Given) -> Result<Option<(Config, Option<
     if let Some(service) = service? {
         return Ok(Some((service.config(given)?, Some(service))));
     }
-    let usual = DataDir::new(Path::new(CONTAINER_DATA_DIR), None);
-    let config = || Given::default().apply(&[format!("--data-dir={CONTAINER_DATA_DIR}")], &[]);
-    Receiver::waiting_in(&usual).map(|_| Ok((config()?, None))).transpose()
+    let Some(waiting) = waiting_in_container()? else { return Ok(None) };
+    let config = Given::default().apply(&[format!("--data-dir={}", waiting.display())], &[])?;
+    Ok(Some((config, None)))
+}
+
+/// The default data directory of a container in which an empty member waits.
+fn waiting_in_container() -> Result<Option<PathBuf>> {
+    let entries = EtcdVolume::find().and_then(|volume| fs::read_dir(volume.path()).ok());
+    let mut found = vec![PathBuf::from(CONTAINER_DATA_DIR)];
+    found.extend(entries.into_iter().flatten().flatten().map(|entry| entry.path()));
+    found.retain(|path| Receiver::waiting_in(&DataDir::new(path, None)).is_some());
+    ensure!(found.len() <= 1, "several members are waiting; choose one with --data-dir");
+    Ok(found.pop())
 }
 
 fn is_same_directory(one: &Path, other: &Path) -> bool {
