@@ -74,6 +74,7 @@ export function headOf(request, secret) {
       headers.get("grpc-metadata-authorization") ??
       headers.get("authorization"),
     origin: headers.get("origin"),
+    length: headers.get("content-length"),
     timeout: headers.get("grpc-timeout"),
     client_version: headers.get("grpc-metadata-client-api-version"),
     needs_leader: headers.get("grpc-metadata-hasleader") === "true",

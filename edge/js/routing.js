@@ -1,8 +1,8 @@
 // Finds the objects of a store, and passes requests on to them.
-import { NAME_HEADER } from "./client/name.js";
+import { DEFAULT_STORE, NAME_HEADER } from "./client/name.js";
 import { isDeletion } from "./deletion.js";
 import { BY_ID, CORS, UNAVAILABLE, errorResponse } from "./http.js";
-import { DEFAULT_STORE, SettingsError, objectName, parsePath, settingsOf } from "./settings.js";
+import { SettingsError, objectName, parsePath, settingsOf } from "./settings.js";
 
 /** @import { Env } from "./worker.js" */
 
@@ -40,7 +40,7 @@ export function stubOf(env, store, number) {
 
 /**
  * Passes a request to the member of `store` that it names, or to a random one. Metrics differ
- * between members, so the first one answers for these.
+ * between members, and the parts of an upload must meet, so the first member serves these.
  * @param {Request} request @param {Env} env @param {string} store
  * @param {{ isById?: boolean }} [options] whether `store` is the ID of an object without a name
  */
@@ -48,7 +48,8 @@ export async function forward(request, env, store, { isById } = {}) {
   const { members } = settingsOf(env);
   const numbers = ["1", "2", "3"].slice(0, members);
   const { member, path } = parsePath(new URL(request.url));
-  const any = path === "/metrics" ? "1" : numbers[Math.floor(Math.random() * numbers.length)];
+  const isPinned = path === "/metrics" || path.startsWith("/restore/");
+  const any = isPinned ? "1" : numbers[Math.floor(Math.random() * numbers.length)];
   if (!numbers.includes(member ?? any)) {
     const text = `this store has the members ${numbers.join(", ")}\n`;
     return new Response(text, { status: 404, headers: CORS });

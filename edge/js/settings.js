@@ -1,4 +1,5 @@
 // The settings of a deployment, and the names and addresses of its stores and members.
+import { DEFAULT_STORE } from "./client/name.js";
 
 /**
  * @typedef {object} Variables the variables in wrangler.json
@@ -21,8 +22,6 @@
  * @property {{ millis: number } | { revisions: number } | null} retention
  */
 
-/** The name of the store that has no name in its address. */
-export const DEFAULT_STORE = "member-1";
 /** The regions that the platform accepts as hints. */
 const LOCATIONS = ["wnam", "enam", "sam", "weur", "eeur", "apac", "oc", "afr", "me"];
 /** @type {Record<string, number>} */

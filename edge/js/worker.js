@@ -1,5 +1,6 @@
 // The Worker that receives the requests, and the Durable Object that runs a member.
 import { DurableObject } from "cloudflare:workers";
+import { DEFAULT_STORE } from "./client/name.js";
 import module from "./coracle.wasm";
 import { Deletion, isDeletion, refusalOfDeletion } from "./deletion.js";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";
@@ -10,7 +11,6 @@ import { forward, namespaceOf, refusalOfName, stubOf } from "./routing.js";
 import { hasRows, sqlRows } from "./rows.js";
 import { Runner } from "./runner.js";
 import {
-  DEFAULT_STORE,
   SettingsError,
   clientUrl,
   memberOf,

@@ -15,7 +15,8 @@ use crate::member::{Context, EdgeNode};
 fn rejection() -> Error {
     let text = "this object was opened by its ID, but a store with three members or \
                 CORACLE_JURISDICTION is found by its name: open it with \
-                connect(env.MEMBER.getByName(name))";
+                connect(env.MEMBER.getByName(name)), or, if the ID is from newUniqueId(), with \
+                connect(env.MEMBER.getByName(id.toString()))";
     Error::Other(Code::FailedPrecondition, text.to_owned())
 }
 

@@ -17,6 +17,7 @@ use std::sync::{Arc, MutexGuard};
 use coracle_core::platform::{Disk, File};
 use coracle_core::sync::Mutex;
 
+use crate::notes;
 use crate::restore::{is_complete, is_staged, surviving};
 
 /// The size of a page in bytes, which is also that of the state's database.
@@ -180,8 +181,7 @@ impl PageDisk {
         let found = rows.files();
         let names: Vec<String> = found.iter().map(|file| file.name.clone()).collect();
         if is_complete(&found) {
-            // They describe the state that the restoration has replaced.
-            rows.remove_notes("");
+            notes::reset_after_restoration(&*rows);
         }
         let mut files = surviving(found);
         files.sort_by_key(|file| file.number);

@@ -17,7 +17,7 @@ use http::{HeaderValue, Method, Response, StatusCode};
 use openraft_rt::AsyncRuntime;
 
 use crate::body::Body;
-use crate::member::{Context, EdgeNode, Last};
+use crate::member::{Context, EdgeNode};
 use crate::outbox::Reply;
 use crate::{access, by_id, ranges, restore, rpc, streams};
 
@@ -36,6 +36,8 @@ pub struct Head {
     pub token: Option<String>,
     /// The header `Origin`, which browsers send for pages of other sites.
     pub origin: Option<String>,
+    /// The header `content-length`.
+    pub length: Option<String>,
     /// The header `grpc-timeout`.
     pub timeout: Option<String>,
     /// The header `grpc-metadata-client-api-version`.
@@ -96,13 +98,11 @@ async fn route(
     }
     match path.as_str() {
         "/metrics" => reply.whole(metrics_page(context, &node)),
-        "/restore" => {
+        _ if path == "/restore" || path.starts_with("/restore/") => {
             only_post(head)?;
             // With authentication, this needs the role root.
             node.user_list(&by, AuthUserListRequest {}).await?;
-            restore::restore(context, body, &Query(&head.query)).await?;
-            reply.whole(content(JSON, "{}"));
-            context.replace_after(Last::Answer(reply.call));
+            restore::serve(&Request { context, node: &node, head, by }, body, reply).await?;
         }
         _ if path.starts_with("/v3/") => {
             let request = Request { context, node: &node, head, by };

@@ -31,7 +31,7 @@ use crate::notes::{self, Notes, Summary};
 use crate::outbox::{CallId, Outbox, Output, Reply};
 use crate::peers::{self, Peers, peer_url};
 use crate::platform::{Edge, random};
-use crate::restore::Present;
+use crate::restore::{self, Present};
 use crate::sleep::{self, Sleep};
 use crate::streams::SharedStream;
 use crate::{cluster_token, compaction};
@@ -361,6 +361,7 @@ impl Member {
         };
         self.is_asleep = match self.node() {
             Some(node) if !self.is_replaced() => {
+                restore::remove_abandoned(&self.context);
                 self.context.memory.isolate.set_keys(node.reporter().key_count());
                 self.sleep.note_log(&self.context, &node);
                 let is_asleep = self.may_sleep() && self.sleep.is_due(&self.context, &node);
@@ -437,6 +438,7 @@ impl Member {
             .values()
             .filter_map(due_at)
             .chain(expiry.map(|at| self.context.unix_millis(at)))
+            .chain(restore::upload_expiry(&self.context))
             .min()
     }
 

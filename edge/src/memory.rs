@@ -164,8 +164,12 @@ impl Memory {
     /// What the member's data needs: its memory, a quarter for gaps, and the memory for the end of
     /// a lease with all keys.
     pub(crate) fn for_data(&self) -> usize {
+        self.for_lasting(self.lasting(), self.isolate.keys())
+    }
+
+    fn for_lasting(&self, bytes: usize, keys: usize) -> usize {
         let each = TOMBSTONE_BYTES + DELETION_BYTES + EVENT_BYTES;
-        self.lasting() / 4 * 5 + (self.isolate.keys() * each).min(self.plan.reserve / 2)
+        bytes / 4 * 5 + keys.saturating_mul(each).min(self.plan.reserve / 2)
     }
 
     /// The claim of a member whose data and requests need `bytes`.
@@ -379,6 +383,13 @@ impl Memory {
         }
     }
 
+    /// Like [`Memory::for_data`], for a member that has restored a snapshot.
+    pub(crate) fn for_snapshot(&self, estimate: &IndexEstimate) -> usize {
+        let index = estimate.bytes.min(self.plan.share as u64) as usize;
+        let caches = estimate.stored_bytes.min(5 * self.plan.cache as u64) as usize;
+        self.for_lasting(index + caches, estimate.keys)
+    }
+
     /// Rejects a snapshot whose keys do not fit.
     pub(crate) fn check_snapshot(&self, estimate: &IndexEstimate) -> Result<(), String> {
         match estimate.bytes > self.plan.for_keys() as u64 {
@@ -396,6 +407,9 @@ impl Memory {
 /// The memory that the entries of a snapshot take when it is open.
 pub(crate) struct IndexEstimate {
     bytes: u64,
+    keys: usize,
+    /// The size of the entries on disk, which limits what the caches can hold.
+    stored_bytes: u64,
     /// One bit for the hash of each key so far. Keys with equal bits count once, which makes the
     /// estimate a few percent too low.
     seen: Vec<u64>,
@@ -403,12 +417,13 @@ pub(crate) struct IndexEstimate {
 
 impl Default for IndexEstimate {
     fn default() -> IndexEstimate {
-        IndexEstimate { bytes: 0, seen: vec![0; 2 * MIB / 8] }
+        IndexEstimate { bytes: 0, keys: 0, stored_bytes: 0, seen: vec![0; 2 * MIB / 8] }
     }
 }
 
 impl IndexEstimate {
     pub(crate) fn add(&mut self, bucket: &str, value: Bytes) {
+        self.stored_bytes += value.len() as u64;
         self.bytes += match bucket {
             "key" => KeyValue::decode(value).map_or(0, |kv| self.add_change(&kv)),
             "lease" => LEASE_BYTES,
@@ -421,6 +436,7 @@ impl IndexEstimate {
         let (place, bit) = ((hash / 64) as usize % self.seen.len(), 1 << (hash % 64));
         let is_new = self.seen[place] & bit == 0;
         self.seen[place] |= bit;
+        self.keys += usize::from(is_new);
         let attached = if kv.lease == 0 { 0 } else { TOMBSTONE_BYTES + kv.key.len() };
         match is_new {
             true => INDEX_BYTES + kv.key.len() + attached,

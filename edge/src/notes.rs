@@ -10,6 +10,7 @@
 //! | `index-N` | a checkpoint of the index, written before the member sleeps |
 //! | `prepared` | the last applied entry when a quick start was prepared |
 //! | `memory` | about how much memory the member needs when it starts |
+//! | `restored-memory` | the same for a restored state, until the member adopts that |
 //! | `cluster-token` | the token from which a store with a name has got its IDs |
 //! | `compaction` | the schedule of automatic compaction |
 //!
@@ -34,6 +35,7 @@ const TOKENS: &str = "tokens-";
 const INDEX: &str = "index-";
 const PREPARED: &str = "prepared";
 const MEMORY: &str = "memory";
+const RESTORED_MEMORY: &str = "restored-memory";
 /// The note of the memory is written again when it is wrong by so many bytes.
 const MEMORY_STEP: usize = 2 * 1024 * 1024;
 /// The size of one note with tokens, in bytes.
@@ -78,13 +80,23 @@ fn stored_memory(rows: &dyn Rows) -> Option<usize> {
 pub(crate) fn memory(context: &Context) -> usize {
     stored_memory(context.disk.rows()).unwrap_or_else(|| {
         let length = |name: &String| context.disk.open(name, false).ok()?.len().ok();
-        memory_of_files(context.disk.list().unwrap_or_default().iter().filter_map(length).sum())
+        let bytes: u64 = context.disk.list().unwrap_or_default().iter().filter_map(length).sum();
+        // Short keys need more memory than their files have.
+        (2 * bytes).try_into().unwrap_or(usize::MAX)
     })
 }
 
-/// The estimate without the note, as after a restoration. Short keys need more than their files.
-pub(crate) fn memory_of_files(bytes: u64) -> usize {
-    (2 * bytes).try_into().unwrap_or(usize::MAX)
+pub(crate) fn store_restored_memory(rows: &dyn Rows, bytes: usize) {
+    rows.write_note(RESTORED_MEMORY, &(bytes as u32).to_le_bytes());
+}
+
+/// Removes the notes about the state that a restoration has replaced.
+pub(crate) fn reset_after_restoration(rows: &dyn Rows) {
+    let memory = rows.read_note(RESTORED_MEMORY);
+    rows.remove_notes("");
+    if let Some(memory) = memory {
+        rows.write_note(MEMORY, &memory);
+    }
 }
 
 /// The stored deadlines of leases, in the member's time.

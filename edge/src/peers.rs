@@ -160,6 +160,12 @@ impl Peers {
         StepRuntime::timeout(limit, answer).await.unwrap_or(Err(TransportError::Timeout(limit)))
     }
 
+    /// Sends a step of a restoration without waiting for the response.
+    pub(crate) fn notify(&self, to: u32, content: Content) {
+        let letter = Letter { content: Some(content), ..Letter::default() };
+        drop(self.deliver(to, letter.encode_to_vec()));
+    }
+
     fn deliver(&self, to: u32, data: Vec<u8>) -> oneshot::Receiver<Vec<u8>> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.0.waiting.lock();

@@ -3,6 +3,7 @@
 //! The member writes the snapshot to a file, and converts it to a new state in files whose names
 //! have a prefix ([`Staging`]). If that succeeds, it marks the new state as complete and restarts
 //! with it ([`surviving`]). Before the mark, any failure leaves the current state unchanged.
+//! A snapshot arrives in one request, or in parts ([`upload`]).
 //!
 //! In a store of three members, the member that received the request sends the snapshot to the
 //! other two:
@@ -19,6 +20,8 @@
 //! Clients use revisions as fencing tokens, so the new state starts above the revision of the state
 //! that it replaces ([`needed_bump`]).
 
+mod upload;
+
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,15 +35,19 @@ use coracle_core::mvcc::Revision;
 use coracle_core::node::NodeConfig;
 use coracle_core::platform::{Disk, File};
 use coracle_core::snapshot::{Import, NewCluster};
-use coracle_gateway::pages::Query;
+use coracle_gateway::pages::{JSON, Query, content, not_found};
+use futures_util::future::try_join_all;
 use sha2::{Digest, Sha256};
 
+use self::upload::{Finished, Upload};
 use crate::body::Body;
 use crate::disk::{FileRow, PageDisk};
+use crate::http::{Request, within};
 use crate::isolate::crowded;
 use crate::member::{self, Context, Last};
 use crate::memory::IndexEstimate;
 use crate::notes;
+use crate::outbox::Reply;
 use crate::peers::{Bump, Content, Piece};
 use crate::platform::random;
 
@@ -55,11 +62,17 @@ const COMPLETE: &str = "complete";
 /// A snapshot ends with the SHA-256 of its pages. The pages are a multiple of the sector size.
 const SECTOR_BYTES: u64 = 512;
 const HASH_BYTES: usize = 32;
+/// The largest snapshot. Its conversion is one step, and must fit into the platform's 30 seconds of
+/// CPU time for a request.
+const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The size of the pieces that are sent to other members.
 const PIECE_BYTES: u64 = 256 * 1024;
-/// Time limits for one piece, and for the conversion of the snapshot.
-const PIECE_LIMIT: Duration = Duration::from_secs(10);
+/// Time limits for one piece, and for the conversion of the snapshot. The clock stands still during
+/// a step, so the first piece's limit includes the time for checking the snapshot.
+const PIECE_LIMIT: Duration = Duration::from_secs(30);
 const PREPARE_LIMIT: Duration = Duration::from_secs(60);
+/// How long a client may pause within a request. It is shorter than [`GIVEN_UP_AFTER`].
+const STALL_LIMIT: Duration = Duration::from_secs(60);
 /// After this time without a message, another restoration may start.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(90);
 /// More revisions than the old state can gain while the members receive and convert the snapshot.
@@ -76,15 +89,16 @@ pub(crate) fn is_complete(files: &[FileRow]) -> bool {
 }
 
 /// The files that a starting member keeps, with their new names. If a new state is complete, these
-/// are its files. Otherwise they are the current ones, and those of a new state that is ready.
+/// are its files. Otherwise they are the current ones, and those of an upload or of a new state
+/// that is ready.
 pub(crate) fn surviving(mut files: Vec<FileRow>) -> Vec<FileRow> {
     let has = |start: &str| {
         let staged = files.iter().filter_map(|file| file.name.strip_prefix(PREFIX));
         staged.into_iter().any(|name| name.starts_with(start))
     };
     if !is_complete(&files) {
-        let is_ready = has(READY);
-        files.retain(|file| is_ready || !is_staged(&file.name));
+        let is_needed = has(READY) || has(upload::RECORD);
+        files.retain(|file| is_needed || !is_staged(&file.name));
         return files;
     }
     files.retain_mut(|file| {
@@ -170,42 +184,146 @@ pub(crate) struct Present {
 fn take_turn(context: &Context, number: u64, leads: bool) -> Result<(), String> {
     let (mut present, now) = (context.restoration(), context.now());
     let is_another = |present: &&Present| present.number != number;
-    if let Some(other) = present.as_ref().filter(is_another)
-        && now.saturating_sub(other.heard) < GIVEN_UP_AFTER
-        && (other.leads || Staging(context.disk.clone()).ready().is_some())
-    {
+    let staging = Staging(context.disk.clone());
+    let is_busy = present.as_ref().filter(is_another).is_some_and(|other| {
+        now < other.heard + GIVEN_UP_AFTER && (other.leads || staging.ready().is_some())
+    });
+    // A complete state is adopted only after this step.
+    if is_busy || staging.open(COMPLETE, false).is_ok() {
         return Err("another snapshot is being restored: try again in two minutes".to_owned());
     }
     *present = Some(Present { number, leads, heard: now });
     Ok(())
 }
 
-/// Ends a restoration when it is dropped, even if the client disconnects.
-struct Lead<'a>(&'a Context);
+/// The restoration that this member runs. It ends on drop, even if the client disconnects.
+struct Lead<'a> {
+    context: &'a Context,
+    number: u64,
+    /// Whether the other members may have files that they should delete if it ends now.
+    is_preparing: bool,
+}
 
 impl Drop for Lead<'_> {
     fn drop(&mut self) {
-        *self.0.restoration() = None;
+        // A member that misses this keeps a converted state until the next restoration.
+        for other in self.context.others().filter(|_| self.is_preparing) {
+            self.context.peers.notify(other, Content::Forget(self.number));
+        }
+        self.context.restoration().take_if(|present| present.number == self.number);
     }
 }
 
-/// Restores the snapshot in `body` in all members. After a success, this member must be restarted.
-pub(crate) async fn restore(context: &Context, body: Body, query: &Query<'_>) -> Result<(), Error> {
+impl<'a> Lead<'a> {
+    fn take(context: &'a Context, number: u64) -> Result<Lead<'a>, Error> {
+        take_turn(context, number, true).map_err(|busy| Error::Other(Code::Unavailable, busy))?;
+        Ok(Lead { context, number, is_preparing: false })
+    }
+
+    /// Restores the staged snapshot in all members. This member must then be restarted.
+    async fn restore(mut self, least_bump: u64) -> Result<(), Error> {
+        let (context, number) = (self.context, self.number);
+        let staging = Staging(context.disk.clone());
+        self.is_preparing = true;
+        make(context, &staging, number, least_bump).await?;
+        // From here on the restoration cannot be cancelled.
+        self.is_preparing = false;
+        for other in context.others() {
+            // A member that misses this message follows the others later.
+            let _ = ask(context, other, Content::Adopt(number), PIECE_LIMIT).await;
+        }
+        staging.complete().map_err(refused)
+    }
+}
+
+/// Handles an authorised request to `/restore`, or to a path below it.
+pub(crate) async fn serve(request: &Request<'_>, body: Body, reply: &Reply) -> Result<(), Error> {
+    let Request { context, node, head, .. } = *request;
+    let query = Query(&head.query);
+    let mut response = content(JSON, "{}");
+    match head.path.as_str() {
+        "/restore" => {
+            let length = head.length.as_deref().and_then(|text| text.parse().ok());
+            check_limit(length.unwrap_or(0))?;
+            restore_body(context, body, least_bump(&query)?).await?;
+            context.replace_after(Last::Answer(reply.call));
+        }
+        "/restore/begin" => {
+            let id = upload::begin(context, &query)?.to_string();
+            response = content(JSON, serde_json::json!({ "upload": id }).to_string());
+        }
+        "/restore/part" => upload::add_part(context, &query, body).await?,
+        "/restore/finish" => match upload::finish(context, node, &query).await? {
+            Finished::Now => context.replace_after(Last::Answer(reply.call)),
+            Finished::Earlier => {}
+        },
+        _ => response = not_found(),
+    }
+    reply.whole(response);
+    Ok(())
+}
+
+fn least_bump(query: &Query<'_>) -> Result<u64, Error> {
     let invalid = |_| refused(format!("bump-revision must be a number from 0 to {}", u32::MAX));
     let asked = query.all("bump-revision").next().map(|text| text.parse::<u32>());
-    let least_bump = asked.transpose().map_err(invalid)?.unwrap_or(0).into();
-    let (number, staging) = (random(), Staging(context.disk.clone()));
-    take_turn(context, number, true).map_err(|busy| Error::Other(Code::Unavailable, busy))?;
-    let _lead = Lead(context);
-    if let Err(error) = make(context, &staging, number, least_bump, body).await {
-        staging.clear().map_err(refused)?;
-        tell_others(context, &Content::Forget(number)).await;
-        return Err(error);
+    Ok(asked.transpose().map_err(invalid)?.unwrap_or(0).into())
+}
+
+fn check_limit(length: u64) -> Result<(), Error> {
+    if length <= SNAPSHOT_BYTES_MAX {
+        return Ok(());
     }
-    // From here on the restoration cannot be cancelled: members that miss this message follow the
-    // others.
-    tell_others(context, &Content::Adopt(number)).await;
-    staging.complete().map_err(refused)
+    Err(refused(format!(
+        "a snapshot may have at most {} MiB: delete keys or compact before saving it",
+        SNAPSHOT_BYTES_MAX >> 20
+    )))
+}
+
+/// Rejects a snapshot that cannot be restored because of its length.
+fn check_length(length: u64) -> Result<(), Error> {
+    check_limit(length)?;
+    match length % SECTOR_BYTES == HASH_BYTES as u64 {
+        true => Ok(()),
+        false => Err(refused("the snapshot has no hash at its end")),
+    }
+}
+
+async fn next_piece(body: &mut Body) -> Result<Option<Bytes>, Error> {
+    within(Some(STALL_LIMIT), async { Ok(body.next_upload().await) }).await
+}
+
+/// Restores a snapshot that is the body of one request.
+async fn restore_body(context: &Context, mut body: Body, least_bump: u64) -> Result<(), Error> {
+    let (lead, staging) = (Lead::take(context, random())?, Staging(context.disk.clone()));
+    // Files of an upload or of an interrupted restoration may exist.
+    staging.clear().map_err(refused)?;
+    let mut length = 0;
+    while let Some(data) = next_piece(&mut body).await? {
+        take_turn(context, lead.number, true).map_err(refused)?;
+        check_limit(length + data.len() as u64)?;
+        staging.add(length, &data).map_err(refused)?;
+        length += data.len() as u64;
+    }
+    lead.restore(least_bump).await
+}
+
+/// When the stored upload expires, in Unix milliseconds.
+pub(crate) fn upload_expiry(context: &Context) -> Option<u64> {
+    Upload::stored(&Staging(context.disk.clone())).map(|upload| upload.expires_at)
+}
+
+/// Deletes the files of an expired upload, or of a restoration that has failed or was abandoned. A
+/// state that is ready stays, because the other members may have adopted it.
+pub(crate) fn remove_abandoned(context: &Context) {
+    let (staging, now) = (Staging(context.disk.clone()), context.now());
+    let is_running = |present: &Present| present.leads || now < present.heard + GIVEN_UP_AFTER;
+    let is_needed = context.restoration().as_ref().is_some_and(is_running)
+        || upload_expiry(context).is_some_and(|at| context.unix_millis(now) < at)
+        || staging.ready().is_some();
+    if !is_needed {
+        // Removing a listed file cannot fail.
+        let _ = staging.clear();
+    }
 }
 
 /// Prepares the new state in all members.
@@ -214,26 +332,22 @@ async fn make(
     staging: &Staging,
     number: u64,
     least_bump: u64,
-    mut body: Body,
 ) -> Result<(), Error> {
-    // Files of an interrupted restoration may exist.
-    staging.clear().map_err(refused)?;
-    let mut length = 0;
-    while let Some(data) = body.next_upload().await {
-        take_turn(context, number, true).map_err(refused)?;
-        staging.add(length, &data).map_err(refused)?;
-        length += data.len() as u64;
-    }
     check(staging)?;
-    // The restored member must be able to start.
-    let claim = context.memory.claim_for(notes::memory_of_files(length));
-    if claim > context.memory.isolate.allowance() {
-        return Err(crowded());
-    }
-    let restored = check_size(context, staging)?;
+    let restored = check_memory(context, staging)?;
+    pass_on(context, staging, number).await?;
+    // The store has accepted writes until now.
     let amount = needed_bump(context.node().await?.progress().revision, restored).max(least_bump);
-    pass_on(context, staging, Bump { restoration: number, amount }, length).await?;
-    import(staging, &config(context, number), amount)
+    for other in context.others() {
+        take_turn(context, number, true).map_err(refused)?;
+        let prepare = match amount {
+            0 => Content::Prepare(number),
+            _ => Content::PrepareBumped(Bump { restoration: number, amount }),
+        };
+        ask(context, other, prepare, PREPARE_LIMIT).await?;
+    }
+    take_turn(context, number, true).map_err(refused)?;
+    import(context, staging, number, amount)
 }
 
 /// By how much the revision `restored` must grow to exceed every revision of a store that is at
@@ -245,34 +359,18 @@ fn needed_bump(current: i64, restored: i64) -> u64 {
     }
 }
 
-/// Sends the snapshot to the other members, and lets them convert it.
-async fn pass_on(
-    context: &Context,
-    staging: &Staging,
-    bump: Bump,
-    length: u64,
-) -> Result<(), Error> {
-    let number = bump.restoration;
+/// Sends the snapshot to the other members.
+async fn pass_on(context: &Context, staging: &Staging, number: u64) -> Result<(), Error> {
     let file = staging.open(SNAPSHOT, false).map_err(refused)?;
-    let mut offset = 0;
+    let (mut offset, length) = (0, file.len().map_err(refused)?);
     while offset < length && context.settings.members > 1 {
         take_turn(context, number, true).map_err(refused)?;
         let mut data = vec![0; PIECE_BYTES.min(length - offset) as usize];
         file.read_exact_at(offset, &mut data).map_err(refused)?;
-        let data = Bytes::from(data);
-        for other in context.others() {
-            let piece = Piece { restoration: number, offset, data: data.clone() };
-            ask(context, other, Content::Piece(piece), PIECE_LIMIT).await?;
-        }
-        offset += data.len() as u64;
-    }
-    for other in context.others() {
-        take_turn(context, number, true).map_err(refused)?;
-        let prepare = match bump.amount {
-            0 => Content::Prepare(number),
-            _ => Content::PrepareBumped(bump),
-        };
-        ask(context, other, prepare, PREPARE_LIMIT).await?;
+        let piece = Piece { restoration: number, offset, data: data.into() };
+        let send = |other| ask(context, other, Content::Piece(piece.clone()), PIECE_LIMIT);
+        try_join_all(context.others().map(send)).await?;
+        offset += piece.data.len() as u64;
     }
     Ok(())
 }
@@ -288,14 +386,6 @@ async fn ask(context: &Context, other: u32, part: Content, limit: Duration) -> R
     Err(refused(format!("member-{other}: {failure}")))
 }
 
-async fn tell_others(context: &Context, part: &Content) {
-    for other in context.others() {
-        // A member that misses `Forget` keeps unused files until the next restoration. One that
-        // misses `Adopt` follows the others later.
-        let _ = ask(context, other, part.clone(), PIECE_LIMIT).await;
-    }
-}
-
 /// Handles one step of a restoration that another member runs. Returns a message if it fails.
 pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Result<(), String> {
     let staging = Staging(context.disk.clone());
@@ -303,17 +393,20 @@ pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Resul
     let told = |error: Error| error.message().to_owned();
     let is_present =
         |number| context.restoration().as_ref().is_some_and(|present| present.number == number);
+    let replaced = || "another snapshot came between".to_owned();
     let prepare = |number, bump| {
+        // The staged snapshot may be that of an upload to this member.
+        if !is_present(number) {
+            return Err(replaced());
+        }
         take_turn(context, number, false)?;
-        check(&staging)
-            .and_then(|()| import(&staging, &config(context, number), bump))
-            .map_err(told)
+        check(&staging).and_then(|()| import(context, &staging, number, bump)).map_err(told)
     };
     match part {
         Content::Request(_) | Content::Crowded(()) | Content::ClusterToken(()) => {}
         Content::Piece(Piece { restoration, offset, data }) => {
             if offset > 0 && !is_present(restoration) {
-                return Err("another snapshot came between".to_owned());
+                return Err(replaced());
             }
             take_turn(context, restoration, false)?;
             if offset == 0 {
@@ -350,9 +443,7 @@ fn check(staging: &Staging) -> Result<(), Error> {
     let file = staging.open(SNAPSHOT, true).map_err(refused)?;
     let length = file.len().map_err(refused)?;
     let pages = length.saturating_sub(HASH_BYTES as u64);
-    if length % SECTOR_BYTES != HASH_BYTES as u64 {
-        return Err(refused("the snapshot has no hash at its end"));
-    }
+    check_length(length)?;
     let (mut hash, mut buffer, mut done) = (Sha256::new(), vec![0; 64 * 1024], 0);
     while done < pages {
         let part = buffer.len().min((pages - done) as usize);
@@ -369,7 +460,7 @@ fn check(staging: &Staging) -> Result<(), Error> {
 }
 
 /// Rejects a snapshot with so many keys that a member could not open it. Returns its revision.
-fn check_size(context: &Context, staging: &Staging) -> Result<i64, Error> {
+fn check_memory(context: &Context, staging: &Staging) -> Result<i64, Error> {
     let file = staging.open(SNAPSHOT, false).map_err(refused)?;
     let database = Database::open(Pages(file)).map_err(refused)?;
     let mut estimate = IndexEstimate::default();
@@ -382,6 +473,10 @@ fn check_size(context: &Context, staging: &Staging) -> Result<i64, Error> {
         Ok(())
     })?;
     context.memory.check_snapshot(&estimate).map_err(refused)?;
+    let claim = context.memory.claim_for(context.memory.for_snapshot(&estimate));
+    if claim > context.memory.isolate.allowance() {
+        return Err(crowded());
+    }
     Ok(revision)
 }
 
@@ -399,15 +494,21 @@ fn cluster(config: &NodeConfig) -> Result<NewCluster, Error> {
 }
 
 /// Converts the snapshot to the new state, and marks that as ready.
-fn import(staging: &Staging, config: &NodeConfig, bump: u64) -> Result<(), Error> {
+fn import(context: &Context, staging: &Staging, number: u64, bump: u64) -> Result<(), Error> {
+    let config = &config(context, number);
     let file = staging.open(SNAPSHOT, false).map_err(refused)?;
     let database = Database::open(Pages(file)).map_err(refused)?;
     let mut cluster = cluster(config)?;
     cluster.bump_revision = (bump > 0).then_some(bump);
     let disk = Arc::new(Staging(staging.0.clone()));
     let mut import = Import::with_options(disk, config.backend_options()).map_err(refused)?;
-    for_each(&database, |bucket, key, value| import.entry(bucket, key, value).map_err(refused))?;
+    let mut estimate = IndexEstimate::default();
+    for_each(&database, |bucket, key, value| {
+        estimate.add(bucket, value.clone());
+        import.entry(bucket, key, value).map_err(refused)
+    })?;
     import.finish(&cluster).map_err(refused)?;
+    notes::store_restored_memory(context.disk.rows(), context.memory.for_snapshot(&estimate));
     staging.remove(SNAPSHOT).map_err(refused)?;
     let ready = format!("{READY}{:x}", cluster_id(cluster.members()));
     staging.open(&ready, true).map_err(refused)?;

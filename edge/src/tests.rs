@@ -3,6 +3,7 @@
 mod leases;
 mod limits;
 mod sleep;
+mod upload;
 mod waking;
 
 use std::cell::Cell;
@@ -422,7 +423,8 @@ impl Group {
     fn ask(&mut self, place: usize, path: &str, body: &[u8]) -> u32 {
         self.last_call += 1;
         let (method, host) = ("POST".to_owned(), "localhost".to_owned());
-        let head = Head { method, host, path: path.to_owned(), ..Head::default() };
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let head = Head { method, host, path: path.into(), query: query.into(), ..Head::default() };
         let member = &mut self.members[place];
         member.ask(self.last_call, head);
         member.body(self.last_call, Bytes::copy_from_slice(body));

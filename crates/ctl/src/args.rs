@@ -83,7 +83,8 @@ impl Flag {
 }
 
 /// The commands that etcdctl lacks.
-const OWN_COMMANDS: [&str; 6] = ["backup", "caller", "diagnose", "locks", "revision", "undo"];
+const OWN_COMMANDS: [&str; 7] =
+    ["backup", "caller", "diagnose", "locks", "revision", "undo", "upload"];
 
 /// A command, or a group of commands.
 pub(crate) struct Command {
@@ -320,7 +321,8 @@ impl Parsed {
         Ok(())
     }
 
-    fn set(&mut self, flag: &'static Flag, value: String) -> Result<(), FlagError> {
+    /// Gives `flag` a value, as if it followed the other flags on the command line.
+    pub fn set(&mut self, flag: &'static Flag, value: String) -> Result<(), FlagError> {
         if let Err(error) = flag.check(&value) {
             let short = flag.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             return Err(FlagError::Bad(format!(

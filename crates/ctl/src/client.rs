@@ -31,6 +31,10 @@ pub struct RpcError {
     pub message: String,
 }
 
+/// Precedes the cause in the error of a connection whose TLS handshake was rejected by either side.
+/// These are gRPC's words.
+pub const HANDSHAKE_FAILED: &str = "authentication handshake failed";
+
 /// etcd gives many errors the same code, so only the message identifies one on the wire. Commands
 /// use these methods instead of reading the message.
 impl RpcError {
@@ -47,6 +51,11 @@ impl RpcError {
     /// Whether the server lacks the RPC or its service.
     pub(crate) fn is_unknown_rpc(&self) -> bool {
         self.code == UNIMPLEMENTED && self.message.starts_with("unknown")
+    }
+
+    /// Whether a server was reached, but TLS failed, as with an untrusted certificate.
+    pub fn is_tls_failure(&self) -> bool {
+        self.message.contains(HANDSHAKE_FAILED)
     }
 
     /// Whether the call's deadline has passed, at the client or at the server.

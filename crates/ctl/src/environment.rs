@@ -221,6 +221,17 @@ pub trait Environment {
         Box::pin(std::future::ready(Err(UndoError { message, rpc: None })))
     }
 
+    /// Replaces the data of the edge store at the connection's endpoint with the snapshot at
+    /// `path`, and waits until the store serves it.
+    fn upload_snapshot<'a>(
+        &'a self,
+        _connection: Connection,
+        _path: &'a str,
+        _bump_revision: u64,
+    ) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Err("snapshots cannot be uploaded here".into())))
+    }
+
     /// Resolves when the system asks the program to end (`SIGTERM`). Only commands that have
     /// something to clean up then wait for it.
     fn terminated(&self) -> LocalBoxFuture<'static, ()> {

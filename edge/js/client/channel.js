@@ -75,8 +75,8 @@ export async function creationOn(channel) {
 export async function open(scope, { endpoint, token, asSocket }, request) {
   scope.throwIfEnded();
   const message = JSON.stringify({ create_request: request });
+  const protocols = token ? ["Bearer", asProtocol(token)] : [];
   if (asSocket && !endpoint.fetcher) {
-    const protocols = token ? ["Bearer", asProtocol(token)] : [];
     if (isNode) {
       const channel = await openNodeSocket(scope, endpoint.url(PATH), protocols, endpoint.tls);
       channel.send(message);
@@ -90,7 +90,8 @@ export async function open(scope, { endpoint, token, asSocket }, request) {
   // The body is for a target that ignores the upgrade. Reports of progress would wake a store that
   // sleeps, so only streams ask for them.
   const body = { create_request: { ...request, progress_notify: true } };
-  const sent = { path: PATH, request: body, token, upgrade: asSocket, needsLeader: true };
+  const upgrade = asSocket ? protocols : undefined;
+  const sent = { path: PATH, request: body, token, upgrade, needsLeader: true };
   /** @type {Response & { webSocket?: (WebSocket & { accept(): void }) | null }} */
   const response = await endpoint.send(scope, sent);
   if (response.webSocket) {

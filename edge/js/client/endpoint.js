@@ -1,14 +1,15 @@
 // One address of a store, or one object with `fetch`, and a single HTTP request to it.
 import { answerIn } from "./answers.js";
+import { carrierOf, fetcherOf, unusable } from "./binding.js";
 import { readerOf } from "./body.js";
 import { errorOfResponse } from "./errors.js";
 import { isBrowser, isWorkerd } from "./runtime.js";
-import { fetchNamed, isStub, renewing } from "./stub.js";
 
 /** @import { Scope } from "./scope.js" */
 
 /** @typedef {{ fetch(request: Request): Response | Promise<Response> }} Fetcher */
-/** @typedef {string | URL | Fetcher | (() => Fetcher)} Address */
+/** @typedef {Fetcher | { getByName(name: string): Fetcher }} Binding */
+/** @typedef {string | URL | Binding | (() => Binding | PromiseLike<Binding>)} Address */
 /**
  * @typedef {{ method: string, headers: Record<string, string>, body: string, signal: AbortSignal }
  * } Init
@@ -21,18 +22,11 @@ import { fetchNamed, isStub, renewing } from "./stub.js";
  * @property {string} [token]
  * @property {string} [method] (default: POST)
  * @property {boolean} [needsLeader] makes a member without a leader refuse the request
- * @property {boolean} [upgrade] asks an object with `fetch` for a WebSocket
+ * @property {string[]} [upgrade] asks an object with `fetch` for a WebSocket with these protocols
  */
 
 /** The name of a fetcher's method that takes a URL and an `Init`. The store for tests has it. */
 export const SEND = Symbol("send");
-
-/** @param {Address} address @returns {Fetcher | undefined} */
-function fetcherOf(address) {
-  if (typeof address === "function") return { fetch: (request) => fetchNamed(address(), request) };
-  if (typeof address !== "object" || address === null || !("fetch" in address)) return undefined;
-  return isStub(address) ? renewing(address) : address;
-}
 
 /**
  * In a Durable Object, where Vitest also runs its tests, a request leaves only in a later task.
@@ -59,15 +53,20 @@ class SocketRecord {
 
 export class Endpoint {
   #base;
+  /** Whether a binding carries the requests to a URL. */
+  #isCarried;
   sockets = new SocketRecord();
 
-  /** @param {Address} address @param {import("./tls.js").Tls} [tls] */
-  constructor(address, tls) {
-    this.fetcher = fetcherOf(address);
+  /** @param {Address} address @param {import("./tls.js").Tls} [tls]
+   * @param {Fetcher} [binding] */
+  constructor(address, tls, binding) {
+    this.#isCarried = binding !== undefined;
+    this.fetcher = this.#isCarried ? carrierOf(address, binding) : fetcherOf(address);
     this.tls = tls;
-    const url = this.fetcher ? "http://localhost" : String(address);
+    const url = this.fetcher && !this.#isCarried ? "http://localhost" : String(address);
     // The parser's own error, as for 127.0.0.1:2379, names neither the address nor the cause.
     if (!/^\s*https?:/i.test(url)) {
+      if (typeof address !== "string" && !(address instanceof URL)) throw unusable(address);
       throw new TypeError(`the address must begin with http:// or https://: ${url}`);
     }
     this.#base = new URL(url);
@@ -97,6 +96,8 @@ export class Endpoint {
     const headers = {
       ...(token && { authorization: token }),
       ...(upgrade && { upgrade: "websocket" }),
+      // etcd reads a WebSocket's token only from its protocols.
+      ...(this.#isCarried && upgrade?.length && { "sec-websocket-protocol": upgrade.join(", ") }),
       // etcd's CORS rules do not permit this header.
       ...(needsLeader && !isBrowser && { "grpc-metadata-hasleader": "true" }),
     };

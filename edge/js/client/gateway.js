@@ -19,7 +19,7 @@ import { backoffMs, Scope, systemClock } from "./scope.js";
 import { tlsOf } from "./tls.js";
 import { queuesFor } from "./turns.js";
 
-/** @import { Address, Message } from "./endpoint.js" */
+/** @import { Address, Fetcher, Message } from "./endpoint.js" */
 /** @import { EtcdError } from "./errors.js" */
 /** @import { Pem } from "./tls.js" */
 
@@ -33,6 +33,7 @@ import { queuesFor } from "./turns.js";
  * @property {Pem | Pem[]} [ca] the authorities to trust in place of the system's (Node)
  * @property {Pem} [cert] the client's certificate (Node)
  * @property {Pem} [key] its private key (Node)
+ * @property {Fetcher} [binding] a Worker's binding that carries the requests to the URLs
  * @property {number} [timeoutMs] the time for one request (default: 10,000)
  * @property {boolean} [webSockets] with `false`, watches use streamed responses only
  * @property {import("./scope.js").Clock} [clock]
@@ -95,9 +96,10 @@ export class Gateway {
 
   /** @param {Target} target @param {Options} options */
   constructor(target, options) {
-    this.#options = checked(options, "connect", ...OPTIONS, "clock");
+    this.#options = checked(options, "connect", ...OPTIONS, "binding", "clock");
     const tls = tlsOf(options);
-    this.#endpoints = [target].flat().map((address) => new Endpoint(address, tls));
+    const binding = options.binding ?? undefined;
+    this.#endpoints = [target].flat().map((address) => new Endpoint(address, tls, binding));
     if (this.#endpoints.length === 0) throw new TypeError("the list of addresses is empty");
     if (/[^ -~]/.test(options.secret ?? "")) {
       throw new TypeError("a secret is sent in a header, so it must be printable ASCII");

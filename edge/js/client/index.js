@@ -63,8 +63,8 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 
 /**
  * Makes a client. It sends nothing until it is used.
- * `target` is a URL, an object with `fetch`, a function that makes such an object, or a list with
- * one of these for each member.
+ * `target` is a URL, a Worker's binding or another object with `fetch`, a function that makes such
+ * an object, or a list with one of these for each member.
  * @type {(target: Target, options?: Options) => Client}
  */
 export const connect = withCountedArguments(function connect(target, options) {

@@ -2,3 +2,6 @@
 
 /** The object's name, percent-encoded. */
 export const NAME_HEADER = "x-coracle-name";
+
+/** The name of the store that has no name in its address. */
+export const DEFAULT_STORE = "member-1";

@@ -10,10 +10,13 @@ import { builtin, isWorkerd } from "./runtime.js";
 const NAME_BYTES_MAX = 1024;
 
 /** Bindings answer to any method name, so only the class identifies them. @param {any} value */
-const classOf = (value) => Object.getPrototypeOf(value ?? {})?.constructor?.name ?? "";
+export const classOf = (value) => Object.getPrototypeOf(value ?? {})?.constructor?.name ?? "";
 
 /** @param {any} fetcher */
-export const isStub = (fetcher) => isWorkerd && classOf(fetcher.id) === "DurableObjectId";
+export const isStub = (fetcher) => isWorkerd && classOf(fetcher?.id) === "DurableObjectId";
+
+/** @param {unknown} binding */
+export const isNamespace = (binding) => classOf(binding).endsWith("DurableObjectNamespace");
 
 /** Sends a request, with the object's name if `fetcher` is a stub that has one.
  * @param {any} fetcher @param {Request} request @returns {Response | Promise<Response>} */
@@ -30,7 +33,7 @@ async function namespaceOf(id) {
   const { env, exports } = await builtin("cloudflare:workers").catch(() => ({}));
   return [...Object.values(env ?? {}), ...Object.values(exports ?? {})].find((binding) => {
     try {
-      return classOf(binding).endsWith("DurableObjectNamespace") && binding.get(id);
+      return isNamespace(binding) && binding.get(id);
     } catch {
       // The ID belongs to another namespace.
       return false;

@@ -28,7 +28,7 @@ function deploy({ members, data }, work) {
 
 function assertRejected({ code, message, outcomeUnknown }) {
   assert.deepEqual([code, outcomeUnknown], [Code.FailedPrecondition, false]);
-  assert.match(message, /getByName/);
+  assert.match(message, /getByName\(name\).*newUniqueId\(\).*getByName\(id\.toString\(\)\)/);
 }
 
 async function create(store) {
@@ -85,6 +85,7 @@ describe("addresses", { concurrency: 2 }, () => {
       assert.equal(await act("get", "idFromString", { id }), "no such key");
       await create(open(id));
       for (const _ of [1, 2, 3]) assert.equal(await act("get", "idFromString", { id }), "kept");
+      assert.equal(await act("get", "getByName", { name: id }), "kept");
       assert.equal(await act("deleteStore", "idFromString", { id }), "done");
       assertRejected(await act("get", "idFromString", { id }));
     }));

@@ -15,8 +15,7 @@ function block(page, heading, language) {
 
 async function printedBy(program) {
   writeFileSync("example.js", program);
-  const words = ["--experimental-websocket", "example.js"];
-  return (await execute(process.execPath, words, { timeout: HANG_MS })).stdout;
+  return (await execute(process.execPath, ["example.js"], { timeout: HANG_MS })).stdout;
 }
 
 const FIRST_MESSAGE = `

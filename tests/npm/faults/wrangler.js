@@ -1,5 +1,5 @@
 // The package under the tools that its users develop with: `wrangler dev`, and Cloudflare's Vitest
-// integration. CORACLE_WRANGLER is a `node_modules` with both, and with the Node that they need.
+// integration. CORACLE_WRANGLER is a `node_modules` with both.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,7 +11,7 @@ import { CALLS, WAITS } from "./endings.js";
 import { eventually, folder, freePort, HANG_MS, unlessHanging } from "./processes.js";
 
 const tools = variable("CORACLE_WRANGLER");
-const node = `${tools}/node/bin/node`;
+const node = process.execPath;
 const MANUAL = readFileSync("edge.md", "utf8");
 const SECRET = "sesame";
 

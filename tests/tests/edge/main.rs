@@ -10,6 +10,7 @@ mod released;
 mod sleep;
 mod stores;
 mod tls;
+mod upload;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -194,6 +194,12 @@ fn a_store_keeps_its_identity_however_it_is_addressed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs workerd and etcd: cargo xtask test edge"]
+fn the_client_accepts_each_kind_of_binding() -> Result<()> {
+    faults("bindings.js", &[])
+}
+
+#[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 fn the_manuals_user_for_browsers_can_only_read_its_prefix() -> Result<()> {
     faults("read-only.js", &[])
@@ -244,6 +250,12 @@ mod long {
     #[ignore = "needs Bun and Deno: cargo xtask test edge --long"]
     fn the_client_and_the_store_for_tests_run_in_bun_and_deno() -> Result<()> {
         faults("runtimes.js", &["bun", "deno"])
+    }
+
+    #[test]
+    #[ignore = "needs Node 20: cargo xtask test edge --long"]
+    fn the_client_and_the_store_for_tests_run_in_node_20() -> Result<()> {
+        faults("runtimes.js", &["node-20"])
     }
 
     #[test]

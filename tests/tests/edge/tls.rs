@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -15,13 +16,16 @@ use http_body_util::Full;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, rustls};
+
+/// Longer than the second for which `ctl` waits for a server's first HTTP/2 frame.
+const COLD_START: Duration = Duration::from_millis(1500);
 
 /// Starts a TLS proxy for the store, which negotiates these protocols. Returns its port.
 async fn proxy(pki: &Pki, store: String, protocols: &[&str]) -> Result<u16> {
@@ -47,13 +51,22 @@ async fn proxy(pki: &Pki, store: String, protocols: &[&str]) -> Result<u16> {
     Ok(port)
 }
 
-/// Forwards HTTP/1.1 to the store. Responds to HTTP/2 like the platform, which has no gRPC.
-async fn forward(mut client: TlsStream<TcpStream>, store: &str) -> Result<()> {
+/// Forwards HTTP/1.1 to the store if it has a `User-Agent`, like a CDN that blocks bots. Responds
+/// to HTTP/2 like a cold store on the platform, which has no gRPC.
+async fn forward(client: TlsStream<TcpStream>, store: &str) -> Result<()> {
     if client.get_ref().1.alpn_protocol() != Some(b"h2") {
-        copy_bidirectional(&mut client, &mut TcpStream::connect(store).await?).await?;
+        let (mut client, mut head) = (BufReader::new(client), String::new());
+        while client.read_line(&mut head).await? > "\r\n".len() {}
+        if !head.starts_with("PRI ") && !head.to_lowercase().contains("\nuser-agent: coracle/") {
+            return Ok(client.write_all(b"HTTP/1.1 403 Forbidden\r\n\r\n").await?);
+        }
+        let mut store = TcpStream::connect(store).await?;
+        store.write_all(head.as_bytes()).await?;
+        copy_bidirectional(&mut client, &mut store).await?;
         return Ok(());
     }
     let page = service_fn(async |_| {
+        tokio::time::sleep(COLD_START).await;
         let mut page = Response::new(Full::new(Bytes::from_static(b"404 page not found\n")));
         *page.status_mut() = StatusCode::NOT_FOUND;
         Ok::<_, Infallible>(page)
@@ -88,6 +101,11 @@ async fn commands_reach_a_store_behind_tls() -> Result<()> {
             ensure!(printed == expected, "{protocols:?} {arguments:?}: {printed}{complaint}");
             assert_eq!(complaint, "The server does not support gRPC; using its JSON gateway.\n");
         }
+        let file = store.folder().join("snapshot.db");
+        let (printed, complaint) = run(&[&authority, "snapshot", "save", &file.to_string_lossy()])?;
+        ensure!(printed.starts_with("Snapshot saved"), "{printed}{complaint}");
+        let (printed, complaint) = run(&["watch", "greeting", "--command-timeout=100ms"])?;
+        ensure!(printed.is_empty() && complaint.contains("certificate"), "{printed}{complaint}");
         let (printed, complaint) = run(&["get", "greeting", "--command-timeout=5s"])?;
         ensure!(printed.is_empty() && complaint.contains("certificate"), "{printed}{complaint}");
     }

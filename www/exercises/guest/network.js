@@ -51,6 +51,11 @@ async function send(node, path, { body, signal }) {
   };
 }
 
+/** The client requires this method of an address, but prefers `SEND`. @returns {never} */
+function fetch() {
+  throw new Error("an exercise has no fetch");
+}
+
 /** @type {(node: number) => import("../../../edge/js/client/endpoint.js").Fetcher} */
 export const endpointOf = (node) =>
-  Object.assign({ fetch: undefined }, { [SEND]: send.bind(undefined, node) });
+  Object.assign({ fetch }, { [SEND]: send.bind(undefined, node) });

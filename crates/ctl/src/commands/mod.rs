@@ -62,6 +62,8 @@ mod tests;
 mod txn;
 #[cfg(feature = "native")]
 pub(crate) mod undo;
+#[cfg(feature = "native")]
+mod upload;
 mod user;
 mod version;
 mod watch;
@@ -302,10 +304,7 @@ impl Context<'_> {
         &self,
         connection: Connection,
     ) -> Result<Box<dyn Client>, Failure> {
-        self.connect(connection).await.map_err(|error| match error.code {
-            DEADLINE_EXCEEDED => error.into(),
-            _ => Failure::of_rpc(Exit::BadConnection, error),
-        })
+        self.connect(connection).await.map_err(connection_failure)
     }
 
     /// A client, or the error if no member answers. Any other error ends the command, because the
@@ -343,7 +342,8 @@ impl Context<'_> {
 
     /// A client for a long-running command. As in etcdctl, it waits for a member without a time
     /// limit, so that a service may be started before its cluster, unless the host starts its
-    /// members before any command. The first error is printed.
+    /// members before any command. Waiting rarely fixes a certificate, so the first TLS failure
+    /// starts `--command-timeout`. The first error and the first TLS failure are printed.
     pub(crate) async fn patient_client(
         &self,
         connection: Connection,
@@ -351,20 +351,32 @@ impl Context<'_> {
         if !self.environment.waits_for_members() {
             return self.client_of(connection).await;
         }
-        let is_told = Cell::new(false);
-        let tell = |error: RpcError| {
-            if !is_told.replace(true) {
+        let mut is_told = false;
+        loop {
+            let error = match self.environment.connect(connection.clone()).await {
+                Ok(client) => return Ok(client),
+                Err(error) if error.is_tls_failure() => {
+                    return self.client_after(error, connection).await;
+                }
+                Err(error) if matches!(error.code, UNAVAILABLE | DEADLINE_EXCEEDED) => error,
+                Err(error) => return Err(Failure::of_rpc(Exit::BadConnection, error)),
+            };
+            if !std::mem::replace(&mut is_told, true) {
                 self.complain(&error.message);
             }
-        };
-        loop {
-            match self.attempts(connection.clone(), &tell).await {
-                Ok(client) => return Ok(client),
-                // This attempt has already taken its full time, so no pause is needed.
-                Err(error) if error.code == DEADLINE_EXCEEDED => tell(error),
-                Err(error) => return Err(Failure::of_rpc(Exit::BadConnection, error)),
-            }
+            self.environment.sleep(RECONNECT_PAUSE).await;
         }
+    }
+
+    /// Prints `failure`, and tries to connect until `--command-timeout`.
+    async fn client_after(
+        &self,
+        failure: RpcError,
+        connection: Connection,
+    ) -> Result<Box<dyn Client>, Failure> {
+        self.complain(&failure.message);
+        let attempts = Box::pin(self.attempts(connection, &drop));
+        self.within_timeout(attempts).await.map_err(connection_failure)
     }
 
     /// Connects, and tries again while no member is available. `refused` gets each of these errors.
@@ -541,6 +553,13 @@ impl Context<'_> {
 
     pub(crate) fn complain(&self, line: &str) {
         self.environment.stderr(format!("{line}\n").as_bytes());
+    }
+}
+
+fn connection_failure(error: RpcError) -> Failure {
+    match error.code {
+        DEADLINE_EXCEEDED => error.into(),
+        _ => Failure::of_rpc(Exit::BadConnection, error),
     }
 }
 

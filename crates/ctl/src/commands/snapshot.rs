@@ -18,17 +18,23 @@ pub(super) const COMMAND: Command = Command {
     short: "Manages etcd node snapshots",
     long: "",
     flags: &[],
-    subcommands: &[Command {
-        name: "save",
-        usage: "<filename>",
-        short: "Stores an etcd node backend snapshot to a given file",
-        long: "With - as <filename>, writes the snapshot to standard output and its messages to\n\
-               standard error. If the exit code is not 0, the output is incomplete.",
-        flags: &[],
-        subcommands: &[],
-        run: Some(|context| Box::pin(save(context))),
-    }],
+    subcommands: &[
+        SAVE,
+        #[cfg(feature = "native")]
+        super::upload::COMMAND,
+    ],
     run: None,
+};
+
+const SAVE: Command = Command {
+    name: "save",
+    usage: "<filename>",
+    short: "Stores an etcd node backend snapshot to a given file",
+    long: "With - as <filename>, writes the snapshot to standard output and its messages to\n\
+           standard error. If the exit code is not 0, the output is incomplete.",
+    flags: &[],
+    subcommands: &[],
+    run: Some(|context| Box::pin(save(context))),
 };
 
 /// Page sizes are multiples of this, and so is a backend's length.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tokio_rustls::rustls::crypto::aws_lc_rs::kx_group;
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{CipherSuite, ProtocolVersion, SupportedProtocolVersion};
@@ -62,6 +63,14 @@ const WEAK_SUITES: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
+/// The algorithms of rustls, with the key exchanges in Go's order. Its own order has P-384
+/// before X25519, which makes a handshake without the post-quantum exchange several times slower.
+fn provider() -> CryptoProvider {
+    let kx_groups =
+        vec![kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() }
+}
+
 /// Versions and cipher suites for a TLS configuration.
 #[derive(Clone, Debug)]
 pub struct Policy {
@@ -73,7 +82,7 @@ pub struct Policy {
 
 impl Default for Policy {
     fn default() -> Policy {
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = Arc::new(provider());
         Policy { provider, versions: vec![&TLS13, &TLS12], left_out: Vec::new() }
     }
 }
@@ -113,7 +122,7 @@ impl Policy {
 
     /// Keeps only `names` among the suites of TLS 1.2, in their order.
     fn choose(&mut self, names: &[String]) -> Result<(), String> {
-        let mut provider = aws_lc_rs::default_provider();
+        let mut provider = provider();
         let all = std::mem::take(&mut provider.cipher_suites);
         let is_tls13 = |suite: &CipherSuite| u16::from(*suite) >> 8 == 0x13;
         provider.cipher_suites.extend(all.iter().filter(|suite| is_tls13(&suite.suite())));

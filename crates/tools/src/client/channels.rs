@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{io, iter};
 
 use coracle_api::error::Code;
-use coracle_ctl::client::RpcError;
+use coracle_ctl::client::{HANDSHAKE_FAILED, RpcError};
 use coracle_ctl::environment::Connection;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryFutureExt};
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{ConnectError, Status};
 
-use super::dial::{Dialer, Dialers};
+use super::dial::{COLD_START_LIMIT, Dialer, Dialers};
 use super::fetch;
 use super::grpc::{is_from_learner, probe, rpc_error};
 
@@ -26,8 +26,6 @@ const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 /// How long a server may take to show its protocol before it counts as one with gRPC.
 const GREETING_LIMIT: Duration = Duration::from_secs(1);
-/// How long a server without HTTP/2 may take to send a page; its member may have to start first.
-const PAGE_LIMIT: Duration = Duration::from_secs(5);
 /// The error of [`Channels::connect`] for a server that speaks only HTTP/1.
 const NO_GRPC: &str = "the server does not support gRPC";
 /// The cause reported if a server closes the connection instead of sending an HTTP/2 frame.
@@ -139,36 +137,43 @@ impl Target<'_> {
             if chain(error.source()).any(is_without_http2) {
                 return no_grpc();
             }
-            let cause = error.source().map_or_else(|| error.to_string(), |e| e.to_string());
-            self.unreachable(&cause)
+            cannot_connect(self.text, error.source().unwrap_or(&error))
         })?;
         if !self.dialer.speaks_no_http2(GREETING_LIMIT).await {
             return Ok(channel);
         }
         // A server that is stopping or rejects our TLS settings looks the same, but sends no page.
-        match timeout(PAGE_LIMIT, fetch::read(self.dialer.clone(), "/version")).await {
+        match timeout(COLD_START_LIMIT, fetch::read(self.dialer.clone(), "/version")).await {
             Ok(Ok(_)) => Err(no_grpc()),
             // In TLS 1.3, a rejected client certificate is reported only after the handshake.
-            Ok(Err(error)) if is_tls_error(error.root_cause()) => {
-                Err(self.unreachable(&error.root_cause().to_string()))
+            Ok(Err(error)) if error.chain().any(is_tls_error) => {
+                Err(cannot_connect(self.text, error.root_cause()))
             }
-            _ => Err(self.unreachable(NO_GREETING)),
+            _ => Err(unreachable(self.text, NO_GREETING)),
         }
     }
 
-    fn unreachable(&self, cause: &str) -> RpcError {
-        rpc_error(Code::Unavailable, format!("cannot connect to {}: {cause}", self.text))
+    /// The error if the response to a probe shows that this endpoint cannot serve gRPC calls.
+    fn failure_in(&self, status: &Status) -> Option<RpcError> {
+        if let Some(cause) = causes(status).find(|cause| is_tls_error(*cause)) {
+            return Some(cannot_connect(self.text, cause));
+        }
+        // A proxy's error does not tell which protocol the server behind it speaks.
+        if ["502", "503", "504"].iter().any(|code| has_http_status(status, code)) {
+            return Some(unreachable(self.text, status.message()));
+        }
+        has_http_status(status, "4").then(no_grpc)
     }
 
     /// Connects to the only endpoint. Web servers with TLS speak HTTP/2 as well, so a first request
     /// finds out whether this one answers gRPC.
     async fn dial_alone(&self) -> Result<Channel, RpcError> {
         let channel = self.dial().await?;
-        if self.dialer.is_secure() {
-            let answer = timeout(GREETING_LIMIT, probe(&channel)).await;
-            if matches!(answer, Ok(Err(status)) if is_page(&status)) {
-                return Err(no_grpc());
-            }
+        if self.dialer.is_secure()
+            && let Ok(Err(status)) = timeout(COLD_START_LIMIT, probe(&channel)).await
+            && let Some(failure) = self.failure_in(&status)
+        {
+            return Err(failure);
         }
         Ok(channel)
     }
@@ -176,11 +181,13 @@ impl Target<'_> {
     /// Connects and waits for an answer, because a process that hangs still accepts connections.
     async fn dial_and_ask(&self, limit: Duration) -> Result<Probed, RpcError> {
         let channel = self.dial().await?;
+        // A process that has completed a TLS handshake does not hang, but may be a CDN.
+        let limit = if self.dialer.is_secure() { limit.max(COLD_START_LIMIT) } else { limit };
         match timeout(limit, probe(&channel)).await {
-            Ok(Err(status)) if is_page(&status) => Err(no_grpc()),
             Ok(Err(status)) if is_from_learner(&status) => Ok(Probed::Learner(channel)),
-            // An error is an answer, too.
-            Ok(_) => Ok(Probed::Voter(channel)),
+            // Any other error is an answer, too.
+            Ok(Err(status)) => self.failure_in(&status).map_or(Ok(Probed::Voter(channel)), Err),
+            Ok(Ok(())) => Ok(Probed::Voter(channel)),
             Err(_) => Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into())),
         }
     }
@@ -210,6 +217,8 @@ async fn first_to_answer(
             Ok(Some(Ok((place, Probed::Learner(channel))))) => {
                 learner.get_or_insert((place, channel));
             }
+            // A TLS failure says more than an endpoint that is down.
+            Ok(Some(Err(_))) if failure.is_tls_failure() => {}
             Ok(Some(Err(error))) => failure = error,
             Ok(None) => return learner.ok_or(failure),
             Err(_) if waiting.len() == 0 && learner.is_some() => return learner.ok_or(failure),
@@ -223,11 +232,23 @@ pub(crate) fn no_grpc() -> RpcError {
     rpc_error(Code::Unimplemented, NO_GRPC.to_owned())
 }
 
-/// Whether the server rejected a call with an HTTP status of 4xx. gRPC servers always send the
-/// status 200; tonic reports others only in the message.
-fn is_page(status: &Status) -> bool {
-    let begins = ["while receiving response with status: 4", "mapped from HTTP status code 4"];
-    begins.iter().any(|begin| status.message().contains(begin))
+fn unreachable(endpoint: &str, cause: &str) -> RpcError {
+    rpc_error(Code::Unavailable, format!("cannot connect to {endpoint}: {cause}"))
+}
+
+/// The error of a failed connection. It marks TLS failures for [`RpcError::is_tls_failure`].
+pub(super) fn cannot_connect(endpoint: &str, cause: Cause<'_>) -> RpcError {
+    match chain(Some(cause)).find(|cause| is_tls_error(*cause)) {
+        Some(cause) => unreachable(endpoint, &format!("{HANDSHAKE_FAILED}: {cause}")),
+        None => unreachable(endpoint, &cause.to_string()),
+    }
+}
+
+/// Whether the server rejected a call with an HTTP status that begins with `digits`. gRPC servers
+/// always send the status 200; tonic reports others only in the message.
+fn has_http_status(status: &Status, digits: &str) -> bool {
+    let phrases = ["while receiving response with status: ", "mapped from HTTP status code "];
+    phrases.iter().any(|phrase| status.message().contains(&format!("{phrase}{digits}")))
 }
 
 pub(super) fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoint {
@@ -278,8 +299,8 @@ fn is_without_http2(cause: Cause<'_>) -> bool {
 
 /// Whether rustls failed, for example because the server sent an alert.
 fn is_tls_error(cause: Cause<'_>) -> bool {
-    let error = cause.downcast_ref::<io::Error>();
-    error.is_some_and(|error| error.kind() == io::ErrorKind::InvalidData)
+    let error = cause.downcast_ref().or_else(|| cause.downcast_ref::<h2::Error>()?.get_io());
+    error.is_some_and(|error: &io::Error| error.kind() == io::ErrorKind::InvalidData)
 }
 
 /// Whether the call was never sent: there was no connection, or it had ended.

@@ -26,6 +26,12 @@ use tower_service::Service;
 
 use super::grpc::rpc_error;
 
+/// CDNs may block requests without this header.
+pub(super) const AGENT: &str = concat!("coracle/", env!("CARGO_PKG_VERSION"));
+/// How long a server may take to respond to the first request. A store at the edge may have to wait
+/// for its turn to start. A short command ends earlier, at its own timeout.
+pub(super) const COLD_START_LIMIT: Duration = Duration::from_secs(45);
+
 /// Dials one endpoint.
 #[derive(Clone, Debug)]
 pub(super) struct Dialer {
@@ -86,16 +92,13 @@ impl Dialers {
             None if url.secure => Some(self.fallback()?),
             tls => tls,
         };
-        let authority = match &url.address {
-            Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
-            Address::Tcp { host, port } => format!("{host}:{port}"),
-            Address::Unix(_) => "localhost".to_owned(),
-        };
+        let authority = authority(&url);
         let bad = |error| invalid(format!("bad endpoint {text}: {error}"));
         // tonic always sees a plain connection; the dialer adds TLS. Requests carry the true
         // scheme.
-        let mut endpoint =
-            Endpoint::from_shared(format!("http://{authority}")).map_err(|e| bad(e.to_string()))?;
+        let mut endpoint = Endpoint::from_shared(format!("http://{authority}"))
+            .and_then(|endpoint| endpoint.user_agent(AGENT))
+            .map_err(|error| bad(error.to_string()))?;
         if tls.is_some() {
             let origin = format!("https://{authority}").parse::<Uri>();
             endpoint = endpoint.origin(origin.map_err(|error| bad(error.to_string()))?);
@@ -112,6 +115,14 @@ impl Dialers {
         let connector = connector(&tls, self.protocol)?;
         self.fallback = Some(connector.clone());
         Ok(connector)
+    }
+}
+
+fn authority(url: &Url) -> String {
+    match &url.address {
+        Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
+        Address::Tcp { host, port } => format!("{host}:{port}"),
+        Address::Unix(_) => "localhost".to_owned(),
     }
 }
 
@@ -180,18 +191,13 @@ fn invalid(text: String) -> RpcError {
 }
 
 impl Dialer {
-    /// The server's name, for requests.
-    pub(super) fn host(&self) -> &str {
-        self.url.host()
-    }
-
     pub(super) fn is_secure(&self) -> bool {
         self.tls.is_some()
     }
 
     /// The server's name and port, as in a URL.
     pub(super) fn authority(&self) -> String {
-        self.url.to_string().rsplit("://").next().unwrap_or_default().to_owned()
+        authority(&self.url)
     }
 
     pub(super) async fn dial(self) -> io::Result<TokioIo<Stream>> {

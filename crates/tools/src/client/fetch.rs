@@ -1,17 +1,17 @@
-//! Reads a page of a member over plain HTTP. `check datascale` uses it to find the member's memory
-//! in its metrics.
+//! Plain HTTP/1.1 requests, each on its own connection: a member's pages, and the calls of the JSON
+//! gateway that a WebSocket cannot carry.
 
 use anyhow::ensure;
 use bytes::Bytes;
 use coracle_ctl::environment::Connection;
-use futures_util::future::join;
-use http::header::HOST;
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Empty};
+use http::header::{HOST, USER_AGENT};
+use http::{Request, Response, StatusCode, request};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use tokio::time::timeout;
 
-use super::dial::{Dialer, Dialers};
+use super::dial::{AGENT, Dialer, Dialers};
 
 /// A page is cut after so many bytes. `check takeover` must see the beginning of a longer one.
 const LONGEST: usize = 16 * 1024 * 1024;
@@ -28,31 +28,43 @@ pub async fn get(connection: Connection, path: &str) -> Result<String, String> {
     page.map_err(|error| format!("{endpoint}: {error:#}"))
 }
 
-/// The body of `GET path` over a connection of this dialer's. Some proxies keep the connection open
-/// after the page, whatever the request asks for.
+/// The body of `GET path` over a connection of this dialer's.
 pub(super) async fn read(dialer: Dialer, path: &str) -> anyhow::Result<String> {
-    let request = Request::get(path).header(HOST, dialer.host()).body(Empty::<Bytes>::new())?;
+    let response = send(dialer, Request::get(path), Bytes::new()).await?;
+    ensure!(response.status() == StatusCode::OK, "answered {}", response.status());
+    text(response.into_body()).await
+}
+
+/// Sends a request. The response's body arrives only as fast as the caller reads it.
+pub(super) async fn send(
+    dialer: Dialer,
+    request: request::Builder,
+    body: Bytes,
+) -> anyhow::Result<Response<Incoming>> {
+    let request = request.header(HOST, dialer.authority()).header(USER_AGENT, AGENT);
     let (mut sender, connection) = http1::handshake(dialer.dial().await?).await?;
-    // The connection ends when this drops the sender, and reports its errors through it.
-    let page = async move {
-        let response = sender.send_request(request).await?;
-        ensure!(response.status() == StatusCode::OK, "answered {}", response.status());
-        let mut body = response.into_body();
-        let mut page = Vec::new();
-        while page.len() < LONGEST
-            && let Some(frame) = body.frame().await
-        {
-            page.extend_from_slice(&frame?.into_data().unwrap_or_default());
-        }
-        page.truncate(LONGEST);
-        Ok(String::from_utf8_lossy(&page).into_owned())
-    };
-    join(page, connection).await.0
+    let response = sender.send_request(request.body(Full::new(body))?);
+    // The connection ends when the response is dropped, and reports its errors through that.
+    tokio::spawn(connection);
+    Ok(response.await?)
+}
+
+/// The beginning of a body, up to [`LONGEST`].
+pub(super) async fn text(mut body: Incoming) -> anyhow::Result<String> {
+    let mut page = Vec::new();
+    while page.len() < LONGEST
+        && let Some(frame) = body.frame().await
+    {
+        page.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    page.truncate(LONGEST);
+    Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use coracle_ctl::environment::Tls;
+    use futures_util::future::join;
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
     use tokio::net::TcpListener;
 

@@ -2,31 +2,43 @@
 //!
 //! Every call is a WebSocket at its method's path, even a unary one, with one text message for each
 //! request and for each line of the answer. Only the first endpoint is used.
+//!
+//! A snapshot is a streamed HTTP response instead. At the edge, a WebSocket has no backpressure, so
+//! the whole snapshot would queue up in the store's memory.
 
 use std::future::{pending, ready};
 use std::pin::pin;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
+use coracle_api::text::unquoted;
 use coracle_ctl::client::{Client, Duplex, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use coracle_gateway::Method;
 use coracle_net::socket as net;
 use futures_util::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, stream};
-use http::HeaderValue;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, USER_AGENT};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use serde_json::Value;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
+use super::channels::cannot_connect;
 use super::codec::{decode, decode_replies, decode_reply, duplex, encode};
-use super::dial::{Dialer, Dialers};
+use super::dial::{AGENT, COLD_START_LIMIT, Dialer, Dialers};
+use super::fetch;
 use super::grpc::rpc_error;
 
 type Socket = WebSocketStream<net::Stream>;
+
+/// The longest line of a streamed response. A line of a snapshot has about 44 KiB.
+const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A client of one server's gateway. Clones share their settings.
 #[derive(Clone)]
@@ -37,16 +49,31 @@ pub struct JsonClient {
     prefix: String,
 }
 
+/// An endpoint's path, without slashes at its end.
+fn path_in(endpoint: &str) -> &str {
+    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
+    let address = address.split(['?', '#']).next().unwrap_or_default();
+    address.find('/').map_or("", |start| address[start..].trim_end_matches('/'))
+}
+
 /// The part of an endpoint's path that selects a store or a member at the edge: `/store/NAME`,
 /// `/member/NUMBER`, or both, with all that precedes them. Other paths are ignored.
 fn prefix_of(endpoint: &str) -> &str {
-    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
-    let address = address.split(['?', '#']).next().unwrap_or_default();
-    let path = address.find('/').map_or("", |start| address[start..].trim_end_matches('/'));
+    let path = path_in(endpoint);
     match path.rsplit('/').nth(1) {
         Some("store" | "member") => path,
         _ => "",
     }
+}
+
+/// Explains why an endpoint's path is ignored, if it is. Requests then reach the default store.
+pub(crate) fn ignored_path(endpoint: &str) -> Option<String> {
+    (prefix_of(endpoint) != path_in(endpoint)).then(|| {
+        format!(
+            "the path of {} selects no store: use /store/NAME, or no path for the default store",
+            unquoted(endpoint)
+        )
+    })
 }
 
 /// A path of the gateway.
@@ -60,6 +87,52 @@ fn path(rpc: &'static str) -> Path {
 
 fn unknown(error: impl ToString) -> RpcError {
     rpc_error(Code::Unknown, error.to_string())
+}
+
+fn unavailable(error: impl ToString) -> RpcError {
+    rpc_error(Code::Unavailable, error.to_string())
+}
+
+/// The error that a response or one of its lines reports.
+fn error_in(value: &Value) -> Option<RpcError> {
+    let error = value.get("error").filter(|error| error.is_object()).unwrap_or(value);
+    let message = error["message"].as_str().unwrap_or_default().to_owned();
+    Some(RpcError { code: error["code"].as_u64()? as u32, message })
+}
+
+/// The error of an unsuccessful response, which may be from a proxy.
+async fn rejection(response: Response<Incoming>) -> RpcError {
+    let status = response.status();
+    let text = fetch::text(response.into_body()).await.unwrap_or_default();
+    let code = match status {
+        StatusCode::NOT_FOUND => Code::Unimplemented,
+        _ if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+            Code::Unavailable
+        }
+        _ => Code::Unknown,
+    };
+    let reported = serde_json::from_str(&text).ok().as_ref().and_then(error_in);
+    reported.unwrap_or_else(|| rpc_error(code, format!("the server responded with {status}")))
+}
+
+/// The next line of `body` that is not blank. `buffer` keeps what has arrived after it.
+async fn next_line(body: &mut Incoming, buffer: &mut BytesMut) -> Result<Option<String>, RpcError> {
+    loop {
+        if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+            let line = buffer.split_to(end + 1);
+            if !line.trim_ascii().is_empty() {
+                return String::from_utf8(line.to_vec()).map(Some).map_err(unknown);
+            }
+        } else if buffer.len() > LINE_BYTES_MAX {
+            return Err(unknown("a line of the response is too long"));
+        } else if let Some(frame) = body.frame().await {
+            buffer.extend_from_slice(&frame.map_err(unavailable)?.into_data().unwrap_or_default());
+        } else if buffer.is_empty() {
+            return Ok(None);
+        } else {
+            buffer.extend_from_slice(b"\n");
+        }
+    }
 }
 
 impl Path {
@@ -76,10 +149,8 @@ impl Path {
     fn read(&self, text: &str) -> Result<Bytes, RpcError> {
         let method = self.method()?;
         let value: Value = serde_json::from_str(text).map_err(unknown)?;
-        let error = value.get("error").filter(|error| error.is_object()).unwrap_or(&value);
-        if let Some(code) = error["code"].as_u64() {
-            let message = error["message"].as_str().unwrap_or_default().to_owned();
-            return Err(RpcError { code: code as u32, message });
+        if let Some(error) = error_in(&value) {
+            return Err(error);
         }
         let reply = if method.server_streams() { &value["result"] } else { &value };
         let reply = method.read_reply(reply.to_string().as_bytes()).map_err(unknown)?;
@@ -95,7 +166,7 @@ impl Path {
             ready(match text {
                 Ok(text) if text.is_text() => text.to_text().ok().map(|text| self.read(text)),
                 Ok(_) => None,
-                Err(error) => Some(Err(rpc_error(Code::Unavailable, error.to_string()))),
+                Err(error) => Some(Err(unavailable(error))),
             })
         })
     }
@@ -107,6 +178,9 @@ impl JsonClient {
         let endpoint = connection.endpoints.first().map_or("", String::as_str);
         let (_, dialer) = Dialers::for_pages(&connection.tls)?.endpoint(endpoint)?;
         let mut client = JsonClient { dialer, token: None, prefix: prefix_of(endpoint).to_owned() };
+        if client.dialer.is_secure() {
+            client.check_tls(endpoint).await?;
+        }
         let token = match connection.credentials.clone() {
             Some(Credentials::Token(token)) => token,
             Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
@@ -128,17 +202,47 @@ impl JsonClient {
         Ok(client)
     }
 
+    /// Streams retry every failed connection, so a certificate must be rejected beforehand. TLS 1.3
+    /// reports a client's only in place of a response. `OPTIONS` does not wake a store at the edge.
+    async fn check_tls(&self, endpoint: &str) -> Result<(), RpcError> {
+        let request = Request::options(format!("{}/version", self.prefix));
+        let response = fetch::send(self.dialer.clone(), request, Bytes::new());
+        match timeout(COLD_START_LIMIT, response).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(cannot_connect(endpoint, error.root_cause())),
+            Err(late) => Err(cannot_connect(endpoint, &late)),
+        }
+    }
+
+    /// Sends a plain request, and returns the body of a successful response.
+    pub(super) async fn request(
+        &self,
+        method: http::Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Incoming, RpcError> {
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.prefix));
+        if let Some(token) = &self.token {
+            request = request.header(AUTHORIZATION, token.clone());
+        }
+        let response = fetch::send(self.dialer.clone(), request, body).await;
+        let response = response.map_err(|error| unavailable(format!("{error:#}")))?;
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            _ => Err(rejection(response).await),
+        }
+    }
+
     async fn open(&self, path: &str) -> Result<Socket, RpcError> {
-        let unavailable = |error: String| rpc_error(Code::Unavailable, error);
         let address = format!("ws://{}{}{path}", self.dialer.authority(), self.prefix);
         let mut request = address.into_client_request().map_err(unknown)?;
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
-        let stream = self.dialer.clone().dial().await;
-        let stream = stream.map_err(|error| unavailable(error.to_string()))?.into_inner();
+        let stream = self.dialer.clone().dial().await.map_err(unavailable)?.into_inner();
         let opened = tokio_tungstenite::client_async(request, stream).await;
-        Ok(opened.map_err(|error| unavailable(error.to_string()))?.0)
+        Ok(opened.map_err(unavailable)?.0)
     }
 
     async fn call(&self, path: Path, request: Bytes) -> Result<Bytes, RpcError> {
@@ -148,13 +252,19 @@ impl JsonClient {
         reply.unwrap_or_else(|| Err(rpc_error(Code::Unavailable, "there was no response".into())))
     }
 
-    /// A call with one request and any number of replies.
+    /// A call with one request, whose replies the server sends at the reader's pace.
     fn replies(&self, path: Path, request: Bytes) -> Replies<Bytes> {
         let client = self.clone();
         let opened = async move {
-            let mut socket = client.open(path.0).await?;
-            socket.send(path.write(&request)?).await.map_err(unknown)?;
-            Ok(path.read_all(socket))
+            let json = path.method()?.request_json(&request).map_err(unknown)?;
+            let body = client.request(http::Method::POST, path.0, json.into()).await?;
+            let next = move |(mut body, mut buffer): (Incoming, BytesMut)| async move {
+                match next_line(&mut body, &mut buffer).await? {
+                    Some(line) => path.read(&line).map(|reply| Some((reply, (body, buffer)))),
+                    None => Ok(None),
+                }
+            };
+            Ok::<_, RpcError>(stream::try_unfold((body, BytesMut::new()), next))
         };
         stream::once(opened).try_flatten().boxed_local()
     }

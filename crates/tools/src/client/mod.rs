@@ -6,6 +6,7 @@ mod dial;
 mod fetch;
 mod grpc;
 mod json;
+mod upload;
 mod upstream;
 
 pub(crate) use self::channels::no_grpc;
@@ -13,4 +14,6 @@ pub use self::dial::{Dialers, is_hosted};
 pub use self::fetch::get;
 pub use self::grpc::{GrpcClient, rpc_error};
 pub use self::json::JsonClient;
+pub(crate) use self::json::ignored_path;
+pub(crate) use self::upload::upload;
 pub use self::upstream::{Messages, Metadata, Upstream};

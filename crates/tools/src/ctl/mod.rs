@@ -203,6 +203,9 @@ impl Environment for Native {
             if !self.speaks_json.replace(true) {
                 self.stderr(b"The server does not support gRPC; using its JSON gateway.\n");
             }
+            if let Some(reason) = first.and_then(|endpoint| crate::client::ignored_path(endpoint)) {
+                self.stderr(format!("Warning: using the default store; {reason}\n").as_bytes());
+            }
             Ok(Box::new(JsonClient::connect(&connection).await?) as Box<dyn Client>)
         })
     }
@@ -251,6 +254,18 @@ impl Environment for Native {
             rpc: error.chain().next().and_then(|outermost| outermost.downcast_ref()).cloned(),
         };
         Box::pin(async move { undo::run(self, undo).await.map_err(failed) })
+    }
+
+    fn upload_snapshot<'a>(
+        &'a self,
+        connection: Connection,
+        path: &'a str,
+        bump_revision: u64,
+    ) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let uploaded = crate::client::upload(&connection, path, bump_revision).await;
+            uploaded.map_err(|error| format!("{error:#}"))
+        })
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::future::{Future, poll_fn, ready};
+use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -15,7 +16,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::Invocation;
-use crate::client::{Client, Duplex, Replies, Reply, Requests, RpcError};
+use crate::client::{Client, Duplex, HANDSHAKE_FAILED, Replies, Reply, Requests, RpcError};
 use crate::environment::{Connection, Credentials, Environment, FileWriter, TERMINAL_OUTPUT};
 
 /// What happened, in order: requests (their `Debug` text), files, programs, failed connections.
@@ -46,6 +47,8 @@ pub(super) struct Script {
     /// Endpoints that refuse connections: some for ever, all until `reachable_from`.
     pub(super) unreachable: Vec<&'static str>,
     pub(super) reachable_from: Duration,
+    /// The time during which TLS handshakes fail.
+    pub(super) untrusted: Range<Duration>,
     pub(super) interrupt_at: Option<Duration>,
     /// The exit code of programs.
     pub(super) program_ends: i32,
@@ -222,6 +225,10 @@ impl Environment for Host {
         let is_there = self.clock.now.get() >= self.script.reachable_from;
         if self.script.unreachable.contains(&endpoints.as_str()) || !is_there {
             let message = format!("{endpoints} refuses");
+            return ready(Err(RpcError { code: 14, message })).boxed_local();
+        }
+        if self.script.untrusted.contains(&self.clock.now.get()) {
+            let message = HANDSHAKE_FAILED.to_owned();
             return ready(Err(RpcError { code: 14, message })).boxed_local();
         }
         if endpoints != "127.0.0.1:2379" {

@@ -169,6 +169,27 @@ fn ctl_06_a_watch_waits_until_a_member_is_reachable() {
 }
 
 #[test]
+#[cfg(feature = "native")]
+fn a_tls_failure_starts_the_timeout_of_a_command_that_waits_for_a_member() {
+    let seconds = Duration::from_secs;
+    let script = |trusted_from| Script {
+        watches: RefCell::new([vec![created(1, 9), compacted(1)]].into()),
+        reachable_from: seconds(60),
+        untrusted: Duration::ZERO..trusted_from,
+        ..Script::default()
+    };
+    for line in ["watch a", "watch -i", "lock a", "elect a b", "elect -l a", "make-mirror a:1"] {
+        let ran = run(line, script(Duration::MAX));
+        assert_eq!((ran.code, ran.took), (1, seconds(65)), "{line}");
+        let expected = "127.0.0.1:2379 refuses\nauthentication handshake failed\n\
+                        Error: context deadline exceeded\n";
+        assert_eq!(ran.stderr, expected, "{line}");
+    }
+    let ran = run("watch a --command-timeout=20s", script(seconds(70)));
+    assert_eq!((ran.code, ran.took), (5, seconds(70)), "{ran:?}");
+}
+
+#[test]
 fn ctl_06_an_error_of_the_stream_cancels_the_watch() {
     let denied = Err(error(7, "etcdserver: permission denied"));
     let ran = watching("watch foo -w json", vec![vec![denied]], &[]);

@@ -1,0 +1,46 @@
+//! `snapshot upload`.
+
+use futures_util::future::{Either, pending, select};
+
+use super::{Context, Exit, Failure};
+use crate::args::{Command, Flag, Kind};
+
+pub(super) const COMMAND: Command = Command {
+    name: "upload",
+    usage: "<filename>",
+    short: "Replaces all data of an edge store with a snapshot (not in etcd)",
+    long: "Sends the file in parts to a store in a Durable Object, and waits until the store\n\
+           serves the restored data. --command-timeout applies only if it is set.",
+    flags: &FLAGS,
+    subcommands: &[],
+    run: Some(|context| Box::pin(upload(context))),
+};
+
+static FLAGS: [Flag; 1] = [Flag::new(
+    "bump-revision",
+    Kind::Uint64,
+    "0",
+    "Increase the snapshot's revision by at least this much",
+)];
+
+async fn upload(context: &Context<'_>) -> Result<(), Failure> {
+    let path = context.only_argument("snapshot upload expects one argument <filename>")?;
+    let connection = context.connection().await?;
+    let [endpoint] = &connection.endpoints[..] else {
+        return Err(Failure::arguments("snapshot upload needs exactly one endpoint"));
+    };
+    let (environment, parsed) = (context.environment, &context.parsed);
+    let uploaded =
+        environment.upload_snapshot(connection.clone(), &path, parsed.uint64("bump-revision"));
+    let timeout = match parsed.is_set("command-timeout") {
+        true => environment.sleep(parsed.duration("command-timeout")),
+        false => Box::pin(pending()),
+    };
+    let late = "context deadline exceeded; the snapshot may or may not have been restored";
+    match select(uploaded, timeout).await {
+        Either::Left((result, _)) => result.map_err(|text| Failure::new(Exit::Error, text))?,
+        Either::Right(_) => return Err(Failure::new(Exit::Error, late)),
+    }
+    context.print(&format!("Snapshot restored at {endpoint}"));
+    Ok(())
+}

@@ -1,0 +1,267 @@
+//! Restorations in parts, and the limits of all restorations.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use super::{Group, Store, put};
+use crate::restore::is_staged;
+use crate::{Head, Output};
+
+const LIMIT: usize = 256 * 1024 * 1024;
+
+struct Response {
+    status: u16,
+    json: Value,
+}
+
+impl Response {
+    #[track_caller]
+    fn ok(self) -> Value {
+        assert_eq!(self.status, 200, "{}", self.json);
+        self.json
+    }
+
+    #[track_caller]
+    fn rejected(self, status: u16, text: &str) {
+        assert!(self.status == status && self.json.to_string().contains(text), "{}", self.json);
+    }
+}
+
+fn head(target: &str) -> Head {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (method, host) = ("POST".to_owned(), "localhost".to_owned());
+    Head { method, host, path: path.into(), query: query.into(), ..Head::default() }
+}
+
+impl Store {
+    fn response(&mut self) -> Response {
+        let [Output::Answer { answer, .. }] = &self.outputs()[..] else { panic!("no response") };
+        Response { status: answer.status, json: serde_json::from_slice(&answer.body).unwrap() }
+    }
+
+    fn post(&mut self, target: &str, body: &[u8]) -> Response {
+        self.last_call += 1;
+        self.member.ask(self.last_call, head(target));
+        self.member.body(self.last_call, Bytes::copy_from_slice(body));
+        self.member.end_body(self.last_call);
+        self.response()
+    }
+
+    fn begin_upload(&mut self, size: usize) -> String {
+        let begun = self.post(&format!("/restore/begin?size={size}"), b"").ok();
+        begun["upload"].as_str().unwrap().to_owned()
+    }
+
+    fn part(&mut self, id: &str, offset: usize, data: &[u8]) -> Response {
+        self.post(&format!("/restore/part?upload={id}&offset={offset}"), data)
+    }
+
+    fn finish(&mut self, id: &str) -> Response {
+        self.post(&format!("/restore/finish?upload={id}"), b"")
+    }
+
+    fn has_staged_files(&self) -> bool {
+        self.rows.0.lock().files.keys().any(|name| is_staged(name))
+    }
+
+    /// Runs the member until it sleeps.
+    fn settle(&mut self) {
+        while let Some(next) = self.member.step(self.now) {
+            self.now = next;
+        }
+    }
+}
+
+/// A store whose key has the value `dHdv`, and a snapshot in which it has `b25l`.
+fn store_and_snapshot() -> (Store, Vec<u8>) {
+    let mut store = Store::start("");
+    store.call("/v3/kv/put", "", put("b25l"));
+    let snapshot = store.snapshot();
+    store.call("/v3/kv/put", "", put("dHdv"));
+    (store, snapshot)
+}
+
+#[test]
+fn an_upload_survives_restarts_and_accepts_repeated_requests() {
+    let (mut store, snapshot) = store_and_snapshot();
+    let id = store.begin_upload(snapshot.len());
+    for (number, part) in snapshot.chunks(5_000).enumerate() {
+        // The first attempt breaks off.
+        store.part(&id, number * 5_000, &part[..part.len() / 2]).ok();
+        store.restart();
+        store.part(&id, number * 5_000, part).ok();
+        store.restart();
+    }
+    store.part(&id, 0, &snapshot[..5_000]).ok();
+    assert_eq!(store.get("YQ=="), "dHdv");
+    let (_, last) = store.call("/v3/kv/put", "", put("dHdv"));
+    store.finish(&id).ok();
+    assert!(store.member.is_replaced());
+    store.restart();
+    assert_eq!(store.get("YQ=="), "b25l");
+    let (_, next) = store.call("/v3/kv/put", "", put("bmV3"));
+    let revision = |put: &Value| put["header"]["revision"].as_str().unwrap().parse::<i64>();
+    assert!(revision(&next).unwrap() > revision(&last).unwrap() + 10_000_000);
+
+    store.finish(&id).ok();
+    assert!(!store.member.is_replaced() && !store.has_staged_files());
+    assert_eq!(store.get("YQ=="), "bmV3");
+}
+
+#[test]
+fn a_wrong_upload_changes_nothing() {
+    let (mut store, snapshot) = store_and_snapshot();
+    store.post("/restore/begin", b"").rejected(400, "size must be a number");
+    store.post("/restore/begin?size=4096", b"").rejected(400, "no hash");
+    store.post("/restore/begin?size=544&bump-revision=x", b"").rejected(400, "bump-revision");
+    let replaced = store.begin_upload(snapshot.len());
+    let id = store.begin_upload(snapshot.len());
+    store.part(&replaced, 0, &snapshot).rejected(404, "replaced");
+    store.part(&id, 0, &snapshot[..100]).ok();
+    store.part(&id, 101, &snapshot[101..]).rejected(400, "continue at offset 100");
+    store.part(&id, 100, &snapshot).rejected(400, "beyond the upload's size");
+    store.finish(&id).rejected(400, "continue at offset 100");
+    store.part(&id, 100, &snapshot[100..]).ok();
+    store.part(&id, 5_000, &[!snapshot[5_000]]).ok();
+    store.finish(&id).rejected(400, "another hash");
+    assert!(!store.has_staged_files());
+    store.finish(&id).rejected(404, "upload the snapshot again");
+    assert_eq!(store.get("YQ=="), "dHdv");
+}
+
+#[test]
+fn a_snapshot_above_the_limit_is_rejected_before_its_first_byte() {
+    let mut store = Store::start("");
+    store.begin_upload(LIMIT - 512 + 32);
+    store.post(&format!("/restore/begin?size={}", LIMIT + 32), b"").rejected(400, "256 MiB");
+    store.member.ask(100, Head { length: Some((LIMIT + 32).to_string()), ..head("/restore") });
+    store.response().rejected(400, "256 MiB");
+}
+
+#[test]
+fn each_request_of_an_upload_needs_credentials() {
+    let (mut store, snapshot) = store_and_snapshot();
+    let id = store.begin_upload(snapshot.len());
+    store.settings.secret = "sesame".to_owned();
+    store.restart();
+    store.post("/restore/begin?size=544", b"").rejected(401, "secret");
+    store.part(&id, 0, &snapshot).rejected(401, "secret");
+    store.finish(&id).rejected(401, "secret");
+    for (path, body) in [
+        ("/v3/auth/user/add", json!({ "name": "root", "password": "a" })),
+        ("/v3/auth/user/add", json!({ "name": "ada", "password": "a" })),
+        ("/v3/auth/user/grant", json!({ "user": "root", "role": "root" })),
+        ("/v3/auth/enable", json!({})),
+    ] {
+        assert_eq!(store.call(path, "sesame", body).0, 200, "{path}");
+    }
+    let (_, ada) = store.call("/v3/auth/authenticate", "", json!({"name": "ada", "password": "a"}));
+    for path in ["/restore/begin", "/restore/part", "/restore/finish"] {
+        assert_eq!(store.call(path, ada["token"].as_str().unwrap(), json!({})).0, 403, "{path}");
+    }
+}
+
+#[test]
+fn an_alarm_deletes_an_abandoned_upload() {
+    let (mut store, _) = store_and_snapshot();
+    let id = store.begin_upload(1_000_000 / 512 * 512 + 32);
+    store.now += 3_000_000;
+    store.part(&id, 0, &[7; 900_000]).ok();
+    let sent_at = store.now;
+    store.settle();
+    let (alarm, pages) = (store.member.alarm_at().unwrap(), store.rows.0.lock().pages.len());
+    assert!((3_599_000..=3_601_000).contains(&(alarm - sent_at)), "{alarm}");
+    assert!(store.has_staged_files());
+    store.now = alarm;
+    store.restart();
+    store.member.start();
+    store.settle();
+    assert!(!store.has_staged_files() && store.rows.0.lock().pages.len() < pages - 200);
+    assert_eq!(store.member.alarm_at(), None);
+    store.part(&id, 0, b"a").rejected(404, "expired");
+}
+
+#[test]
+fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
+    let (mut store, snapshot) = store_and_snapshot();
+    for call in [100, 101] {
+        store.member.ask(call, head("/restore"));
+        store.member.body(call, Bytes::copy_from_slice(&snapshot[..5_000]));
+        store.member.step(store.now);
+        assert!(store.has_staged_files());
+        if call == 100 {
+            store.response().rejected(504, "deadline");
+        } else {
+            store.member.cancel(call);
+            store.member.step(store.now);
+        }
+        assert!(!store.has_staged_files());
+    }
+}
+
+/// Values stay on disk, so their size must not decide whether a snapshot fits.
+#[test]
+fn a_snapshot_with_large_values_is_restored_next_to_other_stores() {
+    let mut source = Store::start("");
+    for _ in 0..16 {
+        assert_eq!(source.call("/v3/kv/put", "", put(&"AAAB".repeat(300_000))).0, 200);
+    }
+    let (mut store, snapshot) = (Store::start(""), source.snapshot());
+    store.member.set_allowance(Some(8 << 20));
+    store.post("/restore", &snapshot).rejected(503, "other stores");
+    store.member.set_allowance(Some(20 << 20));
+    store.post("/restore", &snapshot).ok();
+    store.restart();
+    store.member.set_allowance(Some(20 << 20));
+    let (_, found) = store.call("/v3/kv/range", "", json!({ "key": "YQ==", "count_only": true }));
+    assert_eq!(found["count"], "1", "{found}");
+}
+
+#[test]
+fn three_members_restore_an_upload_and_delete_the_files_of_an_interrupted_one() {
+    let (_, snapshot) = store_and_snapshot();
+    let mut group = Group::start();
+    group.insist(0, "/v3/kv/put", &put("dHdv"));
+    let upload = |group: &mut Group| {
+        let begin = format!("/restore/begin?size={}", snapshot.len());
+        let id = group.insist(0, &begin, &json!({})).0["upload"].as_str().unwrap().to_owned();
+        let part = group.ask(0, &format!("/restore/part?upload={id}&offset=0"), &snapshot);
+        assert_eq!(group.answer(part).0, 200);
+        format!("/restore/finish?upload={id}")
+    };
+    let has_staged_files = |group: &Group, place: usize| {
+        group.rows[place].0.lock().files.keys().any(|name| is_staged(name))
+    };
+    // The first member is lost after its first piece, and then a client leaves after a conversion.
+    for file in ["restored-snapshot", "restored-ready-"] {
+        let finish = upload(&mut group);
+        let call = group.ask(0, &finish, b"");
+        for place in (0..3).cycle() {
+            group.members[place].step(group.now);
+            let outputs = group.members[place].outputs();
+            outputs.into_iter().for_each(|output| group.carry_out(place, output));
+            if group.rows[1].0.lock().files.keys().any(|name| name.starts_with(file)) {
+                break;
+            }
+            group.now += 1;
+        }
+        match file {
+            "restored-snapshot" => group.lose(0),
+            _ => group.members[0].cancel(call),
+        }
+        let end = group.now + 100_000;
+        while group.now < end {
+            group.step();
+        }
+        assert!((0..3).all(|place| !has_staged_files(&group, place)), "{file}");
+    }
+
+    let finish = upload(&mut group);
+    for _ in 0..2 {
+        group.insist(0, &finish, &json!({}));
+    }
+    for place in 0..3 {
+        let (found, _) = group.insist(place, "/v3/kv/range", &json!({ "key": "YQ==" }));
+        assert_eq!(found["kvs"][0]["value"], "b25l");
+    }
+}
