@@ -12,8 +12,8 @@ use futures_channel::mpsc;
 use futures_util::future::{Either, select};
 use futures_util::{SinkExt, Stream, StreamExt};
 use http::header::{
-    AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
-    SEC_WEBSOCKET_VERSION, UPGRADE,
+    AUTHORIZATION, CONNECTION, COOKIE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
+    SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, request};
 use http_body_util::BodyExt;
@@ -28,6 +28,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::gateway::Gateway;
 use super::{error, whole_page};
+use crate::console::site::is_cross_origin;
 use crate::front::body::{self, Answer, ResponseBody, whole};
 
 /// The subprotocol that carries a token, because browsers do not let pages set other headers.
@@ -66,6 +67,13 @@ pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> Answer
             head.headers.insert(AUTHORIZATION, token);
         }
     }
+    // Cookies are shared between a host's ports, so this one may be another application's. An
+    // explicit token therefore comes first.
+    if !head.headers.contains_key(AUTHORIZATION)
+        && let Some(token) = cookie_token(&head)
+    {
+        head.headers.insert(AUTHORIZATION, token);
+    }
     head.method = Method::POST;
     let gateway = gateway.clone();
     let session = move |upgraded: Upgraded| Box::pin(serve(gateway, head, upgraded)) as _;
@@ -76,6 +84,20 @@ pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> Answer
 fn token(protocols: &HeaderValue) -> Option<HeaderValue> {
     let (_, token) = protocols.to_str().ok()?.split_once("Bearer,")?;
     HeaderValue::try_from(format!("{BEARER} {}", token.trim())).ok()
+}
+
+/// The token in the cookie `token`. A browser attaches cookies to any page's WebSocket, and CORS
+/// does not apply, so a page of another origin could otherwise act as the user.
+fn cookie_token(head: &request::Parts) -> Option<HeaderValue> {
+    if is_cross_origin(head) {
+        return None;
+    }
+    // Other cookies need not be ASCII.
+    let lines = head.headers.get_all(COOKIE).into_iter().map(HeaderValue::as_bytes);
+    let mut cookies = lines.flat_map(|line| line.split(|byte| *byte == b';'));
+    let token = cookies.find_map(|cookie| cookie.trim_ascii().strip_prefix(b"token="))?;
+    let token = std::str::from_utf8(token).ok()?.trim_matches('"');
+    HeaderValue::try_from(format!("{BEARER} {token}")).ok().filter(|_| !token.is_empty())
 }
 
 async fn serve(gateway: Arc<Gateway>, head: request::Parts, upgraded: Upgraded) {

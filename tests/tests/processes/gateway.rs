@@ -298,6 +298,52 @@ async fn gw_07_watch_and_keep_alive_over_websocket() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn gw_07_the_token_cookie_is_accepted_except_from_other_origins() -> Result<()> {
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &[FLAGS[0], FLAGS[1], "--bcrypt-cost=4"])?;
+    let address = cluster.client_address(0);
+    let mut client = HttpClient::new(&address);
+    let root = r#"{"name":"root","password":"pass"}"#;
+    for (path, request) in [
+        ("/v3/auth/user/add", root),
+        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("/v3/auth/enable", "{}"),
+    ] {
+        ensure!(client.post(path, request).await?.status.is_success(), "{path}");
+    }
+    let login = client.post("/v3/auth/authenticate", root).await?.json();
+    let token = login["token"].as_str().context("no token")?;
+    let cookie = || ("cookie", format!("token={token}"));
+    let origin = |origin: &str| ("origin", origin.to_owned());
+    let stray = || ("cookie", "token=other".to_owned());
+    let anonymous = Some("etcdserver: user name is empty");
+    for (headers, error) in [
+        (vec![cookie()], None),
+        (vec![("cookie", format!("a=1; mytoken=b; token=\"{token}\"; c=d"))], None),
+        (vec![("cookie", "a=b".to_owned()), cookie()], None),
+        (vec![cookie(), origin(&format!("http://{address}"))], None),
+        (vec![stray(), ("authorization", token.to_owned())], None),
+        (vec![stray(), ("sec-websocket-protocol", format!("Bearer, {token}"))], None),
+        (vec![stray()], Some("etcdserver: invalid auth token")),
+        (vec![("cookie", "token=".to_owned())], anonymous),
+        (vec![cookie(), origin("http://other.example")], anonymous),
+        (vec![cookie(), origin("http://127.0.0.1:1")], anonymous),
+        (vec![cookie(), origin("null")], anonymous),
+    ] {
+        let mut request = format!("ws://{address}/v3/kv/range").into_client_request()?;
+        for (name, value) in &headers {
+            request.headers_mut().append(*name, value.parse()?);
+        }
+        let stream = TcpStream::connect(&address).await?;
+        let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await?;
+        socket.send(Message::text(r#"{"key":"YQ=="}"#)).await?;
+        let response = text(&mut socket).await?;
+        assert_eq!(response["message"].as_str(), error, "{headers:?}");
+        assert_eq!(response["header"].is_object(), error.is_none(), "{headers:?}");
+    }
+    Ok(())
+}
+
 /// Browsers have no other way to send a call over an existing websocket.
 #[tokio::test]
 async fn gw_07_unary_calls_over_websocket() -> Result<()> {
