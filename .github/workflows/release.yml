@@ -50,6 +50,7 @@ jobs:
             target/dist/*.deb
             target/dist/*.tgz
             target/dist/*.oci.tar
+            target/dist/*.whl
             target/dist/*.zip
           if-no-files-found: error
 
@@ -68,7 +69,7 @@ jobs:
           path: packages
       - name: List the checksums
         working-directory: packages
-        run: sha256sum coracle* > SHA256SUMS
+        run: sha256sum coracle* pytest_coracle* > SHA256SUMS
       - name: Take the newest section of the changelog
         run: awk '/^## / { section++; next } section == 1' CHANGELOG.md > notes.md
       - run: gh release create "$GITHUB_REF_NAME" packages/* --draft --verify-tag --notes-file notes.md

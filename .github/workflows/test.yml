@@ -36,7 +36,6 @@ jobs:
           # .ci/with-cache keeps the compiled dependencies here, and not in `target`.
           cache-targets: false
           cache-directories: ~/.cache/coracle-ci
-      # xtask keeps an installed program whatever its version, so there are no restore keys.
       - uses: actions/cache@v5
         with:
           path: .cache

@@ -24,7 +24,7 @@ use rustls::{
 };
 
 use crate::commands;
-use crate::programs::EtcdctlRelease;
+use crate::programs::{EtcdctlRelease, has_etcd34};
 use crate::wait::DEADLINE;
 
 /// The client that connects to the server.
@@ -37,8 +37,11 @@ pub enum Client {
 }
 
 impl Client {
-    pub const ALL: [Client; 4] =
-        [Client::Etcdctl35, Client::Etcdctl34, Client::CoracleCtl, Client::Bare];
+    /// The command-line clients that this machine has.
+    pub fn commands() -> impl Iterator<Item = Client> {
+        let etcdctl34 = has_etcd34().then_some(Client::Etcdctl34);
+        [Client::Etcdctl35, Client::CoracleCtl].into_iter().chain(etcdctl34)
+    }
 
     /// Sends a request to the server at `endpoint`. Whether it is `expected` to succeed only
     /// determines how long to wait.

@@ -15,6 +15,7 @@ use rcgen::{
 };
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -151,7 +152,9 @@ impl Parties {
         let identity = CertifiedKey::new(chain.into_iter().map(Into::into).collect(), key.unwrap());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.pki.fill("$D/ca.pem")).unwrap()).unwrap();
-        ClientConfig::builder()
+        ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_root_certificates(roots)
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
     }
