@@ -1,0 +1,149 @@
+//! Follows the watchers of each watch stream.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use coracle_api::etcdserverpb::watch_create_request::FilterType;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+
+use super::{History, RunId, Sighting};
+use crate::keys::KeyRange;
+use crate::operations::decode;
+use crate::record::{CallId, Ending, Micros};
+
+pub(crate) struct Watch {
+    pub(crate) call: CallId,
+    pub(crate) run: RunId,
+    pub(crate) member: usize,
+    pub(crate) range: KeyRange,
+    pub(crate) request: WatchCreateRequest,
+    pub(crate) requested: Micros,
+    pub(crate) created: Micros,
+    /// The first revision that it reports.
+    pub(crate) start: i64,
+    /// The read of the whole range that preceded its request.
+    pub(crate) baseline: Option<Sighting>,
+    /// The index of the run's previous watch of the same range.
+    pub(crate) previous: Option<usize>,
+    pub(crate) last_events: Option<Micros>,
+    pub(crate) end: Option<WatchEnd>,
+}
+
+#[derive(Clone)]
+pub(crate) struct WatchEnd {
+    pub(crate) at: Micros,
+    pub(crate) cause: Cause,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Client,
+    Compacted,
+    Severed,
+    Failed(String),
+}
+
+impl Watch {
+    pub(crate) fn reports(&self, is_put: bool) -> bool {
+        let filter = if is_put { FilterType::Noput } else { FilterType::Nodelete };
+        !self.request.filters.contains(&filter.into())
+    }
+
+    /// Its end, unless it is open or the client has cancelled it.
+    pub(crate) fn failure(&self) -> Option<&WatchEnd> {
+        self.end.as_ref().filter(|end| end.cause != Cause::Client)
+    }
+
+    pub(crate) fn is_open_at(&self, time: Micros) -> bool {
+        self.created <= time && self.end.as_ref().is_none_or(|end| end.at > time)
+    }
+}
+
+struct Creation {
+    at: Micros,
+    request: WatchCreateRequest,
+    baseline: Option<Sighting>,
+}
+
+#[derive(Default)]
+pub(super) struct Stream {
+    /// A member responds to them in their order.
+    creations: VecDeque<Creation>,
+    /// The index of each open watch, by its ID.
+    open: BTreeMap<i64, usize>,
+}
+
+impl History {
+    pub(super) fn watch_request(&mut self, at: Micros, call: CallId, message: &Bytes) {
+        let stream = self.streams.entry(call).or_default();
+        match decode::<WatchRequest>(message).and_then(|request| request.request_union) {
+            Some(RequestUnion::CreateRequest(request)) => {
+                let range = KeyRange::new(&request.key, &request.range_end);
+                let baseline = self.runs[self.calls[call].run].knowledge.whole_read(&range);
+                stream.creations.push_back(Creation { at, request, baseline });
+            }
+            Some(RequestUnion::CancelRequest(request)) => {
+                if let Some(index) = stream.open.remove(&request.watch_id) {
+                    self.watches[index].end = Some(WatchEnd { at, cause: Cause::Client });
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn watch_response(&mut self, at: Micros, call: CallId, message: &Bytes) {
+        let Some(response) = decode::<WatchResponse>(message) else { return };
+        let stream = self.streams.entry(call).or_default();
+        let (run_id, member) = (self.calls[call].run, self.calls[call].member);
+        let run = &mut self.runs[run_id];
+        // A watch that was rejected, for example for its permissions, never existed.
+        if let Some(creation) = response.created.then(|| stream.creations.pop_front()).flatten()
+            && !response.canceled
+        {
+            let Creation { at: requested, request, baseline } = creation;
+            let range = KeyRange::new(&request.key, &request.range_end);
+            let now = response.header.unwrap_or_default().revision + 1;
+            stream.open.insert(response.watch_id, self.watches.len());
+            let previous = run.latest_watches.insert(range.clone(), self.watches.len());
+            self.watches.push(Watch {
+                call,
+                run: run_id,
+                member,
+                range,
+                start: if request.start_revision > 0 { request.start_revision } else { now },
+                request,
+                requested,
+                created: at,
+                baseline,
+                previous,
+                last_events: None,
+                end: None,
+            });
+        }
+        let Some(&index) = stream.open.get(&response.watch_id) else { return };
+        for kv in response.events.into_iter().filter_map(|event| event.kv) {
+            self.watches[index].last_events = Some(at);
+            run.knowledge.event(kv.key, Sighting { at, revision: kv.mod_revision, call });
+        }
+        if response.canceled && !response.created {
+            stream.open.remove(&response.watch_id);
+            let cause = match response.compact_revision {
+                0 => Cause::Failed(response.cancel_reason),
+                _ => Cause::Compacted,
+            };
+            self.watches[index].end = Some(WatchEnd { at, cause });
+        }
+    }
+
+    pub(super) fn end_stream(&mut self, at: Micros, call: CallId, ending: &Ending) {
+        let cause = match ending {
+            Ending::Finished | Ending::Cancelled => Cause::Client,
+            Ending::Severed => Cause::Severed,
+            Ending::Failed(error) => Cause::Failed(error.clone()),
+        };
+        for index in self.streams.remove(&call).into_iter().flat_map(|it| it.open.into_values()) {
+            self.watches[index].end = Some(WatchEnd { at, cause: cause.clone() });
+        }
+    }
+}

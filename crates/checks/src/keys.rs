@@ -1,0 +1,122 @@
+//! Ranges of keys, and keys and values as text.
+
+use std::fmt;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use coracle_api::go::quote;
+
+/// Longer keys and values are cut in a report, at these numbers of bytes.
+const SHOWN_KEY: usize = 120;
+const SHOWN_VALUE: usize = 24;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyRange {
+    pub start: Bytes,
+    /// Exclusive; `None` if there is no end.
+    pub end: Option<Bytes>,
+}
+
+impl KeyRange {
+    /// The range that a request means by these fields.
+    pub fn new(key: &Bytes, range_end: &Bytes) -> KeyRange {
+        match &range_end[..] {
+            [] => KeyRange::single(key),
+            [0] => KeyRange { start: key.clone(), end: None },
+            _ => KeyRange { start: key.clone(), end: Some(range_end.max(key).clone()) },
+        }
+    }
+
+    pub fn single(key: &Bytes) -> KeyRange {
+        KeyRange { start: key.clone(), end: Some([key, &[0][..]].concat().into()) }
+    }
+
+    pub fn prefix(prefix: &[u8]) -> KeyRange {
+        let last = prefix.iter().rposition(|byte| *byte < 0xff);
+        let end = last.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat().into());
+        KeyRange { start: Bytes::copy_from_slice(prefix), end }
+    }
+
+    pub fn is_single(&self) -> bool {
+        self.end.as_ref().and_then(|end| end.strip_suffix(&[0])) == Some(&self.start)
+    }
+
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.start[..] <= *key && self.end.as_ref().is_none_or(|end| *key < end[..])
+    }
+
+    pub fn overlaps(&self, other: &KeyRange) -> bool {
+        self.contains(&other.start) || other.contains(&self.start)
+    }
+
+    pub fn covers(&self, other: &KeyRange) -> bool {
+        let ends_later = |own: &Bytes| other.end.as_ref().is_some_and(|end| end <= own);
+        self.start <= other.start && self.end.as_ref().is_none_or(ends_later)
+    }
+
+    pub fn bounds(&self) -> (Bound<&Bytes>, Bound<&Bytes>) {
+        (Bound::Included(&self.start), self.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded))
+    }
+
+    /// The range in a sentence.
+    pub fn name(&self) -> String {
+        match self.start[..] == [0] && self.end.is_none() {
+            true => "all keys".to_owned(),
+            false => shown_key(&self.start),
+        }
+    }
+}
+
+/// As the arguments of `etcdctl get`.
+impl fmt::Display for KeyRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let start = shown_key(&self.start);
+        match &self.end {
+            _ if self.is_single() => write!(f, "{start}"),
+            None if self.start[..] == [0] => write!(f, "\"\" --prefix"),
+            _ if *self == KeyRange::prefix(&self.start) => write!(f, "{start} --prefix"),
+            None => write!(f, "{start} --from-key"),
+            Some(end) => write!(f, "{start} {}", shown_key(end)),
+        }
+    }
+}
+
+/// A key up to and including its last slash, or else the whole key.
+pub(crate) fn directory(key: &[u8]) -> &[u8] {
+    key.iter().rposition(|byte| *byte == b'/').map_or(key, |slash| &key[..=slash])
+}
+
+pub(crate) fn shown_key(key: &[u8]) -> String {
+    shown(key, SHOWN_KEY)
+}
+
+pub(crate) fn shown_value(value: &[u8]) -> String {
+    shown(value, SHOWN_VALUE)
+}
+
+/// Quotes and escapes everything but a plain word, so that no key can control a terminal.
+fn shown(bytes: &[u8], limit: usize) -> String {
+    let is_continuation = |index: &usize| bytes.get(*index).is_some_and(|it| it & 0xc0 == 0x80);
+    let end = (limit..limit + 3).find(|index| !is_continuation(index)).unwrap_or(limit);
+    let quoted = quote(&bytes[..bytes.len().min(end)]);
+    let inner = &quoted[1..quoted.len() - 1];
+    let text = if inner.is_empty() || inner.contains([' ', '\\']) { &quoted } else { inner };
+    format!("{text}{}", if bytes.len() > end { "…" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_shown_as_in_etcdctl_and_keys_stay_text() {
+        let range =
+            |key: &'static [u8], end: &'static [u8]| KeyRange::new(&key.into(), &end.into());
+        assert_eq!(range(b"a/", b"a0").to_string(), "a/ --prefix");
+        assert_eq!(range(b"\0", b"\0").to_string(), "\"\" --prefix");
+        assert_eq!(range(b"a b", b"").to_string(), "\"a b\"");
+        assert_eq!(range(b"\x1b[2J\xff", b"z").to_string(), "\"\\x1b[2J\\xff\" z");
+        assert_eq!(shown_value("ä".repeat(13).as_bytes()), "ä".repeat(12) + "…");
+        assert!(range(b"a", b"c").covers(&range(b"b", b"")) && !range(b"b", b"a").contains(b"b"));
+    }
+}

@@ -1,0 +1,108 @@
+//! Flattens the requests of the KV service, including nested transactions, into operations.
+
+use bytes::Bytes;
+use coracle_api::etcdserverpb::request_op::Request;
+use coracle_api::etcdserverpb::response_op::Response;
+use coracle_api::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+};
+use prost::Message;
+
+use crate::keys::KeyRange;
+
+pub fn decode<M: Message + Default>(bytes: &Bytes) -> Option<M> {
+    M::decode(bytes.clone()).ok()
+}
+
+/// What a call has done.
+pub enum Operation {
+    Read {
+        request: RangeRequest,
+        response: RangeResponse,
+    },
+    Put(PutRequest),
+    /// Only a deletion that has found a key.
+    Delete(KeyRange),
+}
+
+/// The operations that a call of `method` has executed. Other services' calls have none.
+pub fn executed(method: &str, request: &Bytes, response: &Bytes) -> Vec<Operation> {
+    let response = match method {
+        "Range" => decode(response).map(Response::ResponseRange),
+        "Put" => decode(response).map(Response::ResponsePut),
+        "DeleteRange" => decode(response).map(Response::ResponseDeleteRange),
+        "Txn" => decode(response).map(Response::ResponseTxn),
+        _ => None,
+    };
+    let mut operations = Vec::new();
+    if let Some((request, response)) = as_operation(method, request).zip(response) {
+        flatten(request, response, &mut operations);
+    }
+    operations
+}
+
+fn as_operation(method: &str, request: &Bytes) -> Option<Request> {
+    match method {
+        "Range" => decode(request).map(Request::RequestRange),
+        "Put" => decode(request).map(Request::RequestPut),
+        "DeleteRange" => decode(request).map(Request::RequestDeleteRange),
+        "Txn" => decode(request).map(Request::RequestTxn),
+        _ => None,
+    }
+}
+
+fn flatten(request: Request, response: Response, operations: &mut Vec<Operation>) {
+    match (request, response) {
+        (Request::RequestRange(request), Response::ResponseRange(response)) => {
+            operations.push(Operation::Read { request, response });
+        }
+        (Request::RequestPut(put), _) => operations.push(Operation::Put(put)),
+        (Request::RequestDeleteRange(request), Response::ResponseDeleteRange(response))
+            if response.deleted > 0 =>
+        {
+            operations.push(Operation::Delete(KeyRange::new(&request.key, &request.range_end)));
+        }
+        (Request::RequestTxn(request), Response::ResponseTxn(response)) => {
+            let TxnResponse { succeeded, responses, .. } = response;
+            let branch = if succeeded { request.success } else { request.failure };
+            for (request, response) in branch.into_iter().zip(responses) {
+                if let Some((request, response)) = request.request.zip(response.response) {
+                    flatten(request, response, operations);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// What a call asks for, in all branches of its transactions.
+#[derive(Default)]
+pub(crate) struct Intent {
+    pub(crate) comparisons: Vec<Compare>,
+    pub(crate) reads: Vec<RangeRequest>,
+    pub(crate) puts: Vec<PutRequest>,
+    pub(crate) deletions: Vec<KeyRange>,
+}
+
+impl Intent {
+    pub(crate) fn of(method: &str, request: &Bytes) -> Intent {
+        let mut intent = Intent::default();
+        as_operation(method, request).into_iter().for_each(|request| intent.add(request));
+        intent
+    }
+
+    fn add(&mut self, request: Request) {
+        match request {
+            Request::RequestRange(read) => self.reads.push(read),
+            Request::RequestPut(put) => self.puts.push(put),
+            Request::RequestDeleteRange(it) => {
+                self.deletions.push(KeyRange::new(&it.key, &it.range_end));
+            }
+            Request::RequestTxn(TxnRequest { compare, success, failure }) => {
+                self.comparisons.extend(compare);
+                let operations = success.into_iter().chain(failure).filter_map(|it| it.request);
+                operations.for_each(|operation| self.add(operation));
+            }
+        }
+    }
+}

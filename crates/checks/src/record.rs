@@ -1,0 +1,169 @@
+//! What the supervisor of a run observes. Copies and members are indexes from 0.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Microseconds, since the start of the run unless it is a duration.
+pub type Micros = u64;
+pub const SECOND: Micros = 1_000_000;
+
+/// Calls are numbered from 0 in the order of their [`Kind::Begin`].
+pub type CallId = usize;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Event {
+    pub at: Micros,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    Started {
+        copy: usize,
+    },
+    /// `output` has the last lines.
+    Exited {
+        copy: usize,
+        status: String,
+        output: Vec<String>,
+    },
+    Begin {
+        copy: usize,
+        member: usize,
+        /// Such as `Put`.
+        method: String,
+        /// The client's `grpc-timeout`.
+        timeout: Option<Micros>,
+        /// When the call's connection first sent something to the member since its last freeze.
+        sent: Option<Micros>,
+    },
+    Request {
+        call: CallId,
+        message: Blob,
+    },
+    /// A lost response was replaced by an error.
+    Response {
+        call: CallId,
+        message: Blob,
+        is_lost: bool,
+    },
+    End {
+        call: CallId,
+        ending: Ending,
+    },
+    /// A copy has sent bytes to the frozen member, which cannot report them as a call.
+    Sent {
+        copy: usize,
+    },
+    /// A `WatchResponse` of the supervisor's watch of all keys.
+    Changes {
+        message: Blob,
+    },
+    /// The supervisor has written a key with its own value, to provoke a race.
+    Rewritten {
+        revision: i64,
+    },
+    /// The supervisor holds a lock holder's write, and releases it.
+    Held {
+        call: CallId,
+    },
+    Released {
+        call: CallId,
+    },
+    /// The supervisor lets these leases expire.
+    Expiring {
+        leases: Vec<i64>,
+    },
+    /// `verb` and `object` label the fault on the timeline.
+    StepBegan {
+        name: String,
+        verb: String,
+        object: String,
+    },
+    StepEnded {
+        skipped: Option<String>,
+    },
+    Impaired {
+        target: Target,
+        impairment: Impairment,
+    },
+    /// The members that are not impaired have a leader.
+    MajorityServes,
+    /// All impairments have ended.
+    Healed,
+    Leader {
+        member: Option<usize>,
+    },
+    /// The run ends. The record must have all changes up to this revision.
+    Stopped {
+        revision: i64,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ending {
+    Finished,
+    /// By the client, or by its deadline.
+    Cancelled,
+    Failed(String),
+    /// A fault has closed its connection.
+    Severed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Target {
+    Copy(usize),
+    Member(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Impairment {
+    Down,
+    Frozen,
+    Isolated,
+    Slow,
+    Paused,
+    CutOff,
+    Disconnected,
+    ResponseLost,
+    RenewalsHeld,
+}
+
+impl Impairment {
+    pub fn name(self) -> &'static str {
+        match self {
+            Impairment::Down => "down",
+            Impairment::Frozen => "frozen",
+            Impairment::Isolated => "isolated",
+            Impairment::Slow => "slow",
+            Impairment::Paused => "paused",
+            Impairment::CutOff => "cut off",
+            Impairment::Disconnected => "disconnected",
+            Impairment::ResponseLost => "response lost",
+            Impairment::RenewalsHeld => "renewals held",
+        }
+    }
+}
+
+/// An encoded message, which is base64 in JSON.
+#[derive(Clone, Debug, Default)]
+pub struct Blob(pub Bytes);
+
+impl Serialize for Blob {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Blob {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Blob, D::Error> {
+        let decoded = STANDARD.decode(String::deserialize(deserializer)?);
+        decoded.map(|bytes| Blob(bytes.into())).map_err(serde::de::Error::custom)
+    }
+}

@@ -1,0 +1,78 @@
+//! The report for a terminal, in the style of a compiler's diagnostics.
+
+use coracle_api::hidden::visible;
+
+use super::{Report, Reported, Status, precise};
+use crate::record::SECOND;
+use crate::rules::{Row, Severity};
+
+impl Report {
+    /// `files` says where the other forms were written.
+    pub fn terminal(&self, files: Option<&str>) -> String {
+        let mut lines = Vec::from_iter(self.findings.iter().flat_map(Reported::lines));
+        let mut list = |label: &str, items: Vec<String>| {
+            for (index, item) in items.into_iter().enumerate() {
+                lines.push(format!("{:<19}{item}", if index == 0 { label } else { "" }));
+            }
+        };
+        let passed =
+            self.checks_with(Status::Passed).map(|it| format!("{} ({})", it.claim, it.detail));
+        list("passed:", passed.collect());
+        let idle = self.checks_with(Status::NotChecked);
+        list(
+            "nothing to check:",
+            idle.map(|it| format!("{} ({})", it.subject, it.detail)).collect(),
+        );
+        list(
+            "ignored:",
+            self.checks_with(Status::Ignored).map(|it| it.subject.to_owned()).collect(),
+        );
+        list("report:", files.into_iter().map(str::to_owned).collect());
+        let verdict = if self.passed { "PASSED" } else { "FAILED" };
+        lines.push(String::new());
+        lines.push(match &self.problem {
+            Some(problem) => format!("{verdict}: {problem}"),
+            None => format!(
+                "{verdict}: {}, {} passed, {} had nothing to check, in {} s",
+                self.tally(),
+                self.checks_with(Status::Passed).count(),
+                self.checks_with(Status::NotChecked).count(),
+                (self.duration + SECOND / 2) / SECOND
+            ),
+        });
+        lines.iter().map(|line| visible(line.trim_end()) + "\n").collect()
+    }
+}
+
+impl Reported {
+    fn lines(&self) -> Vec<String> {
+        let severity = if self.severity == Severity::Error { "error" } else { "warning" };
+        let mut lines = vec![
+            format!("{severity}[{}]: {}", self.kind.name(), self.title),
+            format!("  --> {}", self.summary.join("; ")),
+        ];
+        let revision = |row: &Row| row.revision.map(|it| format!("rev {it}")).unwrap_or_default();
+        let widest = |text: &dyn Fn(&Row) -> String| {
+            self.evidence.iter().map(|row| text(row).chars().count()).max().unwrap_or(0)
+        };
+        let (time, from) = (widest(&|row| precise(row.at)), widest(&|row| row.from.clone()));
+        let (request, revisions) = (widest(&|row| row.request.clone()), widest(&revision));
+        for row in &self.evidence {
+            let to = row.member.map(|member| format!("member {member}")).unwrap_or_default();
+            let start = format!("{:>time$}  {:<from$}  {to:<8}  ", precise(row.at), row.from);
+            let result = if row.is_proof { "" } else { &row.result };
+            let end = format!("{:<request$}  {:<revisions$}  {result}", row.request, revision(row));
+            lines.push(format!("   | {start}{end}"));
+            if row.is_proof {
+                let marks = "^".repeat(row.request.chars().count());
+                lines.push(format!("   | {}{marks} {}", " ".repeat(start.len()), row.result));
+            }
+        }
+        lines.extend(self.output.iter().map(|line| format!("   > {line}")));
+        lines.push(format!("   = fix:    {}", self.fix));
+        lines.push(format!("   = recipe: {} in the manual", self.recipe.link()));
+        lines.push(format!("   = repeat: {}", self.repeat));
+        lines.push(String::new());
+        lines
+    }
+}

@@ -1,0 +1,88 @@
+//! Judges the records of real programs. `tests/clients/findings` has them, and writes the records.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+
+use coracle_checks::history::History;
+use coracle_checks::report::{Report, Setup, Status};
+use coracle_checks::rules::{Kind, Severity};
+use flate2::read::GzDecoder;
+
+const DIRECTORY: &str = "tests/recorded";
+
+fn history(path: &Path) -> History {
+    let mut history = History::default();
+    for line in BufReader::new(GzDecoder::new(File::open(path).unwrap())).lines() {
+        history.apply(serde_json::from_str(&line.unwrap()).unwrap());
+    }
+    history
+}
+
+struct Program {
+    name: String,
+    kind: Kind,
+    history: History,
+}
+
+/// The records whose names end in `suffix`. A name begins with its kind.
+fn programs(suffix: &str) -> Vec<Program> {
+    let programs = fs::read_dir(DIRECTORY).unwrap().flatten().filter_map(|entry| {
+        let name = entry.file_name().to_str()?.strip_suffix(suffix)?.to_owned();
+        let kind = Kind::ALL.into_iter().find(|kind| name.starts_with(kind.name())).unwrap();
+        Some(Program { name, kind, history: history(&entry.path()) })
+    });
+    let programs = Vec::from_iter(programs);
+    for kind in Kind::ALL {
+        assert!(programs.iter().filter(|it| it.kind == kind).count() >= 2, "{kind:?}");
+    }
+    programs
+}
+
+fn report(history: &History, is_strict: bool, ignores: &[&str]) -> Report {
+    let ignores = ignores.iter().map(|text| text.parse().unwrap()).collect();
+    let setup = Setup { copies: 3, members: 3, is_strict, ignores, ..Setup::default() };
+    Report::new(history, &setup, None, Vec::new())
+}
+
+#[test]
+fn each_wrong_program_has_its_finding_and_only_errors_fail_without_strict() {
+    for Program { name, kind, history } in programs("-wrong.jsonl.gz") {
+        let lenient = report(&history, false, &[]);
+        let printed = format!("{name}\n{}", lenient.terminal(None));
+        let is_error = matches!(kind, Kind::MissedChange | Kind::UnguardedWrite);
+        let severity = if is_error { Severity::Error } else { Severity::Warning };
+        let found = lenient.findings.iter().find(|it| (it.kind, it.severity) == (kind, severity));
+        let has_proof = found.expect(&printed).evidence.iter().any(|row| row.is_proof);
+        assert!(has_proof || kind == Kind::Exit, "{printed}");
+        assert_eq!(lenient.passed, !is_error, "{printed}");
+        assert!(!report(&history, true, &[]).passed, "{printed}");
+        let ignored = report(&history, true, &[kind.name()]);
+        assert!(ignored.findings.iter().all(|it| it.kind != kind), "{printed}");
+        assert!(ignored.checks.iter().any(|it| (it.kind, it.status) == (kind, Status::Ignored)));
+    }
+}
+
+#[test]
+fn each_corrected_program_passes_its_check_and_has_no_finding() {
+    for Program { name, kind, history } in programs("-right.jsonl.gz") {
+        let report = report(&history, true, &[]);
+        let is_checked =
+            report.checks.iter().any(|it| (it.kind, it.status) == (kind, Status::Passed));
+        assert!(report.passed && is_checked, "{name}\n{}", report.terminal(None));
+    }
+}
+
+/// Patroni's leader writes `status` without a guard, and lists all keys after it reconnects.
+/// vip-manager watches again after a compaction without reading its key.
+#[test]
+fn real_applications_get_the_findings_that_their_source_explains() {
+    for (name, expected) in [
+        ("patroni-4.1.5", (Kind::UnguardedWrite, Severity::Warning)),
+        ("vip-manager-3.0.0", (Kind::MissedChange, Severity::Error)),
+    ] {
+        let report = report(&history(format!("{DIRECTORY}/{name}.jsonl.gz").as_ref()), false, &[]);
+        let found = Vec::from_iter(report.findings.iter().map(|it| (it.kind, it.severity)));
+        assert_eq!(found, [expected], "{}", report.terminal(None));
+    }
+}

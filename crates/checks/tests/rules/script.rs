@@ -1,0 +1,184 @@
+//! Writes the record of a run step by step, with a small model of the store.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{self as pb, RangeRequest, ResponseHeader, WatchCreateRequest};
+use coracle_api::mvccpb::{Event as StoreEvent, KeyValue};
+use coracle_checks::history::History;
+use coracle_checks::keys::KeyRange;
+use coracle_checks::record::{Blob, CallId, Ending, Event, Kind, Micros, SECOND};
+use coracle_checks::report::{Report, Setup};
+use prost::Message;
+
+pub(crate) struct Script {
+    pub(crate) history: History,
+    now: Micros,
+    calls: usize,
+    pub(crate) revision: i64,
+    keys: BTreeMap<Bytes, KeyValue>,
+    /// The member that receives the next calls.
+    pub(crate) member: usize,
+}
+
+fn blob(message: &impl Message) -> Blob {
+    Blob(message.encode_to_vec().into())
+}
+
+pub(crate) fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+pub(crate) fn prefix(text: &str) -> RangeRequest {
+    let range_end = KeyRange::prefix(text.as_bytes()).end.unwrap();
+    RangeRequest { key: bytes(text), range_end, ..RangeRequest::default() }
+}
+
+impl Script {
+    /// Two copies have started, and the first fault has begun.
+    pub(crate) fn new() -> Script {
+        let mut script = Script::before_faults();
+        script.begin_fault();
+        script
+    }
+
+    pub(crate) fn before_faults() -> Script {
+        let (history, keys) = Default::default();
+        let mut script = Script { history, now: 0, calls: 0, revision: 1, keys, member: 0 };
+        (0..2).for_each(|copy| script.record(Kind::Started { copy }));
+        script
+    }
+
+    pub(crate) fn begin_fault(&mut self) {
+        let [name, verb, object] = ["pause-holder", "Pause", "the holder"].map(str::to_owned);
+        self.record(Kind::StepBegan { name, verb, object });
+    }
+
+    pub(crate) fn record(&mut self, kind: Kind) {
+        self.now += 1_000;
+        self.history.apply(Event { at: self.now, kind });
+    }
+
+    pub(crate) fn wait(&mut self, seconds: u64) {
+        self.now += seconds * SECOND;
+        self.history.advance(self.now);
+    }
+
+    fn header(&self) -> Option<ResponseHeader> {
+        Some(ResponseHeader { revision: self.revision, ..ResponseHeader::default() })
+    }
+
+    pub(crate) fn send(&mut self, copy: usize, method: &str, request: &impl Message) -> CallId {
+        let (member, method, call) = (self.member, method.to_owned(), self.calls);
+        self.calls += 1;
+        self.record(Kind::Begin { copy, member, method, timeout: None, sent: None });
+        self.record(Kind::Request { call, message: blob(request) });
+        call
+    }
+
+    fn respond(&mut self, call: CallId, response: &impl Message) {
+        self.record(Kind::Response { call, message: blob(response), is_lost: false });
+    }
+
+    pub(crate) fn end(&mut self, call: CallId, ending: Ending) {
+        self.record(Kind::End { call, ending });
+    }
+
+    /// Changes the store; `None` deletes the key.
+    pub(crate) fn change(&mut self, key: &str, value: Option<&str>, lease: i64) -> StoreEvent {
+        self.revision += 1;
+        let before = self.keys.remove(key.as_bytes());
+        let mut kv =
+            KeyValue { key: bytes(key), mod_revision: self.revision, ..KeyValue::default() };
+        if let Some(value) = value {
+            kv.create_revision = before.map_or(self.revision, |it| it.create_revision);
+            (kv.value, kv.lease) = (bytes(value), lease);
+            self.keys.insert(bytes(key), kv.clone());
+        }
+        let event = StoreEvent { r#type: value.is_none().into(), kv: Some(kv), prev_kv: None };
+        let response = pb::WatchResponse { events: vec![event.clone()], ..Default::default() };
+        self.record(Kind::Changes { message: blob(&response) });
+        event
+    }
+
+    pub(crate) fn rewrite(&mut self, key: &str) -> StoreEvent {
+        let KeyValue { value, lease, .. } = self.keys[key.as_bytes()].clone();
+        let event = self.change(key, Some(str::from_utf8(&value).unwrap()), lease);
+        self.record(Kind::Rewritten { revision: self.revision });
+        event
+    }
+
+    /// Sends a put, which the returned function applies.
+    pub(crate) fn send_put(
+        &mut self,
+        copy: usize,
+        key: &'static str,
+        value: &'static str,
+        lease: i64,
+    ) -> impl FnOnce(&mut Script) + use<> {
+        let put = pb::PutRequest { key: bytes(key), value: bytes(value), lease, ..<_>::default() };
+        let call = self.send(copy, "Put", &put);
+        move |script| {
+            script.change(key, Some(value), lease);
+            script.respond(call, &pb::PutResponse { header: script.header(), prev_kv: None });
+            script.end(call, Ending::Finished);
+        }
+    }
+
+    pub(crate) fn put(&mut self, copy: usize, key: &'static str, value: &'static str, lease: i64) {
+        self.send_put(copy, key, value, lease)(self);
+    }
+
+    pub(crate) fn get(&mut self, copy: usize, request: RangeRequest) {
+        let call = self.send(copy, "Range", &request);
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let mut kvs =
+            Vec::from_iter(self.keys.values().filter(|it| range.contains(&it.key)).cloned());
+        let more = (1..kvs.len() as i64).contains(&request.limit);
+        kvs.truncate(if more { request.limit as usize } else { usize::MAX });
+        self.respond(call, &pb::RangeResponse { header: self.header(), kvs, more, count: 0 });
+        self.end(call, Ending::Finished);
+    }
+
+    pub(crate) fn watch(&mut self, copy: usize, text: &str, start_revision: i64) -> CallId {
+        let RangeRequest { key, range_end, .. } = prefix(text);
+        self.create(copy, WatchCreateRequest { key, range_end, start_revision, ..<_>::default() })
+    }
+
+    pub(crate) fn create(&mut self, copy: usize, create: WatchCreateRequest) -> CallId {
+        let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let call = self.send(copy, "Watch", &request);
+        let header = self.header();
+        self.respond(call, &pb::WatchResponse { header, created: true, ..Default::default() });
+        call
+    }
+
+    pub(crate) fn deliver(&mut self, watch: CallId, event: StoreEvent) {
+        self.respond(watch, &pb::WatchResponse { events: vec![event], ..Default::default() });
+    }
+
+    pub(crate) fn grant(&mut self, copy: usize, id: i64, is_renewed: bool) {
+        let call = self.send(copy, "LeaseGrant", &pb::LeaseGrantRequest { ttl: 10, id });
+        self.respond(call, &pb::LeaseGrantResponse { id, ttl: 10, ..Default::default() });
+        if is_renewed {
+            let call = self.send(copy, "LeaseKeepAlive", &pb::LeaseKeepAliveRequest { id });
+            self.end(call, Ending::Finished);
+        }
+    }
+
+    /// Lets a minute pass, and ends the run.
+    pub(crate) fn report(mut self, ignores: &[&str]) -> Report {
+        self.wait(60);
+        self.record(Kind::Stopped { revision: self.revision });
+        let ignores = ignores.iter().map(|text| text.parse().unwrap()).collect();
+        let setup = Setup { copies: 2, members: 3, ignores, ..Setup::default() };
+        Report::new(&self.history, &setup, None, vec![vec!["</pre><script>\x1b[2J".to_owned()]])
+    }
+
+    /// The findings, each as in the terminal: `error[missed-change]`.
+    pub(crate) fn findings(self) -> Vec<String> {
+        let findings = self.report(&[]).findings.into_iter();
+        findings.map(|it| format!("{:?}[{}]", it.severity, it.kind.name()).to_lowercase()).collect()
+    }
+}
