@@ -8,10 +8,12 @@
 //! | modules | job |
 //! |---|---|
 //! | `commands` | the subcommands that serve nothing |
-//! | [`embed`], [`demo`], [`proxy`] | members in a program or behind a page; a front for others |
+//! | [`demo`], [`testing`] | `coracle demo`; `coracle test` and `coracle fault` |
+//! | [`embed`], `local_cluster`, [`proxy`] | members in a program or in processes; a front |
 //! | [`server`] | starts and stops everything |
 //! | `http` | the JSON gateway, health checks and metrics |
 //! | `rpc`, `console` | the services: translate calls for [`coracle_core::node::Node`] |
+//! | [`supervised`] | a member's link to `local_cluster`, which can intercept its calls |
 //! | `front` | the clients' transport: reads calls from sockets, and passes them to a handler |
 //! | `activity`, `audit` | record the history and the clients; the audit log |
 //! | `callers`, `platform`, `backup` | rate limits; the node's files and peers; its backup |
@@ -25,6 +27,8 @@ pub mod demo;
 pub mod embed;
 pub mod proxy;
 pub mod server;
+pub mod supervised;
+pub mod testing;
 
 mod activity;
 mod audit;
@@ -35,6 +39,7 @@ mod console;
 mod discovery;
 mod front;
 mod http;
+mod local_cluster;
 mod platform;
 mod proto;
 mod rpc;

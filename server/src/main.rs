@@ -1,6 +1,6 @@
-//! The `coracle` command: `demo`, `serve`, `restore`, `ctl`, `utl`, `gateway`, `grpc-proxy`,
-//! `links`, `check-settings`, `version`. Called as `etcd`, `etcdctl` or `etcdutl`, it behaves as
-//! that program.
+//! The `coracle` command: `demo`, `test`, `fault`, `serve`, `restore`, `ctl`, `utl`, `gateway`,
+//! `grpc-proxy`, `links`, `check-settings`, `version`. Called as `etcd`, `etcdctl` or `etcdutl`, it
+//! behaves as that program.
 
 mod allocator;
 #[cfg(all(target_arch = "x86_64", target_os = "linux", any(target_env = "musl", test)))]
@@ -19,7 +19,7 @@ use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::{Server, check_settings};
 use coracle_server::{demo, descriptors, links, outline, proxy};
-use coracle_server::{refusal, restore, sd_notify, suggestion};
+use coracle_server::{refusal, restore, sd_notify, suggestion, supervised, testing};
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use {coracle_tools::tcp_gateway, coracle_tools::utl};
@@ -33,6 +33,8 @@ Coracle is an etcd-compatible key-value store.
 
 Commands:
   demo            Start a local three-member cluster with a web UI for injecting faults
+  test            Run a command with a private cluster, for the tests of any program
+  fault           Inject a fault into the cluster of a test or a demo
   serve           Run a cluster member (accepts etcd's flags)
   restore         Restore this member from a backup or a snapshot
   ctl             Send requests to a cluster, like etcdctl
@@ -70,6 +72,10 @@ fn main() -> ExitCode {
         (_, Some("grpc-proxy")) => grpc_proxy(invocation, &arguments[1..]),
         ("etcd", _) => serve(invocation, &arguments),
         (_, Some("demo")) => run_demo(&arguments[1..]),
+        (_, Some("test")) => testing::run(&given[1..]),
+        (_, Some(testing::SUPERVISOR_COMMAND)) => testing::supervise(&given[1..]),
+        (_, Some(testing::WITNESS_COMMAND)) => testing::witness(),
+        (_, Some("fault")) => testing::fault_command::run(&arguments[1..]),
         (_, Some("serve")) => serve(invocation, &arguments[1..]),
         (_, Some("check-settings")) => with_config(invocation, &arguments[1..], check),
         (_, Some("ctl")) => ctl(invocation, &arguments[1..], given.split_off(1)),
@@ -238,6 +244,7 @@ const REMOVED_AND_FORCED: &str = "--force-new-cluster cannot continue with a rem
 fn run(config: Config) -> Result<ExitCode> {
     descriptors::raise()?;
     ignore_unused_signals();
+    supervised::connect()?;
     let may_be_last_copy = config.node.force_new_cluster;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (server, ended) = runtime.block_on(async {

@@ -75,6 +75,7 @@ use crate::scheduling::TurnRuntime;
 use crate::scheduling::turns;
 use crate::secrets::Secrets;
 use crate::security::Security;
+use crate::supervised;
 
 /// Time limit for transferring leadership and for the last flush.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
@@ -236,6 +237,7 @@ impl Server {
                 started => break started?,
             }
         };
+        supervised::serving();
         if let Some(join) = &restart.config.join {
             tokio::select! {
                 () = Box::pin(join::promote(&server, join)) => {}
@@ -589,7 +591,11 @@ impl NodeThread {
         let ended = || ServeError::Thread(io::Error::other("the node's thread exited"));
         let node = NodeThread { handle, running, thread };
         match started.await.unwrap_or_else(|_| Err(ended())) {
-            Ok((member, outlook)) => Ok((node, member, outlook)),
+            Ok((member, outlook)) => {
+                let cached = outlook.clone();
+                supervised::node_started(&member, &node.handle, move || cached.borrow().has_leader);
+                Ok((node, member, outlook))
+            }
             Err(error) => {
                 // The caller may start again at once, with the same folder and ports.
                 node.stop();

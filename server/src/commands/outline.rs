@@ -6,7 +6,7 @@ use coracle_ctl::{FlagOutline, Outline, completion_script, describe_flag};
 use coracle_tools::tcp_gateway;
 use serde_json::{Value, json};
 
-use crate::{config, proxy};
+use crate::{config, proxy, testing};
 
 /// All programs as JSON.
 pub fn programs() -> String {
@@ -74,6 +74,8 @@ fn outlines() -> [Outline; 4] {
         flags: vec![version],
         commands: vec![
             demo,
+            testing::options::outline(),
+            testing::fault_command::outline(),
             config::outline(),
             super::restore::outline(),
             Outline { name: "ctl", ..coracle_ctl::outline() },

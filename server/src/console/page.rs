@@ -66,6 +66,10 @@ impl Page {
         self.0.contains_key(INDEX)
     }
 
+    pub(crate) fn file(&self, path: &str) -> Option<Bytes> {
+        self.0.get(path).map(|(file, _)| file.clone())
+    }
+
     pub(crate) fn answer(&self, head: &request::Parts) -> Response<Bytes> {
         if !matches!(head.method, Method::GET | Method::HEAD) {
             return method_not_allowed();

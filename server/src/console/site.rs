@@ -203,9 +203,8 @@ fn authority(head: &request::Parts) -> &str {
     head.uri.authority().map(Authority::as_str).or(header).unwrap_or_default()
 }
 
-/// Rejects requests of other origins' pages. A browser sends JSON to another origin only after a
-/// preflight, which fails here; the headers are checked as well.
-fn check_request(head: &request::Parts) -> Result<(), Refusal> {
+/// Whether a browser has sent the request for a page of another origin.
+pub(crate) fn is_cross_origin(head: &request::Parts) -> bool {
     let header = |name| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let is_secure = head.extensions.get::<Remote>().is_some_and(|remote| remote.secure);
     // A proxy may have ended TLS.
@@ -214,12 +213,19 @@ fn check_request(head: &request::Parts) -> Result<(), Refusal> {
         plain.or(origin.strip_prefix("https://")) == Some(authority(head))
     };
     let site = header(HeaderName::from_static("sec-fetch-site"));
-    if !(header(ORIGIN).is_none_or(is_own) && site.is_none_or(|site| site == "same-origin")) {
+    !(header(ORIGIN).is_none_or(is_own) && site.is_none_or(|site| site == "same-origin"))
+}
+
+/// Rejects requests of other origins' pages. A browser sends JSON to another origin only after a
+/// preflight, which fails here; the headers are checked as well.
+fn check_request(head: &request::Parts) -> Result<(), Refusal> {
+    if is_cross_origin(head) {
         let text =
             "the console accepts only same-origin requests; a proxy must forward the Host header";
         return Err(Refusal::new(Code::PermissionDenied, text));
     }
-    let kind = header(CONTENT_TYPE).and_then(|kind| kind.split(';').next());
+    let kind = head.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let kind = kind.and_then(|kind| kind.split(';').next());
     if head.method != Method::POST || kind != Some("application/json") {
         let text = "a request must be a POST with Content-Type: application/json";
         return Err(Refusal::new(Code::InvalidArgument, text));

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::MEMBERS;
+use crate::local_cluster::members::name;
 use crate::system::ports::Ports;
 
 const IDENTITY: &str = "demo.json";
 const LOCK: &str = "demo.lock";
-pub(super) const BACKUP: &str = "demo-backup";
+const BACKUP: &str = "demo-backup";
 
 /// What the members' IDs are made from. Their data has these peer URLs, so the ports cannot change.
 #[derive(Serialize, Deserialize)]
@@ -61,7 +62,7 @@ impl Folder {
         }
         if fresh {
             let data = (0..MEMBERS).map(|index| folder.data(index));
-            let backup = is_demos.then(|| folder.path.join(BACKUP));
+            let backup = is_demos.then(|| folder.backup());
             for data in data.chain(backup).filter(|data| data.exists()) {
                 let removed = fs::remove_dir_all(&data);
                 removed.with_context(|| format!("cannot delete {}", data.display()))?;
@@ -76,6 +77,10 @@ impl Folder {
 
     pub(super) fn log(&self, index: usize) -> PathBuf {
         self.data(index).with_extension("log")
+    }
+
+    pub(super) fn backup(&self) -> PathBuf {
+        self.path.join(BACKUP)
     }
 
     /// The cluster's identity, and a listener on each of its peer ports.
@@ -121,10 +126,6 @@ fn read(file: &Path) -> io::Result<Identity> {
     }
 }
 
-pub(super) fn name(index: usize) -> String {
-    format!("member-{}", index + 1)
-}
-
 impl fmt::Display for Folder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fate = match self.temporary {
@@ -132,6 +133,6 @@ impl fmt::Display for Folder {
             None => "The data is kept for the next demo; use --fresh to start over",
         };
         writeln!(f, "Data and logs are in {}. {fate}.", self.path.display())?;
-        write!(f, "The members keep a backup in {}.", self.path.join(BACKUP).display())
+        write!(f, "The members keep a backup in {}.", self.backup().display())
     }
 }

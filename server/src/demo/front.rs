@@ -1,8 +1,9 @@
-//! The demo's console: it carries out faults, merges the members' reports, and passes the other
+//! The demo's console: it injects faults, merges the members' reports, and passes the other
 //! requests to one member.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::process::ExitStatusExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,69 +18,58 @@ use coracle_core::limits::MAX_REQUEST_BYTES;
 use coracle_net::socket::Listener;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use http::Request;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::MEMBERS;
-use super::folder::name;
-use super::members::Members;
-use super::relay::Network;
-use crate::config::settings::KeepaliveConfig;
 use crate::console::page::Page;
 use crate::console::site::{Call, Refusal, Site, json};
 use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{self, Status};
-use crate::front::{Front, Handler, Plain, Settings};
+use crate::front::{Front, Handler, Settings};
+use crate::local_cluster::LocalCluster;
+use crate::local_cluster::api::{self, exchange, listener_settings};
+use crate::local_cluster::members::name;
+use crate::local_cluster::network::{self, Cut};
+use crate::system::children::State;
 
 /// How long a member may take for its report, and for other requests. The second is longer than
 /// the member's own limit for a write, whose error says more.
 const REPORT_LIMIT: Duration = Duration::from_millis(900);
 const CALL_LIMIT: Duration = Duration::from_secs(15);
-const MAX_STREAMS: u32 = 100;
 
 pub(super) struct Demo {
-    pub(super) members: Members,
-    pub(super) network: Network,
+    cluster: Arc<LocalCluster>,
+    /// The port of each member's console.
+    console_ports: Vec<u16>,
     site: Site,
-    token: String,
     /// The index of the latest leader, which gets the requests that name no member.
     preferred: AtomicUsize,
 }
 
 impl Demo {
-    pub(super) fn new(page: Page, members: Members, network: Network) -> Demo {
+    pub(super) fn new(page: Page, cluster: Arc<LocalCluster>, console_ports: Vec<u16>) -> Demo {
         let site = Site::new(page, Vec::new(), 2 * MAX_REQUEST_BYTES);
-        let token = format!("{:032x}", rand::random::<u128>());
-        Demo { members, network, site, token, preferred: AtomicUsize::new(0) }
+        Demo { cluster, console_ports, site, preferred: AtomicUsize::new(0) }
     }
 
-    /// Serves the page on its own thread; also returns the console's address.
-    pub(super) fn serve(self: &Arc<Self>, listener: TcpListener) -> io::Result<(Front, String)> {
-        let address = format!("http://{}/?console#token={}", listener.local_addr()?, self.token);
-        let zero = Duration::ZERO;
-        let settings = Settings {
-            tls: None,
-            plain: true,
-            grpc: false,
-            http: Plain::Console,
-            max_message_bytes: 0,
-            max_concurrent_streams: MAX_STREAMS,
-            keepalive: KeepaliveConfig { min_time: zero, interval: zero, timeout: zero },
-        };
-        Ok((Front::start(vec![(Listener::Tcp(listener), settings)], 1, self)?, address))
+    /// Serves the page on its own thread; also returns its address.
+    pub(super) fn serve(
+        self: &Arc<Self>,
+        listener: TcpListener,
+    ) -> io::Result<(Front, SocketAddr)> {
+        let address = listener.local_addr()?;
+        Ok((Front::start(vec![(Listener::Tcp(listener), listener_settings())], 1, self)?, address))
     }
 
     async fn route(&self, call: Call) -> Result<Bytes, Refusal> {
-        let given = call.header(DEMO_TOKEN).unwrap_or_default().as_bytes();
-        if aws_lc_rs::constant_time::verify_slices_are_equal(given, self.token.as_bytes()).is_err()
-        {
+        if !self.cluster.is_token(call.header(DEMO_TOKEN).unwrap_or_default()) {
             let text = "the token is missing or belongs to an earlier demo; open the address that \
                         `coracle demo` printed";
             return Err(Refusal::new(Code::PermissionDenied, text));
         }
         match call.name.as_str() {
-            Fault::NAME => call.run(|fault| std::future::ready(self.cause(fault))).await,
+            Fault::NAME => call.run(|fault| self.cause(fault)).await,
             GetCluster::NAME => call.run(|_: GetCluster| self.cluster(&call)).await,
             GetSession::NAME => call.run(|_: GetSession| self.session(&call)).await,
             name if ROUTES.contains(&name) => {
@@ -89,43 +79,62 @@ impl Demo {
         }
     }
 
-    fn cause(&self, fault: Fault) -> Result<(), Refusal> {
-        let restart = |index| {
-            let failed = |error| Refusal::new(Code::Internal, format!("cannot start it: {error}"));
-            self.members.restart(index).map_err(failed)
-        };
+    async fn cause(&self, fault: Fault) -> Result<(), Refusal> {
+        let LocalCluster { members, network, .. } = &*self.cluster;
+        let failed = |error| Refusal::new(Code::Internal, format!("{error:#}"));
+        let cut = |link: &mut network::Link| link.cut = Some(Cut::Closed);
         match fault {
-            Fault::Crash(member) => self.members.crash(index(member)?),
-            Fault::Restart(member) => restart(index(member)?)?,
-            Fault::Pause(member) => self.members.pause(index(member)?, true),
-            Fault::Resume(member) => self.members.pause(index(member)?, false),
-            Fault::Isolate(member) => (1..=MEMBERS as u8)
-                .filter(|other| *other != member)
-                .try_for_each(|other| self.cause(Fault::Cut(member, other)))?,
-            Fault::Cut(a, b) => self.change_link(a, b, |link| link.is_cut = true)?,
+            Fault::Crash(member) => members[index(member)?].crash().await,
+            Fault::Restart(member) => members[index(member)?].start().map_err(failed)?,
+            Fault::Pause(member) => members[index(member)?].set_frozen(true).await,
+            Fault::Resume(member) => members[index(member)?].set_frozen(false).await,
+            Fault::Isolate(member) => network.change_member(index(member)?, cut),
+            Fault::Cut(a, b) => self.change_link(a, b, cut)?,
             Fault::Slow(_, _, delay) if delay > MAX_DELAY_MS => {
                 let text = format!("a link can be delayed by at most {MAX_DELAY_MS} ms");
                 return Err(Refusal::new(Code::InvalidArgument, text));
             }
-            Fault::Slow(a, b, delay) => self.change_link(a, b, |link| link.delay_ms = delay)?,
-            Fault::Mend(a, b) => {
-                self.change_link(a, b, |it| (it.is_cut, it.delay_ms) = (false, 0))?
+            Fault::Slow(a, b, delay) => {
+                self.change_link(a, b, |link| link.delay = Duration::from_millis(delay.into()))?;
             }
-            Fault::Heal => {
-                self.network.heal();
-                (0..MEMBERS).for_each(|index| self.members.pause(index, false));
-                (0..MEMBERS).try_for_each(restart)?;
-            }
+            Fault::Mend(a, b) => self.change_link(a, b, |link| *link = <_>::default())?,
+            Fault::Heal => self.cluster.heal_all().await.map_err(failed)?,
         }
         Ok(())
     }
 
-    fn change_link(&self, a: u8, b: u8, change: impl FnOnce(&mut Link)) -> Result<(), Refusal> {
+    fn change_link(
+        &self,
+        a: u8,
+        b: u8,
+        change: impl FnOnce(&mut network::Link),
+    ) -> Result<(), Refusal> {
         if a == b {
             return Err(Refusal::new(Code::InvalidArgument, "a link connects two members"));
         }
-        self.network.change(index(a)?, index(b)?, change);
+        self.cluster.network.change(index(a)?, index(b)?, change);
         Ok(())
+    }
+
+    /// The links with a fault.
+    fn links(&self) -> Vec<Link> {
+        let pairs = (1..=MEMBERS as u8).flat_map(|b| (1..b).map(move |a| (a, b)));
+        let links = pairs.map(|(a, b)| {
+            let link = self.cluster.network.link(usize::from(a) - 1, usize::from(b) - 1);
+            Link { a, b, is_cut: link.cut.is_some(), delay_ms: link.delay.as_millis() as u32 }
+        });
+        links.filter(|link| link.is_cut || link.delay_ms > 0).collect()
+    }
+
+    fn process(&self, index: usize) -> Process {
+        let member = &self.cluster.members[index];
+        let Some(child) = member.child() else { return Process::Killed };
+        match child.state() {
+            State::Running => Process::Running(child.id()),
+            State::Stopped => Process::Paused(child.id()),
+            State::Exited(status) if status.signal().is_none() => Process::Stopped(member.reason()),
+            State::Exited(_) => Process::Killed,
+        }
     }
 
     /// The member that the request names, or else one that runs.
@@ -133,7 +142,7 @@ impl Demo {
         if let Some(number) = call.header(DEMO_MEMBER) {
             return index(number.parse().unwrap_or(0));
         }
-        let runs = |index: &usize| matches!(self.members.process(*index), Process::Running(_));
+        let runs = |index: &usize| matches!(self.process(*index), Process::Running(_));
         let mut indexes = [self.preferred.load(Ordering::Relaxed)].into_iter().chain(0..MEMBERS);
         indexes.find(runs).ok_or_else(|| Refusal::new(Code::Unavailable, "no member is running"))
     }
@@ -149,14 +158,14 @@ impl Demo {
     /// The demo's members come first, also after they were removed, so their numbers never change.
     async fn cluster(&self, call: &Call) -> Result<Cluster, Refusal> {
         let report = |index| async move {
-            match self.members.process(index) {
+            match self.process(index) {
                 Process::Paused(_) => Err(Refusal::new(Code::Unavailable, "it is paused")),
                 _ => self.ask(index, call, &GetCluster { is_local: true }, REPORT_LIMIT).await,
             }
         };
         let (mut members, mut views) = (Vec::new(), Vec::new());
         for (index, view) in join_all((0..MEMBERS).map(report)).await.into_iter().enumerate() {
-            let (id, process) = (self.network.id(index), self.members.process(index));
+            let (id, process) = (self.cluster.network.id(index), self.process(index));
             let mut member = Member { id, name: name(index), ..Member::default() };
             match view {
                 Err(refusal) if refusal.0.needs_login => return Err(refusal),
@@ -183,7 +192,7 @@ impl Demo {
         }
         add_listed(&mut members, &newest.members);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (now_ms, links) = (now.as_millis() as u64, self.network.links());
+        let (now_ms, links) = (now.as_millis() as u64, self.links());
         Ok(Cluster { viewpoint: 0, now_ms, members, links, ..newest })
     }
 
@@ -213,7 +222,7 @@ impl Demo {
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
         );
         let asked = async {
-            let address = (Ipv4Addr::LOCALHOST, self.members.ports()[index].console);
+            let address = (Ipv4Addr::LOCALHOST, self.console_ports[index]);
             exchange(TcpStream::connect(address).await?, &[head.as_bytes(), body].concat()).await
         };
         let failed = |code, text| Refusal::new(code, format!("{} {text}", name(index)));
@@ -271,6 +280,9 @@ impl Handler for Demo {
     }
 
     async fn http(self: &Arc<Self>, _: Settings, request: Request<RequestBody>) -> Answer {
+        if request.uri().path().starts_with(api::PATH) {
+            return self.cluster.answer(request).await;
+        }
         self.site.answer(request, |call| self.route(call)).await
     }
 }
@@ -281,15 +293,4 @@ fn index(number: u8) -> Result<usize, Refusal> {
     index.ok_or_else(|| {
         Refusal::new(Code::InvalidArgument, "the demo's members are numbered 1 to 3")
     })
-}
-
-/// Sends a request of HTTP/1.0, whose response is never chunked; returns the status and the body.
-pub(super) async fn exchange(mut stream: TcpStream, request: &[u8]) -> io::Result<(u16, Bytes)> {
-    stream.write_all(request).await?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await?;
-    let status = response.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-    let body = response.windows(4).position(|bytes| bytes == b"\r\n\r\n");
-    let (status, body) = status.zip(body).ok_or(io::ErrorKind::UnexpectedEof)?;
-    Ok((status, Bytes::from(response).slice(body + 4..)))
 }

@@ -2,32 +2,29 @@
 //!
 //! ```text
 //! browser ──► front (the page, the token) ──► the console of each member
-//!               └─ faults: signals to members, and the state of the relays
-//! member ──► relay at the other member's peer URL ──► other member
+//!               └─ faults of the console and of `coracle fault` ──► local_cluster
 //! ```
-//!
-//! The members are plain `coracle serve` and know nothing of faults.
 
 mod folder;
 mod front;
-mod members;
-mod relay;
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use futures_util::future::select_all;
+use futures_util::future::{join_all, select_all};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use self::folder::Folder;
 use self::front::Demo;
-use self::members::Members;
-use self::relay::Network;
 use crate::console::page::{self, Page};
+use crate::local_cluster::members::{Member, Plan, Stage, url};
+use crate::local_cluster::{Layout, LocalCluster};
+use crate::system::children::{Children, State, own_executable};
 use crate::system::ports::Ports;
 
 const MEMBERS: usize = 3;
@@ -88,17 +85,17 @@ pub fn run(options: &Options) -> Result<()> {
         let (page, mut ports) = (Page::load()?, Ports::default());
         let has_page = page.exists();
         let folder = Folder::open(options.data_dir.as_deref(), options.fresh)?;
-        let (identity, relays) = folder.identity(&mut ports)?;
-        let members = Members::start(&folder, &identity, &mut ports, &options.member_flags)?;
-        let network = Network::start(relays, members.ports().map(|ports| ports.peer))?;
-        let demo = Arc::new(Demo::new(page, members, network));
+        let (layout, console_ports) = lay_out(&folder, &mut ports, &options.member_flags)?;
+        let cluster = LocalCluster::new(layout, &Children::watch()?)?;
+        let demo = Arc::new(Demo::new(page, cluster.clone(), console_ports));
         let (front, address) = demo.serve(ports.listen(PAGE_PORT)?)?;
         let attended = async {
-            wait_for_leader(&demo).await?;
-            introduce(&demo.members, &folder, has_page.then_some(&address));
+            cluster.start_members()?;
+            wait_for_leader(&cluster).await?;
+            introduce(&cluster, &folder, address, has_page);
             loop {
                 sleep(POLL).await;
-                demo.members.reap();
+                cluster.members.iter().for_each(report_exit);
             }
         };
         let outcome = tokio::select! {
@@ -107,55 +104,118 @@ pub fn run(options: &Options) -> Result<()> {
         };
         // A second signal does not wait for the members, and neither does data that is deleted.
         if options.data_dir.is_some() {
-            demo.network.heal();
+            cluster.network.heal();
             tokio::select! {
-                () = demo.members.stop() => {}
+                _ = join_all(cluster.members.iter().map(Member::stop)) => {}
                 () = signalled() => {}
             }
         }
-        demo.members.kill();
+        cluster.kill().await;
         front.stop();
         outcome
     })
 }
 
-async fn wait_for_leader(demo: &Demo) -> Result<()> {
+/// Also returns the port of each member's console.
+fn lay_out(folder: &Folder, ports: &mut Ports, flags: &[String]) -> Result<(Layout, Vec<u16>)> {
+    let (identity, peer_relays) = folder.identity(ports)?;
+    let (mut members, mut console_ports) = (Vec::new(), Vec::new());
+    let is_usual = ports.reserve_all(&CLIENT_PORTS);
+    for (index, usual) in CLIENT_PORTS.into_iter().enumerate() {
+        let console_port = ports.reserve()?;
+        let own = [
+            format!("--listen-console-urls={}", url(console_port)),
+            "--console-write".to_owned(),
+            "--auto-compaction-mode=space".to_owned(),
+            "--auto-compaction-retention=5m".to_owned(),
+            format!("--backup-to={}", folder.backup().display()),
+            "--backup-snapshot-interval=20m".to_owned(),
+            "--backup-retention=1h".to_owned(),
+        ];
+        console_ports.push(console_port);
+        members.push(Plan {
+            data: folder.data(index),
+            log: folder.log(index),
+            client_port: if is_usual { usual } else { ports.reserve()? },
+            peer_port: ports.reserve()?,
+            flags: [&own, flags].concat(),
+        });
+    }
+    let layout = Layout {
+        members,
+        peer_relays,
+        cluster_token: identity.token,
+        client_relays: Vec::new(),
+        recorder: None,
+    };
+    Ok((layout, console_ports))
+}
+
+async fn wait_for_leader(cluster: &LocalCluster) -> Result<()> {
     let began = Instant::now();
-    // A member that was removed from an earlier demo ends at once, and the others go on.
-    while !demo.members.are_ready().await {
-        if let Some(failure) = demo.members.failure() {
-            bail!("{failure}");
+    // A member that was removed from an earlier demo exits immediately, and the others continue.
+    let is_ready = async |member: &Member| match member.stage() {
+        Stage::Down => true,
+        Stage::Serving => member.status().await.is_some_and(|status| status.leader.is_some()),
+        Stage::Starting | Stage::Started => false,
+    };
+    loop {
+        let are_ready = !join_all(cluster.members.iter().map(is_ready)).await.contains(&false);
+        cluster.members.iter().try_for_each(Member::check_alive)?;
+        if are_ready {
+            return Ok(());
         }
         if began.elapsed() > START_LIMIT {
             say("The members have no leader yet. The console and their logs show why.");
-            break;
+            return Ok(());
         }
         sleep(POLL).await;
     }
-    Ok(())
+}
+
+/// Reports a member that has exited without a fault.
+fn report_exit(member: &Member) {
+    let Some(status) = member.take_exit() else { return };
+    let program = own_executable().unwrap_or_default();
+    say(&format!(
+        "\n{} has exited ({status}); its log is {}.\n\
+         Restart it in the console, or with:\n  {} {}",
+        member.name,
+        member.log.display(),
+        program.display(),
+        member.arguments.join(" ")
+    ));
 }
 
 /// Prints the addresses and what to try. The line with the console is the last one.
-fn introduce(members: &Members, folder: &Folder, console: Option<&str>) {
-    let endpoints = members.ports().map(|ports| format!("127.0.0.1:{}", ports.client));
-    let is_usual = members.ports().map(|ports| ports.client) == CLIENT_PORTS;
-    let (all, program) = (endpoints.join(","), std::env::args().next().unwrap_or_default());
-    let ctl = match is_usual {
+fn introduce(cluster: &LocalCluster, folder: &Folder, address: SocketAddr, has_page: bool) {
+    let ports = Vec::from_iter(cluster.members.iter().map(|member| member.client_port));
+    let all = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}"))).join(",");
+    let (program, token) = (std::env::args().next().unwrap_or_default(), &cluster.token);
+    let ctl = match ports == CLIENT_PORTS {
         true => format!("{program} ctl"),
         false => format!("{program} ctl --endpoints={all}"),
     };
+    let describe = |Member { name, client_port, .. }: &Member, child: Option<_>| match child {
+        Some(id) => format!("{name}: 127.0.0.1:{client_port}, process {id}\n"),
+        None => format!("{name}: has exited\n"),
+    };
+    let members = String::from_iter(cluster.members.iter().map(|member| {
+        describe(member, member.child().filter(|it| it.state() == State::Running).map(|it| it.id()))
+    }));
     say(&format!(
         "{members}\n{folder}\n\n\
          Try this in another terminal; etcdctl and other etcd clients work too:\n  \
            {ctl} put greeting hello\n  \
            {ctl} watch --prefix gr\n  \
-           {ctl} endpoint status --cluster --write-out=table\n\n\
+           {ctl} endpoint status --cluster --write-out=table\n  \
+           {program} fault --url {address} --token {token} isolate leader\n\n\
          Press Ctrl-C to stop the demo.\n\n\
          endpoints: {all}"
     ));
-    match console {
-        Some(address) => say(&format!("console: {address}")),
-        None => say(page::MISSING),
+    match has_page {
+        true => say(&format!("console: http://{address}/?console#token={token}")),
+        false => say(page::MISSING),
     }
 }
 

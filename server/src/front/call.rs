@@ -29,8 +29,8 @@ use coracle_gateway::metrics::Counters;
 use coracle_http2::Head;
 use coracle_net::socket::Remote;
 use futures_util::future::Either;
-use futures_util::{FutureExt, TryFutureExt};
-use http::HeaderMap;
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
+use http::{HeaderMap, HeaderValue};
 use prost::Message;
 
 use super::audited::{Audited, AuditedStream, CancelGuard};
@@ -132,6 +132,30 @@ impl Call {
         self.remote = remote;
         self.link = link;
         self
+    }
+
+    pub(crate) fn remote(&self) -> &Remote {
+        &self.remote
+    }
+
+    /// The metadata, for a local call that continues this one.
+    pub(crate) fn headers(&self) -> HeaderMap {
+        let header = |name: &str| {
+            Some((name.parse().ok()?, HeaderValue::from_bytes(self.metadata.get(name)?).ok()?))
+        };
+        self.metadata.names().into_iter().filter_map(header).collect()
+    }
+
+    /// Takes the encoded requests, and leaves only the way for the response.
+    pub(crate) fn take_requests(&mut self) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
+        let none = Messages::new(Inbound::Local(stream::empty().boxed()), 0, None);
+        let mut messages = std::mem::replace(&mut self.messages, none);
+        stream::poll_fn(move |cx| messages.poll_next(cx).map(Result::transpose))
+    }
+
+    /// Ready when the client has reset the call.
+    pub(crate) fn poll_gone(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.respond.poll_gone(cx)
     }
 
     /// The caller on this call's connection.

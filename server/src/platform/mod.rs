@@ -15,7 +15,8 @@ use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, 
 use coracle_native::disk::NativeDisk;
 
 pub(crate) use self::transport::{
-    Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic, read_hello,
+    Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic,
+    UNACKNOWLEDGED, read_hello,
 };
 use self::worker::ThreadWorker;
 use crate::secrets::Secrets;

@@ -37,6 +37,7 @@ use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::traces::Traces;
 use crate::front::{credentials, unknown_method};
+use crate::supervised::intercept::Interceptor;
 pub(crate) use watch::WatchSends;
 
 /// One RPC.
@@ -157,6 +158,7 @@ pub(crate) struct Router {
     traces: Option<Arc<Traces>>,
     /// The running unary calls that do not wait for other clients.
     pub(crate) short_calls: TaskTracker,
+    interceptor: Option<Interceptor>,
 }
 
 impl Router {
@@ -187,6 +189,7 @@ impl Router {
             watch_sends,
             traces,
             short_calls,
+            interceptor: Interceptor::of_process(),
         }
     }
 
@@ -202,6 +205,20 @@ impl Router {
                 |service: &str| self.by_path.values().any(|(method, _)| method.service == service);
             return Err((call, unknown_method(path, known)));
         };
+        let serve = |call| self.serve(method, counters, call);
+        match self.interceptor {
+            None => serve(call),
+            Some(interceptor) => interceptor.wrap(method.name, method.kind == "unary", call, serve),
+        }
+    }
+
+    #[allow(clippy::result_large_err)] // As `route`.
+    fn serve(
+        &self,
+        method: &Method,
+        counters: &Arc<Counters>,
+        call: Call,
+    ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
         let call = call.audited(&self.audit, method.path).counted(counters.clone(), |headers| {
             Some(self.traces.as_ref()?.call(method.service, method.name, headers))
         });
@@ -316,7 +333,7 @@ impl Context {
 /// The node's state when it was last checked. Checking it for every call would cost too much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outlook {
-    has_leader: bool,
+    pub(crate) has_leader: bool,
     /// See [`LeaderLoss`].
     leader_lost: bool,
     is_learner: bool,

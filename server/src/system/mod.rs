@@ -1,5 +1,6 @@
 //! What the server needs from the operating system: descriptors, sockets, ports and statistics.
 
+pub(crate) mod children;
 pub mod descriptors;
 pub(crate) mod ports;
 pub(crate) mod process;

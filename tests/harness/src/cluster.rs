@@ -45,6 +45,11 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// The release lines of etcd that this machine has.
+    pub fn etcds() -> impl Iterator<Item = Kind> {
+        [Kind::Etcd].into_iter().chain(programs::has_etcd34().then_some(Kind::Etcd34))
+    }
+
     /// The flags with which a member leaves damage and its quota to the operator.
     pub fn like_etcd(self) -> &'static [&'static str] {
         if self == Kind::Coracle { &["--self-healing=false"] } else { &[] }

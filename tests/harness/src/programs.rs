@@ -8,6 +8,7 @@
 //! | `ETCD_BIN`, `ETCDUTL_BIN` | etcd 3.5 and its `etcdutl` |
 //! | `ETCD34_BIN` | etcd 3.4 |
 //! | `ETCDCTL35_BIN`, `ETCDCTL34_BIN` | `etcdctl` of 3.5 and of 3.4 |
+//! | `CORACLE_WITHOUT_ETCD34` | set if this machine has neither etcd 3.4 nor its `etcdctl` |
 //! | `CORACLE_PYTHON` | a Python that can import `etcd3` |
 //! | `CORACLE_NODE_MODULES` | a `node_modules` folder that contains `etcd3` |
 //! | `CORACLE_PROTOC` | the protobuf compiler for building the crate `etcd-client` |
@@ -42,6 +43,11 @@ pub fn etcd() -> Result<PathBuf> {
 /// etcd 3.4, whose snapshots must be readable too.
 pub fn etcd34() -> Result<PathBuf> {
     from_environment("ETCD34_BIN", "the etcd server 3.4")
+}
+
+/// Whether tests run their cases with etcd 3.4. If not, `cargo xtask test` reports that.
+pub fn has_etcd34() -> bool {
+    env::var_os("CORACLE_WITHOUT_ETCD34").is_none()
 }
 
 /// etcd's own tool for its files.
@@ -97,6 +103,11 @@ pub enum EtcdctlRelease {
 impl EtcdctlRelease {
     /// Both release lines, in the order in which transcripts list them.
     pub const ALL: [EtcdctlRelease; 2] = [EtcdctlRelease::V34, EtcdctlRelease::V35];
+
+    /// Those of [`Self::ALL`] that this machine has.
+    pub fn available() -> &'static [EtcdctlRelease] {
+        if has_etcd34() { &Self::ALL } else { &[EtcdctlRelease::V35] }
+    }
 
     /// The name in a transcript's section header.
     pub fn name(self) -> &'static str {

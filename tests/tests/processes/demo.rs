@@ -214,6 +214,28 @@ async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result
     Ok(())
 }
 
+#[tokio::test]
+async fn coracle_fault_injects_only_the_members_faults() -> Result<()> {
+    let folder = TempDir::new()?;
+    let demo = Demo::start(folder.path(), &[])?;
+    let output = fs::read_to_string(folder.path().join("output"))?;
+    let url = output.lines().find_map(|line| line.strip_prefix("console: ")).context("no URL")?;
+    let fault = |arguments: &[&str]| {
+        anyhow::Ok(Command::new(programs::coracle()?).arg("fault").args(arguments).output()?)
+    };
+    let printed = output.lines().find_map(|line| line.split_once(" fault ")).context("no hint")?.1;
+    let isolated = fault(&Vec::from_iter(printed.split(' ').chain(["--no-wait"])))?;
+    assert!(isolated.stdout.starts_with(b"isolated member-"), "{isolated:?}");
+    assert_eq!(demo.console.cluster_when(|_| true).await?.links.len(), 2);
+    assert!(fault(&["--url", url, "heal"])?.status.success());
+    assert!(fault(&["--url", url, "crash", "follower"])?.status.success());
+    assert_eq!(demo.processes().await?.len(), 2);
+    for verb in ["reset", "disconnect", "compact"] {
+        assert!(error(&fault(&["--url", url, verb])?).contains("only the members' faults"));
+    }
+    Ok(())
+}
+
 fn error(output: &Output) -> String {
     assert!(!output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()

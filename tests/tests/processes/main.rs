@@ -51,6 +51,7 @@ mod snapshots;
 mod startup;
 mod stopping;
 mod takeover;
+mod testing;
 mod tls;
 mod traces;
 mod transcripts;

@@ -114,7 +114,7 @@ async fn remembered(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_one_member_moves_there_and_back_and_nothing_decreases() -> Result<()> {
-    for etcd in [Kind::Etcd, Kind::Etcd34] {
+    for etcd in Kind::etcds() {
         let folder = tempfile::tempdir()?;
         let wal_dir = format!("--wal-dir={}/wal", folder.path().display());
         let mut cluster = Cluster::start_with(etcd, 1, &[&wal_dir])?;
@@ -251,7 +251,7 @@ fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_unchanged_data_gets_a_new_cluster_id_at_each_move_by_snapshot() -> Result<()> {
-    for etcd in [Kind::Etcd, Kind::Etcd34] {
+    for etcd in Kind::etcds() {
         let mut cluster = Cluster::start(etcd, 1)?;
         let mut ids = vec![remembered(&cluster).await?.0[0]];
         for _ in 0..2 {

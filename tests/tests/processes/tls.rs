@@ -18,6 +18,7 @@ use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::commands;
 use coracle_tests::grpc::{KvClient, WatchClient};
 use coracle_tests::programs::EtcdctlRelease;
+use coracle_tests::running::Running;
 use coracle_tests::tls::channel;
 use coracle_tests::tls::client::{Client, bare, say};
 use coracle_tests::tls::pki::Pki;
@@ -358,12 +359,38 @@ fn tls_01_ctl_reports_why_the_server_rejects_its_certificate() -> Result<()> {
             .args(["lock", "name", "true"])
             .stderr(Stdio::piped())
             .spawn()?;
-        // This command prints the first failure immediately and retries. Once connected, it exits.
+        // This command prints the first failure immediately, and retries until its timeout.
         let line = ctl.stderr.take().and_then(|stderr| BufReader::new(stderr).lines().next());
         ctl.kill()?;
         ctl.wait()?;
         let line = line.context("no error message")??;
         ensure!(line.ends_with(alert), "expected {alert}: {line}");
+    }
+    Ok(())
+}
+
+#[test]
+fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
+    let pki = Pki::new()?;
+    let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
+    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+    let alone = format!("--endpoints=https://{}", server.address);
+    let with_one_down = format!("{alone},https://127.0.0.1:1");
+    // Without flags, the client rejects the server. In the other cases, the server rejects it.
+    for (endpoints, flags, command) in [
+        (&alone, "", "lock name true"),
+        (&alone, STRANGER, "elect name proposal"),
+        (&with_one_down, "", "watch key"),
+        (&with_one_down, CA, "elect --listen name"),
+    ] {
+        let mut ctl = commands::coracle_ctl()?;
+        ctl.args([endpoints, "--command-timeout=100ms"]);
+        ctl.args(pki.fill(flags).split_whitespace()).args(command.split(' '));
+        let mut ctl = Running(ctl.stderr(Stdio::piped()).spawn()?);
+        eventually("the command's exit", || Ok(ctl.0.try_wait()?.is_some()))?;
+        let message = std::io::read_to_string(ctl.0.stderr.take().context("a pipe")?)?;
+        ensure!(message.contains("authentication handshake failed"), "{command}: {message}");
+        assert_eq!(ctl.0.wait()?.code(), Some(1), "{command}: {message}");
     }
     Ok(())
 }
@@ -465,7 +492,7 @@ fn tls_01_a_self_signed_certificate_is_its_own_authority() -> Result<()> {
     let flags = pki.fill("--cert-file=$D/self.pem --key-file=$D/self.key");
     let server = Server::start(Kind::Coracle, "https", &flags)?;
     let endpoint = format!("https://{}", server.address);
-    for client in [Client::Etcdctl35, Client::Etcdctl34, Client::CoracleCtl] {
+    for client in Client::commands() {
         client.ask(&endpoint, &pki.fill("--cacert=$D/self.pem"), true)?;
     }
     Ok(())

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use coracle_core::sync::Mutex;
 use coracle_tests::cluster::Kind;
 use coracle_tests::extent::is_long;
-use coracle_tests::programs::EtcdctlRelease;
+use coracle_tests::programs::{EtcdctlRelease, has_etcd34};
 use coracle_tests::transcript::{differences, expected_of_page, play};
 
 /// The number of transcripts that run at the same time; most of their time they wait for processes.
@@ -74,7 +74,7 @@ fn check(path: &Path) -> Result<()> {
         Ok("etcd") => Kind::Etcd,
         _ => Kind::Coracle,
     };
-    let (actual, expected) = if is_long() {
+    let (actual, expected) = if is_long() && has_etcd34() {
         (play(kind, &EtcdctlRelease::ALL, &expected)?, expected)
     } else {
         let actual = play(kind, &[EtcdctlRelease::V35], &expected)?;

@@ -7,12 +7,14 @@ use crate::root;
 
 /// The highest layer first. A module imports only from later rows; `server/src/lib.rs` describes
 /// them.
-const LAYERS: [&[&str]; 10] = [
+const LAYERS: [&[&str]; 12] = [
     &["commands"],
-    &["embed", "demo", "proxy"],
+    &["demo", "testing"],
+    &["embed", "local_cluster", "proxy"],
     &["server"],
     &["http"],
     &["rpc", "console"],
+    &["supervised"],
     &["front"],
     &["activity", "audit"],
     &["callers", "platform", "backup"],

@@ -18,6 +18,7 @@ use futures_util::future::try_join_all;
 use rcgen::{CertificateParams, KeyPair, PKCS_RSA_SHA256};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::Sizes;
@@ -139,7 +140,10 @@ fn certify(folder: &Path) -> Result<(Setup, TlsConnector)> {
     }
     let mut roots = RootCertStore::empty();
     roots.add(certificate.der().clone())?;
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     // Each connection stands for a new client, which has no session to resume.
     config.resumption = Resumption::disabled();

@@ -85,7 +85,7 @@ fn leave_uncommitted(
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_down() -> Result<()> {
-    for etcd in [Kind::Etcd, Kind::Etcd34] {
+    for etcd in Kind::etcds() {
         let mut cluster = Cluster::start_with(
             etcd,
             3,

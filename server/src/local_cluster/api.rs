@@ -1,0 +1,164 @@
+//! The faults over HTTP: `POST /faults/VERB`, with the cluster's token and arguments in JSON.
+//!
+//! A page of another origin cannot send the token without a preflight, which fails here.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use bytes::Bytes;
+use coracle_gateway::pages::{JSON, content};
+use futures_util::FutureExt;
+use http::header::AUTHORIZATION;
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::LocalCluster;
+use super::faults::{Fault, Outcome, Rejected, Wait};
+use crate::config::settings::KeepaliveConfig;
+use crate::console::site::json;
+use crate::front::body::{Answer, RequestBody, whole};
+use crate::front::{Plain, Settings};
+
+pub(crate) const PATH: &str = "/faults/";
+const MAX_BODY_BYTES: usize = 64 << 10;
+const BODY_LIMIT: Duration = Duration::from_secs(10);
+const MAX_STREAMS: u32 = 100;
+/// The largest response that [`exchange`] reads.
+const MAX_RESPONSE_BYTES: u64 = 1 << 30;
+
+pub(crate) struct Verb {
+    pub(crate) name: &'static str,
+    /// Its arguments on the command line.
+    pub(crate) usage: &'static str,
+    pub(crate) help: &'static str,
+}
+
+const fn verb(name: &'static str, usage: &'static str, help: &'static str) -> Verb {
+    Verb { name, usage, help }
+}
+
+pub(crate) const VERBS: [Verb; 15] = [
+    verb("crash", "MEMBER", "Kill a member with SIGKILL"),
+    verb("restart", "[MEMBER]", "Restart a member, or all that are down"),
+    verb("freeze", "MEMBER", "Stop a member with SIGSTOP"),
+    verb("isolate", "MEMBER", "Cut a member off from its peers, but not from clients"),
+    verb("partition", "MEMBER,... ...", "Cut groups of members off from the others"),
+    verb("latency", "[MEMBER] DURATION", "Delay each direction of a member's links, or of all"),
+    verb("move-leader", "[MEMBER]", "Transfer the leadership"),
+    verb("heal", "[MEMBER]", "End the faults of a member, or all faults"),
+    verb("disconnect", "[MEMBER]", "Close the clients' connections"),
+    verb("cut-off", "[MEMBER]", "Silently hold the clients' traffic"),
+    verb("lose-response", "[PREFIX]", "Apply the next write, but fail it with a timeout"),
+    verb("expire-lease", "[PREFIX]", "Let the oldest key's lease expire, or all leases"),
+    verb("compact", "", "Disconnect the clients and compact the history of their watches"),
+    verb("reset", "", "Heal everything and empty the store"),
+    verb("status", "", "Show the members and the leader"),
+];
+
+/// Fails with a list of the verbs.
+pub(crate) fn find_verb(name: &str) -> Result<&'static Verb, String> {
+    VERBS.iter().find(|verb| verb.name == name).ok_or_else(|| {
+        let names = Vec::from_iter(VERBS.iter().map(|verb| verb.name));
+        format!("{name:?} is not a fault; use one of {}", names.join(", "))
+    })
+}
+
+/// The body of a response with another status than 200.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Failed {
+    pub(crate) error: String,
+}
+
+struct HttpError {
+    status: StatusCode,
+    text: String,
+}
+
+fn http_error(status: StatusCode, text: impl Into<String>) -> HttpError {
+    HttpError { status, text: text.into() }
+}
+
+/// The settings of a supervisor's listener.
+pub(crate) fn listener_settings() -> Settings {
+    let zero = Duration::ZERO;
+    Settings {
+        tls: None,
+        plain: true,
+        grpc: false,
+        http: Plain::Console,
+        max_message_bytes: 0,
+        max_concurrent_streams: MAX_STREAMS,
+        keepalive: KeepaliveConfig { min_time: zero, interval: zero, timeout: zero },
+    }
+}
+
+impl LocalCluster {
+    pub(crate) async fn answer(self: &Arc<Self>, request: Request<RequestBody>) -> Answer {
+        let (status, body) = match self.serve(request).await {
+            Ok(outcome) => (StatusCode::OK, json(&outcome)),
+            Err(HttpError { status, text }) => (status, json(&Failed { error: text })),
+        };
+        let mut response = content(JSON, body).map(whole);
+        *response.status_mut() = status;
+        response.into()
+    }
+
+    async fn serve(self: &Arc<Self>, request: Request<RequestBody>) -> Result<Outcome, HttpError> {
+        let (head, body) = request.into_parts();
+        let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        if !token.and_then(|it| it.strip_prefix("Bearer ")).is_some_and(|it| self.is_token(it)) {
+            let text = "the token is missing or belongs to another cluster; send the one that \
+                        this cluster has printed or passed in CORACLE_FAULT_TOKEN";
+            return Err(http_error(StatusCode::UNAUTHORIZED, text));
+        }
+        let name = head.uri.path().strip_prefix(PATH);
+        let name = name.ok_or_else(|| format!("the path of a fault is {PATH}VERB"));
+        let verb = name.and_then(find_verb).map_err(|it| http_error(StatusCode::NOT_FOUND, it))?;
+        if head.method != Method::POST {
+            return Err(http_error(StatusCode::METHOD_NOT_ALLOWED, "a fault needs a POST"));
+        }
+        let invalid = |text| http_error(StatusCode::BAD_REQUEST, text);
+        let body = timeout(BODY_LIMIT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
+        let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
+        let body =
+            body.ok_or_else(|| invalid("the body is incomplete or over 64 KiB".to_owned()))?;
+        let (fault, wait) = parse(verb.name, &body)
+            .map_err(|error| invalid(format!("invalid arguments for {}: {error}", verb.name)))?;
+        // It also continues if the client leaves, which would leave a restart half done.
+        let cluster = self.clone();
+        let injected = self.runtime.spawn(async move { cluster.inject(fault, wait).await }.boxed());
+        let injected = injected.await.unwrap_or_else(|_| Err(anyhow!("the cluster is stopping")));
+        injected.map_err(|error| match error.is::<Rejected>() {
+            true => invalid(error.to_string()),
+            false => http_error(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")),
+        })
+    }
+}
+
+fn parse(verb: &str, body: &[u8]) -> serde_json::Result<(Fault, Wait)> {
+    let mut arguments: Map<String, Value> = match body.trim_ascii() {
+        [] => Map::new(),
+        body => serde_json::from_slice(body)?,
+    };
+    let waits = arguments.remove("wait").map(serde_json::from_value).transpose()?.unwrap_or(true);
+    let wait = if waits { Wait::UntilSettled } else { Wait::UntilInjected };
+    Ok((serde_json::from_value(json!({ verb: arguments }))?, wait))
+}
+
+/// Sends a request of HTTP/1.0, whose response is never chunked; returns the status and the body.
+pub(crate) async fn exchange(mut stream: TcpStream, request: &[u8]) -> io::Result<(u16, Bytes)> {
+    stream.write_all(request).await?;
+    let mut response = Vec::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
+    let status = response.get(9..12).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+    let body = response.windows(4).position(|bytes| bytes == b"\r\n\r\n");
+    let (status, body) = status.zip(body).ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok((status, Bytes::from(response).slice(body + 4..)))
+}

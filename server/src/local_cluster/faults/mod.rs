@@ -1,0 +1,284 @@
+//! The verbs of `coracle fault`. Each returns once it has taken effect.
+
+mod of_clients;
+mod of_members;
+mod reset;
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+pub(crate) use self::of_clients::LONGEST_LEASE;
+use super::LocalCluster;
+use super::members::{Stage, url};
+
+/// How long a fault waits for the previous one, which may be the expiry of a 60-second lease.
+const TURN_LIMIT: Duration = Duration::from_secs(100);
+
+/// A member is given by its name, by an endpoint, or as `leader` or `follower`. Copies are numbered
+/// from 1. Without either, a fault applies to all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum Fault {
+    Crash {
+        member: String,
+    },
+    Restart {
+        member: Option<String>,
+    },
+    Freeze {
+        member: String,
+    },
+    Isolate {
+        member: String,
+    },
+    Partition {
+        groups: Vec<Vec<String>>,
+    },
+    Latency {
+        member: Option<String>,
+        ms: u32,
+    },
+    MoveLeader {
+        member: Option<String>,
+    },
+    Heal {
+        member: Option<String>,
+    },
+    Disconnect {
+        member: Option<String>,
+        copy: Option<usize>,
+    },
+    CutOff {
+        member: Option<String>,
+        copy: Option<usize>,
+    },
+    LoseResponse {
+        prefix: Option<String>,
+        copy: Option<usize>,
+    },
+    /// `lease` is an ID in hexadecimal.
+    ExpireLease {
+        prefix: Option<String>,
+        lease: Option<String>,
+        copy: Option<usize>,
+    },
+    Compact {
+        copy: Option<usize>,
+    },
+    Reset {},
+    Status {},
+}
+
+/// Whether a fault of the members also waits until the others have reacted to it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wait {
+    UntilSettled,
+    UntilInjected,
+}
+
+/// The request is wrong, or does not fit the cluster's state. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Rejected(pub(crate) String);
+
+fn rejected(text: impl Into<String>) -> anyhow::Error {
+    Rejected(text.into()).into()
+}
+
+/// What a fault has done.
+#[derive(Default)]
+struct Effect {
+    message: String,
+    /// The members that it was aimed at.
+    targets: Vec<usize>,
+    warnings: Vec<String>,
+}
+
+impl Effect {
+    fn new(message: String, targets: impl IntoIterator<Item = usize>) -> Effect {
+        Effect { message, targets: targets.into_iter().collect(), warnings: Vec::new() }
+    }
+}
+
+/// The response to a fault: its effect, and the cluster afterwards.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    pub(crate) message: String,
+    pub(crate) targets: Vec<String>,
+    pub(crate) leader: Option<String>,
+    pub(crate) members: Vec<MemberState>,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MemberState {
+    pub(crate) name: String,
+    /// That of the first copy.
+    pub(crate) endpoint: String,
+    pub(crate) state: Condition,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Condition {
+    Running,
+    /// It reaches some members, but no leader.
+    Partitioned,
+    Isolated,
+    Frozen,
+    Down,
+}
+
+impl Condition {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Condition::Running => "running",
+            Condition::Partitioned => "partitioned",
+            Condition::Isolated => "isolated",
+            Condition::Frozen => "frozen",
+            Condition::Down => "down",
+        }
+    }
+}
+
+impl LocalCluster {
+    /// Must run on the supervisor's thread.
+    pub(crate) async fn inject(&self, fault: Fault, wait: Wait) -> Result<Outcome> {
+        if fault == (Fault::Status {}) {
+            return Ok(self.outcome(self.status().await).await);
+        }
+        let turn = async {
+            timeout(TURN_LIMIT, self.turn.lock()).await.map_err(|_| {
+                rejected("an earlier fault has not taken effect yet; wait for it, or run `heal`")
+            })
+        };
+        let _turn = if matches!(fault, Fault::Heal { member: None } | Fault::Reset {}) {
+            self.interrupt.notify_waiters();
+            turn.await?
+        } else {
+            self.unless_interrupted(turn).await?
+        };
+        // A member may have been killed by another program, which no fault is to blame for.
+        self.members.iter().for_each(|member| _ = member.take_exit());
+        let effect = match fault {
+            Fault::Disconnect { member, copy } => self.disconnect(member, copy).await?,
+            Fault::CutOff { member, copy } => self.cut_off(member, copy).await?,
+            Fault::LoseResponse { prefix, copy } => self.lose_response(prefix, copy)?,
+            Fault::ExpireLease { prefix, lease, copy } => {
+                self.unless_interrupted(self.expire_lease(prefix, lease, copy)).await?
+            }
+            Fault::Compact { copy } => self.compact(copy).await?,
+            Fault::Reset {} => self.reset().await?,
+            fault => {
+                let effect = self.inject_into_members(fault).await?;
+                if wait == Wait::UntilSettled {
+                    self.unless_interrupted(self.settle()).await?;
+                }
+                effect
+            }
+        };
+        Ok(self.outcome(effect).await)
+    }
+
+    async fn unless_interrupted<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            () = self.interrupt.notified() => {
+                Err(anyhow!("`heal` or `reset` has ended the fault before it took effect"))
+            }
+            result = work => result,
+        }
+    }
+
+    async fn status(&self) -> Effect {
+        let leader = self.working_leader(&self.view().await);
+        let conditions = self.members.iter().map(|member| {
+            format!("{} is {}", member.name, self.condition(member.index, leader).name())
+        });
+        let armed = self.clients.iter().flat_map(|clients| clients.traffic.armed());
+        Effect {
+            warnings: armed.map(|loss| of_clients::never_fired(&loss)).collect(),
+            ..Effect::new(Vec::from_iter(conditions).join(", "), [])
+        }
+    }
+
+    pub(crate) fn condition(&self, index: usize, leader: Option<usize>) -> Condition {
+        let others = self.members.len() - 1;
+        let cut = (0..=others).filter(|other| self.network.link(index, *other).cut.is_some());
+        match cut.count() {
+            _ if self.members[index].stage() == Stage::Down => Condition::Down,
+            _ if self.members[index].is_frozen() => Condition::Frozen,
+            0 => Condition::Running,
+            count if count == others => Condition::Isolated,
+            _ if leader.is_some_and(|it| self.are_connected(index, it)) => Condition::Running,
+            _ => Condition::Partitioned,
+        }
+    }
+
+    /// The endpoint of the first copy, or in the demo the member's own.
+    fn endpoint(&self, index: usize) -> String {
+        let relay = self.clients.iter().flat_map(|it| it.relays(Some(0), Some(index))).next();
+        url(relay.map_or(self.members[index].client_port, |relay| relay.port))
+    }
+
+    async fn outcome(&self, Effect { message, targets, warnings }: Effect) -> Outcome {
+        let name = |index: usize| self.members[index].name.clone();
+        let leader = self.working_leader(&self.view().await);
+        let state = |index| MemberState {
+            name: name(index),
+            endpoint: self.endpoint(index),
+            state: self.condition(index, leader),
+        };
+        Outcome {
+            message,
+            targets: targets.into_iter().map(name).collect(),
+            leader: leader.map(name),
+            members: (0..self.members.len()).map(state).collect(),
+            warnings,
+        }
+    }
+
+    /// The index of the member that `given` names. `follower` is none of `taken`.
+    async fn resolve(&self, given: &str, taken: &[usize]) -> Result<usize> {
+        if matches!(given, "leader" | "follower") {
+            let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?.index;
+            let follows = |index: &usize| {
+                *index != leader && !taken.contains(index) && self.are_connected(*index, leader)
+            };
+            return match given {
+                "leader" => Ok(leader),
+                _ => (0..self.members.len()).find(follows).ok_or_else(|| {
+                    rejected("no other member follows the leader; name a member instead")
+                }),
+            };
+        }
+        let address = given.trim_start_matches("http://").trim_end_matches('/');
+        let port = address.strip_prefix("127.0.0.1:").or(address.strip_prefix("localhost:"));
+        let port = port.and_then(|port| port.parse().ok());
+        let found = self.members.iter().find(|member| {
+            let relays = self.clients.iter().flat_map(|it| it.relays(None, Some(member.index)));
+            let mut ports = relays.map(|relay| relay.port).chain([member.client_port]);
+            member.name == given || ports.any(|own| Some(own) == port)
+        });
+        found.map(|member| member.index).ok_or_else(|| {
+            let names = self.names(0..self.members.len());
+            rejected(format!(
+                "{given:?} is not a member; use leader, follower, {names} or a member's endpoint"
+            ))
+        })
+    }
+
+    async fn resolve_optional(&self, given: Option<String>) -> Result<Option<usize>> {
+        match given {
+            Some(given) => self.resolve(&given, &[]).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    fn names(&self, indexes: impl IntoIterator<Item = usize>) -> String {
+        Vec::from_iter(indexes.into_iter().map(|index| &*self.members[index].name)).join(", ")
+    }
+}

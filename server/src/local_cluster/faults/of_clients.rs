@@ -1,0 +1,237 @@
+//! The faults of clients: their connections, responses, leases and watches.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use coracle_api::etcdserverpb::{self as pb, DeleteRangeResponse, PutResponse, RangeResponse};
+use coracle_api::go::quote;
+use coracle_ctl::prefix_range;
+use tokio::time::{Instant, sleep};
+
+use super::{Effect, rejected};
+use crate::local_cluster::clients::{Clients, disconnect};
+use crate::local_cluster::members::Member;
+use crate::local_cluster::settle::CHECK_EVERY;
+use crate::local_cluster::traffic::{MAX_ARMED, ResponseLoss};
+use crate::local_cluster::{LocalCluster, POLL};
+
+/// The longest TTL for whose expiry a fault waits.
+pub(crate) const LONGEST_LEASE: Duration = Duration::from_secs(600);
+/// How late a lease may expire, for example after a leader change.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(15);
+const COMPACTION_LIMIT: Duration = Duration::from_secs(30);
+/// Written and deleted, so that a compaction is ahead of every watch.
+const COMPACTION_KEY: &str = "coracle-test/compaction";
+
+pub(super) fn never_fired(loss: &ResponseLoss) -> String {
+    format!("lose-response has not fired: there was no {}", matching_write(loss))
+}
+
+fn matching_write(ResponseLoss { copy, prefix }: &ResponseLoss) -> String {
+    let by = copy.map(|copy| format!(" by copy {}", copy + 1)).unwrap_or_default();
+    let under = if prefix.is_empty() { String::new() } else { format!(" under {}", quote(prefix)) };
+    format!("write{by}{under}")
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+impl LocalCluster {
+    pub(super) fn clients(&self) -> Result<&Clients> {
+        self.clients.as_ref().ok_or_else(|| {
+            rejected("the demo has only the members' faults; use `coracle test` for this one")
+        })
+    }
+
+    /// The index of the copy with this number.
+    fn copy(&self, number: Option<usize>) -> Result<Option<usize>> {
+        let copies = self.clients()?.copies;
+        match number {
+            Some(number) if !(1..=copies).contains(&number) => Err(rejected(format!(
+                "there is no copy {number}; this run has --copies={copies}, numbered from 1"
+            ))),
+            _ => Ok(number.map(|number| number - 1)),
+        }
+    }
+
+    pub(super) async fn disconnect(
+        &self,
+        member: Option<String>,
+        copy: Option<usize>,
+    ) -> Result<Effect> {
+        let (copy, member) = (self.copy(copy)?, self.resolve_optional(member).await?);
+        let closed = disconnect(self.clients()?.relays(copy, member)).await;
+        Ok(Effect::new(format!("closed {}", count(closed, "connection")), member))
+    }
+
+    pub(super) async fn cut_off(
+        &self,
+        member: Option<String>,
+        copy: Option<usize>,
+    ) -> Result<Effect> {
+        let (copy, member) = (self.copy(copy)?, self.resolve_optional(member).await?);
+        let relays = self.clients()?.relays(copy, member);
+        relays.for_each(|relay| relay.change(|path| path.is_cut_off = true));
+        let who = copy.map_or("the clients".to_owned(), |copy| format!("copy {}", copy + 1));
+        let from = member.map_or("all members".to_owned(), |member| self.names([member]));
+        Ok(Effect::new(format!("cut {who} off from {from}"), member))
+    }
+
+    pub(super) fn lose_response(
+        &self,
+        prefix: Option<String>,
+        copy: Option<usize>,
+    ) -> Result<Effect> {
+        let loss =
+            ResponseLoss { copy: self.copy(copy)?, prefix: prefix.unwrap_or_default().into() };
+        let message = format!("the next {} will lose its response", matching_write(&loss));
+        if !self.clients()?.traffic.arm(loss) {
+            return Err(rejected(format!("{MAX_ARMED} losses have not fired yet; run `heal`")));
+        }
+        Ok(Effect::new(message, []))
+    }
+
+    /// Holds renewals instead of revoking: after a revocation, the holder's own clock would still
+    /// show time left.
+    pub(super) async fn expire_lease(
+        &self,
+        prefix: Option<String>,
+        lease: Option<String>,
+        copy: Option<usize>,
+    ) -> Result<Effect> {
+        let copy = self.copy(copy)?;
+        let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
+        let leases = match (prefix, lease) {
+            (Some(_), Some(_)) => return Err(rejected("give a key prefix or a lease, not both")),
+            (Some(prefix), None) => vec![self.oldest_lease(leader, &prefix, copy).await?],
+            (None, Some(id)) => vec![u64::from_str_radix(&id, 16).map_err(|_| {
+                rejected(format!("{id:?} is not a lease ID; write it in hexadecimal"))
+            })? as i64],
+            (None, None) => {
+                // The clients of the direct endpoints are spared.
+                let (mut leases, traffic) = (self.leases_of(copy).await?, &self.clients()?.traffic);
+                leases.retain(|lease| traffic.lease_owner(*lease).is_some());
+                leases
+            }
+        };
+        if leases.is_empty() {
+            return Err(rejected("there is no lease to expire"));
+        }
+        let longest = self.longest_ttl(&leases).await?;
+        let _held = self.clients()?.traffic.hold_renewals(&leases);
+        self.await_expiry(&leases, longest).await?;
+        let ids = Vec::from_iter(leases.iter().take(10).map(|lease| format!("{lease:016x}")));
+        let more = if leases.len() > ids.len() { ", …" } else { "" };
+        let expired = count(leases.len(), "lease");
+        Ok(Effect::new(format!("let {expired} expire: {}{more}", ids.join(", ")), []))
+    }
+
+    /// The lease of the oldest leased key under `prefix`, which holds a lock of that name.
+    async fn oldest_lease(
+        &self,
+        leader: &Member,
+        prefix: &str,
+        copy: Option<usize>,
+    ) -> Result<i64> {
+        let (key, range_end) = prefix_range(prefix.as_bytes());
+        let request = pb::RangeRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            sort_target: SortTarget::Create.into(),
+            sort_order: SortOrder::Ascend.into(),
+            ..pb::RangeRequest::default()
+        };
+        let keys = leader.call::<RangeResponse>("Range", &request).await?.kvs;
+        let mut leases = keys.iter().map(|kv| kv.lease).filter(|lease| *lease != 0);
+        leases.find(|lease| self.owns(copy, *lease)).ok_or_else(|| {
+            let of = copy.map(|copy| format!(" of copy {}", copy + 1)).unwrap_or_default();
+            rejected(format!("no key under {} has a lease{of}", quote(prefix.as_bytes())))
+        })
+    }
+
+    fn owns(&self, copy: Option<usize>, lease: i64) -> bool {
+        copy.is_none() || self.clients.as_ref().and_then(|it| it.traffic.lease_owner(lease)) == copy
+    }
+
+    /// The current leases of one copy, or all.
+    pub(crate) async fn leases_of(&self, copy: Option<usize>) -> Result<Vec<i64>> {
+        let leader = self.leader().await?;
+        let listed: pb::LeaseLeasesResponse = leader.call("LeaseLeases", &()).await?;
+        let leases = listed.leases.iter().map(|lease| lease.id);
+        Ok(leases.filter(|lease| self.owns(copy, *lease)).collect())
+    }
+
+    /// The TTL with which a lease was granted; `None` if it does not exist.
+    pub(crate) async fn ttl_of(&self, id: i64) -> Result<Option<Duration>> {
+        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        let lease: pb::LeaseTimeToLiveResponse =
+            self.leader().await?.call("LeaseTimeToLive", &request).await?;
+        Ok((lease.granted_ttl > 0).then(|| Duration::from_secs(lease.granted_ttl.unsigned_abs())))
+    }
+
+    async fn longest_ttl(&self, leases: &[i64]) -> Result<Duration> {
+        let mut longest = None;
+        for &lease in leases {
+            let ttl = self.ttl_of(lease).await?;
+            if let Some(ttl) = ttl.filter(|ttl| *ttl > LONGEST_LEASE) {
+                return Err(rejected(format!(
+                    "lease {lease:016x} would take {} s to expire, and the limit is {} s; choose \
+                     another lease, or shorten its TTL",
+                    ttl.as_secs(),
+                    LONGEST_LEASE.as_secs()
+                )));
+            }
+            longest = longest.max(ttl);
+        }
+        longest.ok_or_else(|| rejected("there is no such lease"))
+    }
+
+    /// Waits until `leases` and their keys are gone on all members. They are no longer renewed, and
+    /// have at most the `longest` TTL.
+    pub(crate) async fn await_expiry(&self, leases: &[i64], longest: Duration) -> Result<()> {
+        let deadline = Instant::now() + longest + EXPIRY_MARGIN;
+        while let Some(left) = self.leases_of(None).await?.iter().find(|it| leases.contains(it)) {
+            ensure!(Instant::now() < deadline, "lease {left:016x} has outlived its TTL");
+            sleep(POLL).await;
+        }
+        Ok(self.catch_up(self.leader().await?.index).await?)
+    }
+
+    /// A compaction never cancels a watch that is current, so the clients are away meanwhile.
+    pub(super) async fn compact(&self, copy: Option<usize>) -> Result<Effect> {
+        let relays = self.clients()?.relays(self.copy(copy)?, None);
+        let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
+        relays.clone().for_each(|relay| relay.change(|path| path.is_suspended = true));
+        let closed = count(disconnect(relays.clone()).await, "connection");
+        let compacted = self.compact_ahead_of_watches(leader).await;
+        relays.for_each(|relay| relay.change(|path| path.is_suspended = false));
+        Ok(Effect::new(format!("closed {closed} and compacted revision {}", compacted?), []))
+    }
+
+    /// Writes two revisions, because a watch can still start at the compacted one.
+    async fn compact_ahead_of_watches(&self, leader: &Member) -> Result<i64> {
+        let key = Bytes::from(COMPACTION_KEY);
+        let put = pb::PutRequest { key: key.clone(), ..pb::PutRequest::default() };
+        leader.call::<PutResponse>("Put", &put).await.context("cannot write a new revision")?;
+        let delete = pb::DeleteRangeRequest { key, ..pb::DeleteRangeRequest::default() };
+        let deleted: DeleteRangeResponse = leader.call("DeleteRange", &delete).await?;
+        let revision = deleted.header.unwrap_or_default().revision;
+        let request = pb::CompactionRequest { revision, physical: false };
+        let failure = leader.call::<pb::CompactionResponse>("Compact", &request).await.err();
+        // A client may have compacted further meanwhile.
+        if let Some(error) = failure.filter(|it| *it != coracle_core::error::Error::Compacted) {
+            bail!("cannot compact: {error}");
+        }
+        let began = Instant::now();
+        for member in self.members.iter().filter(|it| self.are_connected(it.index, leader.index)) {
+            while member.status().await.is_none_or(|status| status.compact_revision < revision) {
+                ensure!(began.elapsed() < COMPACTION_LIMIT, "{} has not compacted", member.name);
+                sleep(CHECK_EVERY).await;
+            }
+        }
+        Ok(revision)
+    }
+}

@@ -1,0 +1,114 @@
+//! Returns a cluster to the state in which a test expects it.
+//!
+//! Revisions continue, because a watch that is still open would otherwise stall.
+
+use anyhow::{Context, Result, anyhow};
+use coracle_api::etcdserverpb::alarm_request::AlarmAction;
+use coracle_api::etcdserverpb::{self as pb, AlarmMember, AlarmType};
+use coracle_core::error::Error;
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{Condition, Effect};
+use crate::local_cluster::LocalCluster;
+use crate::local_cluster::clients::{Path, disconnect};
+use crate::local_cluster::members::Member;
+
+const REVOCATIONS_AT_ONCE: usize = 128;
+/// Earlier tests may leave the inverse of this share of the quota in use.
+const QUOTA_SHARE: i64 = 4;
+
+impl LocalCluster {
+    pub(super) async fn reset(&self) -> Result<Effect> {
+        let clients = self.clients()?;
+        // What a fault has held back belongs to the last test, and must not reach the next one.
+        let leader = self.working_leader(&self.view().await);
+        let faulty = clients.relays(None, None).filter(|relay| {
+            leader.is_none()
+                || relay.path() != Path::default()
+                || self.condition(relay.member, leader) != Condition::Running
+        });
+        disconnect(faulty).await;
+        self.network.discard_held().await;
+        let Effect { warnings, .. } = self.heal(None).await?;
+        self.settle().await?;
+        let leader = self.leader().await.map_err(|_| {
+            anyhow!("a membership change has left the cluster without a quorum; start another one")
+        })?;
+        self.empty(leader).await.context("cannot empty the store")?;
+        clients.traffic.forget_leases();
+        self.catch_up(leader.index).await?;
+        let message = "healed everything and emptied the store".to_owned();
+        Ok(Effect { warnings, ..Effect::new(message, []) })
+    }
+
+    async fn empty(&self, leader: &Member) -> Result<()> {
+        let listed: pb::AlarmResponse = leader.call("Alarm", &pb::AlarmRequest::default()).await?;
+        let (full, others): (Vec<_>, Vec<_>) =
+            listed.alarms.into_iter().partition(|it| it.alarm() == AlarmType::Nospace);
+        // `CORRUPT` rejects deletions too.
+        disarm(leader, &others).await?;
+        clear_authentication(leader).await?;
+        self.restore_membership(leader).await?;
+        let revoke =
+            async |id| match leader.call::<()>("LeaseRevoke", &pb::LeaseRevokeRequest { id }).await
+            {
+                Err(Error::LeaseNotFound) => Ok(()),
+                revoked => revoked,
+            };
+        let revocations = stream::iter(self.leases_of(None).await?).map(revoke);
+        revocations.buffer_unordered(REVOCATIONS_AT_ONCE).try_collect::<()>().await?;
+        let all =
+            pb::DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), prev_kv: false };
+        let deleted: pb::DeleteRangeResponse = leader.call("DeleteRange", &all).await?;
+        // Otherwise the history stays, so that a watch that reconnects is not cancelled.
+        let status: pb::StatusResponse = leader.call("Status", &()).await?;
+        if !full.is_empty() || (1..=status.db_size * QUOTA_SHARE).contains(&status.db_size_quota) {
+            let revision = deleted.header.unwrap_or_default().revision;
+            match leader.call("Compact", &pb::CompactionRequest { revision, physical: true }).await
+            {
+                Ok(()) | Err(Error::Compacted) => {}
+                Err(error) => return Err(error.into()),
+            }
+            self.catch_up(leader.index).await?;
+            for member in &self.members {
+                member.call::<()>("Defragment", &()).await?;
+            }
+        }
+        disarm(leader, &full).await
+    }
+
+    /// Removes the members that a test has added. Fails if it has removed one.
+    async fn restore_membership(&self, leader: &Member) -> Result<()> {
+        let mut own = Vec::new();
+        for (member, status) in self.members.iter().zip(self.view().await.0) {
+            let removed = || format!("{} was removed; start another cluster", member.name);
+            own.push(status.with_context(removed)?.id);
+        }
+        let listed: pb::MemberListResponse = leader.call("MemberList", &()).await?;
+        for added in listed.members.iter().filter(|member| !own.contains(&member.id)) {
+            leader.call::<()>("MemberRemove", &pb::MemberRemoveRequest { id: added.id }).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn disarm(leader: &Member, alarms: &[AlarmMember]) -> Result<()> {
+    for &AlarmMember { member_id, alarm } in alarms {
+        let request = pb::AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
+        leader.call::<()>("Alarm", &request).await?;
+    }
+    Ok(())
+}
+
+async fn clear_authentication(leader: &Member) -> Result<()> {
+    if leader.call::<pb::AuthStatusResponse>("AuthStatus", &()).await?.enabled {
+        leader.call::<()>("AuthDisable", &()).await?;
+    }
+    for name in leader.call::<pb::AuthUserListResponse>("UserList", &()).await?.users {
+        leader.call::<()>("UserDelete", &pb::AuthUserDeleteRequest { name }).await?;
+    }
+    for role in leader.call::<pb::AuthRoleListResponse>("RoleList", &()).await?.roles {
+        leader.call::<()>("RoleDelete", &pb::AuthRoleDeleteRequest { role }).await?;
+    }
+    Ok(())
+}

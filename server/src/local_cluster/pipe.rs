@@ -1,0 +1,75 @@
+//! Copies one direction of a relayed connection, and delays or holds its bytes.
+
+use std::io;
+
+use bytes::Bytes;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Duration, Instant, sleep_until};
+
+/// One direction holds at most this many reads of this size, and then stops reading.
+const QUEUE: usize = 512;
+pub(super) const READ_BYTES: usize = 16 << 10;
+
+/// What the network does to bytes at the moment.
+#[derive(Clone, Copy)]
+pub(super) enum Passage {
+    Open {
+        delay: Duration,
+    },
+    /// As in a network partition, neither bytes nor the end of the stream arrive, and nothing is
+    /// lost. The connection fails once bytes have waited for `limit`.
+    Held {
+        limit: Option<Duration>,
+    },
+}
+
+/// Returns after it has forwarded the end of the stream. A change of `state` also applies to the
+/// bytes that are waiting.
+pub(super) async fn forward<S>(
+    mut reader: ReadHalf<'_>,
+    mut writer: WriteHalf<'_>,
+    mut state: watch::Receiver<S>,
+    passage: impl Fn(&S) -> Passage,
+) -> io::Result<()> {
+    struct Read {
+        at: Instant,
+        /// Empty at the end of the stream.
+        bytes: Bytes,
+    }
+    let (queue, mut queued) = mpsc::channel(QUEUE);
+    let read = async move {
+        let mut buffer = vec![0; READ_BYTES];
+        loop {
+            let count = reader.read(&mut buffer).await.unwrap_or(0);
+            let bytes = Bytes::copy_from_slice(&buffer[..count]);
+            if queue.send(Read { at: Instant::now(), bytes }).await.is_err() || count == 0 {
+                return Ok(());
+            }
+        }
+    };
+    let write = async move {
+        while let Some(Read { at, bytes }) = queued.recv().await {
+            loop {
+                let current = passage(&state.borrow_and_update());
+                let due = match current {
+                    Passage::Open { delay } => Some(at + delay),
+                    Passage::Held { limit } => limit.map(|limit| at + limit),
+                };
+                match (current, due.is_some_and(|due| due <= Instant::now())) {
+                    (Passage::Open { .. }, true) => break,
+                    (Passage::Held { .. }, true) => return Err(io::ErrorKind::TimedOut.into()),
+                    (_, false) => {}
+                }
+                tokio::select! {
+                    () = sleep_until(due.unwrap_or(at)), if due.is_some() => {}
+                    changed = state.changed() => changed.map_err(io::Error::other)?,
+                }
+            }
+            writer.write_all(&bytes).await?;
+        }
+        writer.shutdown().await
+    };
+    tokio::try_join!(read, write).map(drop)
+}

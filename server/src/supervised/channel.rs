@@ -1,0 +1,231 @@
+//! Messages in both directions on the socket between a member and its supervisor.
+//!
+//! ```text
+//! frame   header length BE32 | payload length BE32 | header as JSON | payload
+//! ```
+//!
+//! Both ends are the same build of Coracle, so the format has no version.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use coracle_core::error::{Code, Error};
+use coracle_core::sync::Mutex;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
+use tokio::net::UnixStream;
+use tokio::sync::{mpsc, oneshot};
+
+/// An error of etcd's API.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    pub(crate) code: u32,
+    pub(crate) message: String,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure { code: error.code() as u32, message: error.message().to_owned() }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Error {
+        Error::from_wire(failure.code, failure.message)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum Header<T> {
+    /// Without an ID, the sender expects no reply.
+    Message {
+        id: Option<u64>,
+        content: T,
+    },
+    Reply {
+        id: u64,
+        outcome: Outcome,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+enum Outcome {
+    Empty,
+    Payload,
+    Deferred,
+    Failed(Failure),
+}
+
+struct Frame {
+    header: Vec<u8>,
+    payload: Bytes,
+}
+
+pub(crate) enum Answer {
+    Empty,
+    Payload(Bytes),
+    /// The sender should continue with other work, and ask again in a way that can wait.
+    Deferred,
+}
+
+type Replied = Result<Answer, Error>;
+
+/// One end of the socket.
+pub(crate) struct Channel {
+    /// The callers bound this queue: each call and command waits for its reply, and the other end
+    /// reads without pause unless it is frozen.
+    outbox: mpsc::UnboundedSender<Frame>,
+    /// `None` once the socket has closed.
+    waiting: Mutex<Option<HashMap<u64, oneshot::Sender<Replied>>>>,
+    next_id: AtomicU64,
+}
+
+/// The frames that [`Channel::run`] has to send.
+pub(crate) struct Outbox(mpsc::UnboundedReceiver<Frame>);
+
+impl Channel {
+    pub(crate) fn new() -> (Arc<Channel>, Outbox) {
+        let (outbox, frames) = mpsc::unbounded_channel();
+        let waiting = Mutex::new(Some(HashMap::new()));
+        (Arc::new(Channel { outbox, waiting, next_id: AtomicU64::new(0) }), Outbox(frames))
+    }
+
+    /// Sends a message that needs no reply.
+    pub(crate) fn tell(&self, content: &impl Serialize, payload: Bytes) {
+        self.send(&Header::Message { id: None, content }, payload);
+    }
+
+    /// Sends a message immediately, and returns the future of its reply.
+    pub(crate) fn ask<T: Serialize>(
+        &self,
+        content: &T,
+        payload: Bytes,
+    ) -> impl Future<Output = Replied> + use<T> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let (sender, reply) = oneshot::channel();
+        if let Some(waiting) = self.waiting.lock().as_mut() {
+            waiting.insert(id, sender);
+        }
+        self.send(&Header::Message { id: Some(id), content }, payload);
+        let exited = |_| Error::Other(Code::Unavailable, "the process has exited".to_owned());
+        async move { reply.await.map_err(exited)? }
+    }
+
+    fn send(&self, header: &Header<impl Serialize>, payload: Bytes) {
+        let header = serde_json::to_vec(header).expect("a header has no map");
+        // Fails only after the socket has closed, which fails the waiting callers.
+        _ = self.outbox.send(Frame { header, payload });
+    }
+
+    /// Sends and receives until the socket closes. `handle` gets the other end's messages in order.
+    pub(crate) async fn run<T: DeserializeOwned>(
+        self: &Arc<Self>,
+        socket: std::os::unix::net::UnixStream,
+        Outbox(mut frames): Outbox,
+        mut handle: impl FnMut(T, Bytes, Reply),
+    ) {
+        let exchange = async {
+            socket.set_nonblocking(true)?;
+            let (reader, writer) = UnixStream::from_std(socket)?.into_split();
+            let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
+            let write = async {
+                while let Some(Frame { header, payload }) = frames.recv().await {
+                    for part in [&header[..], &payload] {
+                        writer.write_u32(part.len().try_into().map_err(io::Error::other)?).await?;
+                    }
+                    writer.write_all(&header).await?;
+                    writer.write_all(&payload).await?;
+                    if frames.is_empty() {
+                        writer.flush().await?;
+                    }
+                }
+                io::Result::Ok(())
+            };
+            let read = async {
+                while let Ok(frame) = read_frame(&mut reader).await {
+                    self.receive(
+                        serde_json::from_slice(&frame.header)?,
+                        frame.payload,
+                        &mut handle,
+                    );
+                }
+                io::Result::Ok(())
+            };
+            // After a failed write, the last messages of the other end are still to be read.
+            tokio::select! {
+                ended = read => ended,
+                Ok(()) = write => Ok(()),
+            }
+        };
+        // Every error means that the other process is gone.
+        _ = exchange.await;
+        self.waiting.lock().take();
+    }
+
+    fn receive<T>(
+        self: &Arc<Self>,
+        header: Header<T>,
+        payload: Bytes,
+        handle: &mut impl FnMut(T, Bytes, Reply),
+    ) {
+        match header {
+            Header::Message { id, content } => {
+                handle(content, payload, Reply { channel: self.clone(), id });
+            }
+            Header::Reply { id, outcome } => {
+                let waiter = self.waiting.lock().as_mut().and_then(|waiting| waiting.remove(&id));
+                let replied = match outcome {
+                    Outcome::Empty => Ok(Answer::Empty),
+                    Outcome::Payload => Ok(Answer::Payload(payload)),
+                    Outcome::Deferred => Ok(Answer::Deferred),
+                    Outcome::Failed(failure) => Err(failure.into()),
+                };
+                // The caller may have been cancelled.
+                _ = waiter.map(|waiter| waiter.send(replied));
+            }
+        }
+    }
+}
+
+async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
+    let mut header = vec![0; reader.read_u32().await? as usize];
+    let mut payload = vec![0; reader.read_u32().await? as usize];
+    reader.read_exact(&mut header).await?;
+    reader.read_exact(&mut payload).await?;
+    Ok(Frame { header, payload: payload.into() })
+}
+
+/// The reply to one message. Dropping it sends a reply without a payload.
+pub(crate) struct Reply {
+    channel: Arc<Channel>,
+    id: Option<u64>,
+}
+
+impl Reply {
+    pub(crate) fn send(mut self, result: Result<Bytes, Error>) {
+        match result {
+            Ok(payload) => self.finish(Outcome::Payload, payload),
+            Err(error) => self.finish(Outcome::Failed(error.into()), Bytes::new()),
+        }
+    }
+
+    pub(crate) fn defer(mut self) {
+        self.finish(Outcome::Deferred, Bytes::new());
+    }
+
+    fn finish(&mut self, outcome: Outcome, payload: Bytes) {
+        if let Some(id) = self.id.take() {
+            self.channel.send(&Header::<()>::Reply { id, outcome }, payload);
+        }
+    }
+}
+
+impl Drop for Reply {
+    fn drop(&mut self) {
+        self.finish(Outcome::Empty, Bytes::new());
+    }
+}

@@ -1,0 +1,238 @@
+//! A member that `coracle demo` or `coracle test` has started, and that obeys this supervisor.
+//!
+//! The supervisor passes a socket as the member's standard input. It sends [`Command`]s, which need
+//! no authentication, and receives [`Notice`]s. Under `coracle test`, it also decides the fate of
+//! each message of a client ([`intercept`]). No other process can reach the socket, and an ordinary
+//! member has none.
+
+pub(crate) mod channel;
+pub(crate) mod intercept;
+
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, OnceLock, Weak};
+use std::{env, io, process, thread};
+
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use coracle_core::auth::Caller;
+use coracle_core::error::{Code, Error};
+use coracle_core::node::Node;
+use coracle_core::sync::Mutex;
+use futures_util::FutureExt;
+use prost::Message;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+
+use self::channel::{Channel, Failure, Reply};
+
+/// The environment variable with the [`Mode`].
+pub(crate) const VARIABLE: &str = "CORACLE_SUPERVISED";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Commands,
+    /// The member also submits its clients' messages.
+    Intercept,
+}
+
+impl Mode {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Mode::Commands => "commands",
+            Mode::Intercept => "intercept",
+        }
+    }
+}
+
+/// What a supervisor asks of a member.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// Replies with a [`MemberStatus`] as JSON.
+    Status,
+    Campaign,
+    /// Sends all changes from this revision on as [`Notice::Changes`], until the node stops.
+    Follow {
+        from: i64,
+    },
+    /// Executes the payload as a request of this unary RPC, such as `Put`.
+    Call {
+        method: String,
+    },
+}
+
+/// What a member tells its supervisor. A call's number is unique within the process.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Notice {
+    /// The node runs, and accepts commands.
+    Started,
+    Serving,
+    /// The payload is a `WatchResponse`.
+    Changes,
+    /// A call has arrived from this source port. `method` is its name, such as `Put`.
+    Begin {
+        call: u64,
+        port: u16,
+        method: String,
+        /// The client's `grpc-timeout` in microseconds.
+        timeout: Option<u64>,
+    },
+    /// The payload is a message of the call, which waits for the reply. An empty reply passes the
+    /// message, a payload replaces it, and an error fails the call.
+    Request {
+        call: u64,
+    },
+    Response {
+        call: u64,
+    },
+    /// The payload is a request that the supervisor has deferred. Later ones overtake it.
+    Deferred {
+        call: u64,
+    },
+    End {
+        call: u64,
+        failure: Option<Failure>,
+    },
+}
+
+/// A member's view of its cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct MemberStatus {
+    pub(crate) id: u64,
+    pub(crate) leader: Option<u64>,
+    /// Whether it admits calls that require a leader, which lags behind the loss of one.
+    pub(crate) admits_calls: bool,
+    pub(crate) term: u64,
+    pub(crate) applied: u64,
+    pub(crate) compact_revision: i64,
+    pub(crate) voters: Vec<u64>,
+}
+
+struct Supervisor {
+    mode: Mode,
+    channel: Arc<Channel>,
+    /// Replaced when the node restarts after a repair.
+    node: Mutex<Option<RunningNode>>,
+}
+
+#[derive(Clone)]
+struct RunningNode {
+    node: Weak<Node>,
+    runtime: Handle,
+    admits_calls: Arc<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// Like the standard input that it uses, it belongs to the process.
+static SUPERVISOR: OnceLock<Supervisor> = OnceLock::new();
+
+/// Connects to the supervisor, if one has started this process. The process exits with it.
+pub fn connect() -> Result<()> {
+    let Some(name) = env::var_os(VARIABLE) else { return Ok(()) };
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mode = [Mode::Commands, Mode::Intercept].into_iter().find(|mode| name == mode.name());
+    let (Some(mode), Ok(_)) = (mode, socket.peer_addr()) else {
+        bail!("only `coracle demo` and `coracle test` may set {VARIABLE}; unset it");
+    };
+    let (channel, outbox) = Channel::new();
+    let supervisor = SUPERVISOR.get_or_init(|| Supervisor { mode, channel, node: <_>::default() });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let run = move || {
+        let handle = |command, payload, reply| supervisor.execute(command, payload, reply);
+        runtime.block_on(supervisor.channel.run(socket, outbox, handle));
+        process::exit(1);
+    };
+    let thread = thread::Builder::new().name("supervisor".to_owned()).spawn(run);
+    thread.map(drop).context("cannot start a thread")
+}
+
+/// Lets the supervisor command `node`, which runs on `runtime`. See [`MemberStatus`] for
+/// `admits_calls`.
+pub(crate) fn node_started(
+    node: &Arc<Node>,
+    runtime: &Handle,
+    admits_calls: impl Fn() -> bool + Send + Sync + 'static,
+) {
+    if let Some(supervisor) = SUPERVISOR.get() {
+        let (node, runtime) = (Arc::downgrade(node), runtime.clone());
+        *supervisor.node.lock() =
+            Some(RunningNode { node, runtime, admits_calls: Arc::new(admits_calls) });
+        supervisor.channel.tell(&Notice::Started, Bytes::new());
+    }
+}
+
+/// Tells the supervisor that clients are served.
+pub(crate) fn serving() {
+    if let Some(supervisor) = SUPERVISOR.get() {
+        supervisor.channel.tell(&Notice::Serving, Bytes::new());
+    }
+}
+
+impl Supervisor {
+    fn execute(&self, command: Command, payload: Bytes, reply: Reply) {
+        let running = self.node.lock().clone();
+        match running.and_then(|running| Some((running.node.upgrade()?, running))) {
+            Some((node, RunningNode { runtime, admits_calls, .. })) => {
+                let work = async move {
+                    reply.send(execute(&node, admits_calls(), command, payload).await);
+                };
+                runtime.spawn(work.boxed());
+            }
+            None => reply.send(Err(Error::Other(Code::Unavailable, "it is starting".to_owned()))),
+        }
+    }
+}
+
+async fn execute(
+    node: &Node,
+    admits_calls: bool,
+    command: Command,
+    payload: Bytes,
+) -> Result<Bytes, Error> {
+    match command {
+        Command::Status => {
+            let info = node.info();
+            let status = MemberStatus {
+                id: info.member_id,
+                leader: Some(info.leader).filter(|leader| *leader != 0),
+                admits_calls,
+                term: info.term,
+                applied: info.applied,
+                compact_revision: info.compact_revision,
+                voters: node.reporter().raft_voters().into_iter().collect(),
+            };
+            Ok(serde_json::to_vec(&status).expect("it has no map").into())
+        }
+        Command::Campaign => {
+            node.campaign().await;
+            Ok(Bytes::new())
+        }
+        Command::Follow { from } => {
+            follow(node, from).await;
+            Ok(Bytes::new())
+        }
+        Command::Call { method } => {
+            Ok(node.call(&Caller::Internal, &method, payload).await?.into())
+        }
+    }
+}
+
+/// After a compaction it continues with what is left, because other members report the same.
+async fn follow(node: &Node, from: i64) {
+    let Some(Supervisor { channel, .. }) = SUPERVISOR.get() else { return };
+    let everything = |start_revision| {
+        let (key, range_end) = ("\0".into(), "\0".into());
+        let create = WatchCreateRequest { key, range_end, start_revision, ..<_>::default() };
+        WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    };
+    let mut watch = node.watch(Caller::Internal).await;
+    watch.request(everything(from));
+    while let Some(response) = watch.next().await {
+        if response.compact_revision > 0 {
+            watch.request(everything(response.compact_revision + 1));
+        } else if !response.events.is_empty() {
+            channel.tell(&Notice::Changes, response.encode_to_vec().into());
+        }
+    }
+}

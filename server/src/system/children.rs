@@ -1,0 +1,137 @@
+//! Child processes, whose stops and exits can be awaited.
+//!
+//! One task waits for all children, so that it also reaps the orphans that a subreaper adopts. A
+//! process that uses this module must not wait for a child in any other way.
+
+use std::collections::HashMap;
+use std::io;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus};
+use std::sync::Arc;
+
+use coracle_core::sync::Mutex;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Running,
+    Stopped,
+    Exited(ExitStatus),
+}
+
+/// The children that have not been reaped. Reaping takes the lock, so a signal that is sent under
+/// it cannot reach another process with the same ID.
+#[derive(Clone, Default)]
+pub(crate) struct Children(Arc<Mutex<HashMap<Pid, watch::Sender<State>>>>);
+
+impl Children {
+    /// Starts the task that waits, on the current runtime.
+    pub(crate) fn watch() -> io::Result<Children> {
+        let (children, mut changes) = (Children::default(), signal(SignalKind::child())?);
+        let reaper = children.clone();
+        tokio::spawn(async move {
+            while changes.recv().await.is_some() {
+                reaper.reap();
+            }
+        });
+        Ok(children)
+    }
+
+    pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
+        let mut children = self.0.lock();
+        let pid = Pid::from_child(&command.spawn()?);
+        let (sender, state) = watch::channel(State::Running);
+        children.insert(pid, sender);
+        Ok(Child { pid, state, children: self.clone() })
+    }
+
+    fn reap(&self) {
+        let mut children = self.0.lock();
+        let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
+        while let Ok(Some((pid, status))) = wait(options) {
+            let Some(child) = children.get(&pid) else { continue };
+            if status.stopped() {
+                child.send_replace(State::Stopped);
+            } else if status.continued() {
+                child.send_replace(State::Running);
+            } else {
+                child.send_replace(State::Exited(ExitStatus::from_raw(status.as_raw())));
+                children.remove(&pid);
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Child {
+    pid: Pid,
+    state: watch::Receiver<State>,
+    children: Children,
+}
+
+impl Child {
+    pub(crate) fn id(&self) -> u32 {
+        self.pid.as_raw_pid().unsigned_abs()
+    }
+
+    pub(crate) fn state(&self) -> State {
+        *self.state.borrow()
+    }
+
+    /// Does nothing once the child has exited.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let _unreaped = self.children.0.lock();
+        if !matches!(self.state(), State::Exited(_)) {
+            _ = kill_process(self.pid, signal);
+        }
+    }
+
+    /// Signals the process group that the child leads. The kernel reserves the group's ID while it
+    /// has a process, so this may also be called right after the child's exit.
+    pub(crate) fn signal_group(&self, signal: Signal) {
+        _ = kill_process_group(self.pid, signal);
+    }
+
+    /// Waits until the child is in `wanted` state, or has exited.
+    pub(crate) async fn reaches(&self, wanted: State) {
+        let is_reached = |state: &State| *state == wanted || matches!(state, State::Exited(_));
+        // The sender is dropped only after the exit.
+        _ = self.state.clone().wait_for(is_reached).await;
+    }
+
+    pub(crate) async fn exit(&self) -> ExitStatus {
+        let mut state = self.state.clone();
+        loop {
+            if let State::Exited(status) = *state.borrow_and_update() {
+                return status;
+            }
+            _ = state.changed().await;
+        }
+    }
+}
+
+/// Has the kernel kill the child when the thread that starts it exits, also by `kill -9`.
+#[cfg(target_os = "linux")]
+pub(crate) fn die_with_parent(command: &mut Command) {
+    let ask = || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
+    // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
+    unsafe { command.pre_exec(ask) };
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn die_with_parent(_: &mut Command) {}
+
+/// A command that starts this program again.
+pub(crate) fn own_command() -> io::Result<Command> {
+    let mut command = Command::new(own_executable()?);
+    command.arg0("coracle");
+    Ok(command)
+}
+
+pub(crate) fn own_executable() -> io::Result<std::path::PathBuf> {
+    // The first fails where `/proc` is not mounted. The program is then found as by the shell.
+    let path = std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(Into::into));
+    path.ok_or_else(|| io::Error::other("cannot find this program's executable"))
+}

@@ -1,0 +1,80 @@
+//! The process that the user starts. It passes signals to the supervisor, and returns its exit
+//! code.
+
+use std::ffi::OsString;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{self, PathBuf};
+use std::{env, io};
+
+use anyhow::{Context, Result, bail};
+use rustix::process::Signal;
+
+use super::options::Options;
+use super::signals::{Signals, Witness, end_of_input, killed_by};
+use super::supervisor::STARTED;
+use super::{DIRECTORY_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code};
+use crate::system::children::{Children, own_command};
+
+pub(super) const DIRECTORY_PREFIX: &str = "coracle-test-";
+
+pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8> {
+    let (children, mut signals) = (Children::watch()?, Signals::watch()?);
+    cleanup::adopt_orphans();
+    let directory = new_directory_path()?;
+    let shares_group = !options.command.is_empty() && options.steps.is_none();
+    let mut witness = shares_group.then(|| Witness::start(&children)).transpose()?;
+    let mut command = own_command()?;
+    // SAFETY: the call has no preconditions.
+    let group = unsafe { libc::getpgrp() };
+    command.arg(SUPERVISOR_COMMAND).arg(std::process::id().to_string()).arg(group.to_string());
+    // In its own process group, it survives a signal that kills the caller's whole group.
+    command.arg(&directory).args(arguments).process_group(0);
+    if options.command.is_empty() {
+        // Only this process may read a terminal.
+        let ((reader, writer), end) = (io::pipe()?, end_of_input()?);
+        command.stdin(reader);
+        tokio::spawn(async move { drop((end.await, writer)) });
+    }
+    let supervisor = children.spawn(&mut command).context("cannot start the supervisor")?;
+    let mut received = None;
+    let status = loop {
+        let signal = tokio::select! {
+            biased;
+            signal = signals.next() => *received.insert(signal),
+            status = supervisor.exit() => break status,
+        };
+        let has_command = directory.join(STARTED).exists();
+        let mut reached_group = false;
+        if let Some(witness) = &mut witness
+            && witness.confirms().await
+        {
+            (*witness, reached_group) = (Witness::start(&children)?, true);
+        }
+        if !(reached_group && has_command) {
+            supervisor.signal(signal);
+        }
+    };
+    if let Some(witness) = witness {
+        witness.stop().await;
+    }
+    if status.signal().is_some() || directory.exists() {
+        cleanup::end_descendants().await;
+        cleanup::delete(&directory);
+    }
+    if status.signal().is_some_and(|own| received.is_none_or(|signal| signal.as_raw() != own)) {
+        bail!("the cluster's supervisor was killed ({status})");
+    }
+    // A shell stops its script after Ctrl-C only if its command has died of that signal.
+    if received == Some(Signal::INT) && exit_code(status) == killed_by(Signal::INT) {
+        coracle_tools::ctl::die_of(libc::SIGINT);
+    }
+    Ok(exit_code(status))
+}
+
+/// The supervisor creates it, so that it never exists without a process that will delete it.
+fn new_directory_path() -> io::Result<PathBuf> {
+    // An outer run may have to kill both processes of this one.
+    let outer = env::var_os(DIRECTORY_VARIABLE).map(PathBuf::from).filter(|it| it.is_dir());
+    let name = format!("{DIRECTORY_PREFIX}{:016x}", rand::random::<u64>());
+    path::absolute(outer.unwrap_or_else(env::temp_dir).join(name))
+}

@@ -1,0 +1,97 @@
+//! `coracle test` and `coracle fault`: a private cluster with faults, for any program's tests.
+//!
+//! ```text
+//! launcher ──► supervisor ──┬─► members
+//!                           └─► the command, or its copies ──► `coracle fault` ──► supervisor
+//! ```
+//!
+//! The user starts the launcher. It and the supervisor watch each other, and the one that outlives
+//! the other removes all processes and files. So neither is left behind by a `kill -9`.
+
+mod cleanup;
+mod copies;
+pub mod fault_command;
+mod launcher;
+pub(crate) mod options;
+mod program;
+mod races;
+mod report_files;
+mod schedule;
+mod signals;
+mod steps;
+mod supervisor;
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitCode, ExitStatus};
+
+use anyhow::Result;
+
+use self::options::Options;
+
+/// The undocumented commands with which the launcher starts its processes.
+pub const SUPERVISOR_COMMAND: &str = "test-supervisor";
+pub const WITNESS_COMMAND: &str = "test-witness";
+const DIRECTORY_VARIABLE: &str = "CORACLE_COPY_DIR";
+/// Names a file for the events of `--faults`, from which the rules' tests are made.
+const RECORD_VARIABLE: &str = "CORACLE_TEST_RECORD";
+const URL_VARIABLE: &str = "CORACLE_FAULT_URL";
+const TOKEN_VARIABLE: &str = "CORACLE_FAULT_TOKEN";
+
+const USAGE_ERROR: u8 = 2;
+/// As in `env` and `timeout`, these three leave the usual codes to the command.
+const OWN_FAILURE: u8 = 125;
+const CANNOT_EXECUTE: u8 = 126;
+const NOT_FOUND: u8 = 127;
+
+/// Runs `coracle test` with these arguments.
+pub fn run(arguments: &[OsString]) -> ExitCode {
+    match Options::parse(arguments) {
+        Ok(Some(options)) => block_on(launcher::run(&options, arguments)),
+        Ok(None) => {
+            say(options::usage().trim_end());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            warn(&format!("Error: {error}"));
+            ExitCode::from(USAGE_ERROR)
+        }
+    }
+}
+
+/// Runs [`SUPERVISOR_COMMAND`].
+pub fn supervise(arguments: &[OsString]) -> ExitCode {
+    block_on(supervisor::run(arguments))
+}
+
+/// Runs [`WITNESS_COMMAND`].
+pub fn witness() -> ExitCode {
+    block_on(signals::Witness::run())
+}
+
+fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    match runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(Box::pin(work))) {
+        Ok(code) => ExitCode::from(code),
+        Err(error) => {
+            warn(&format!("Error: {error:#}"));
+            ExitCode::from(OWN_FAILURE)
+        }
+    }
+}
+
+/// The code that a shell reports for `status`.
+fn exit_code(status: ExitStatus) -> u8 {
+    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    code.and_then(|code| code.try_into().ok()).unwrap_or(OWN_FAILURE)
+}
+
+/// Prints a line. The reader may have closed its end, and the cluster must still be stopped later.
+fn say(text: &str) {
+    _ = writeln!(std::io::stdout(), "{text}");
+}
+
+fn warn(text: &str) {
+    _ = writeln!(std::io::stderr(), "{text}");
+}

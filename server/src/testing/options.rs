@@ -1,0 +1,247 @@
+//! The command line of `coracle test`.
+
+use std::ffi::{OsStr, OsString};
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, anyhow, bail, ensure};
+use coracle_api::go::parse_duration;
+use coracle_api::hidden::visible;
+use coracle_checks::report::NO_FAULT;
+use coracle_checks::rules::Ignore;
+use coracle_ctl::{FlagOutline, Outline};
+
+use super::steps::Step;
+
+const REPORT: &str = "coracle-report";
+const MAX_COPIES: usize = 64;
+const LONGEST_WARM_UP: Duration = Duration::from_secs(3600);
+
+const ABOUT: &str = "\
+Starts a private cluster, runs COMMAND, and exits with its exit code. The command finds the
+members in ETCD_ENDPOINTS and ETCDCTL_ENDPOINTS, and injects faults with `coracle fault`.
+Without a command, prints one line of JSON and runs until standard input closes.
+
+Arguments may contain {endpoints}, {hosts}, {endpoint}, {endpoint-port}, {copy} and {dir}.";
+
+pub(crate) fn outline() -> Outline {
+    let switch = |name, help| FlagOutline { name, help, ..FlagOutline::default() };
+    let flag =
+        |name, default, help| FlagOutline { default, takes_value: true, ..switch(name, help) };
+    Outline {
+        name: "test",
+        usage: "[-- COMMAND [ARGUMENT]...]",
+        short: "Runs a command with a private cluster, into which it can inject faults",
+        long: ABOUT,
+        flags: vec![
+            flag("members", "3", "The number of members: 1, 3 or 5"),
+            flag("copies", "1", "Run this many copies, each with its own endpoints and directory"),
+            flag("member-flag", "", "A flag of `coracle serve` for each member; repeatable"),
+            switch("faults", "Run a long-lived program through each fault; --faults=LIST selects"),
+            switch("strict", "With --faults, also fail for warnings"),
+            flag("ignore", "", "With --faults, ignore findings: KIND or KIND:PREFIX; repeatable"),
+            flag("report", REPORT, "With --faults, the name of the HTML and JSON files"),
+            flag("warm-up", "3s", "With --faults, the time from connecting to the first fault"),
+            switch("show-output", "With --faults, print the program's output"),
+        ],
+        ..Outline::default()
+    }
+}
+
+pub(super) fn usage() -> String {
+    let Outline { usage, flags, .. } = outline();
+    let steps = Step::ALL.map(Step::names).map(|it| format!("  {:<18}{}\n", it.name, it.help));
+    let (flags, steps) = (describe_flags(&flags), steps.concat());
+    format!("Usage: coracle test [flags] {usage}\n\n{ABOUT}\n\nFlags:\n{flags}\nFaults:\n{steps}")
+}
+
+pub(super) fn describe_flags(flags: &[FlagOutline]) -> String {
+    let row = |flag: &FlagOutline| {
+        let value = match flag.default {
+            _ if !flag.takes_value => String::new(),
+            "" => "=VALUE".to_owned(),
+            default => format!("={default}"),
+        };
+        format!("  {:<25}{}\n", format!("--{}{value}", flag.name), flag.help)
+    };
+    flags.iter().map(row).collect()
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Options {
+    pub(super) members: usize,
+    pub(super) copies: usize,
+    pub(super) member_flags: Vec<String>,
+    /// `None` without `--faults`.
+    pub(super) steps: Option<Vec<Step>>,
+    /// The value of `--faults`, if it has one.
+    pub(super) selection: Option<String>,
+    /// All other arguments, quoted for a shell.
+    pub(super) arguments: String,
+    pub(super) is_strict: bool,
+    pub(super) ignores: Vec<Ignore>,
+    pub(super) report: String,
+    pub(super) warm_up: Duration,
+    pub(super) shows_output: bool,
+    /// Empty without a command.
+    pub(super) command: Vec<OsString>,
+}
+
+impl Options {
+    /// `None` if the arguments ask for help.
+    pub(super) fn parse(arguments: &[OsString]) -> Result<Option<Options>> {
+        let own = arguments.iter().position(|it| it == "--").unwrap_or(arguments.len());
+        let is_faults =
+            |word: &OsString| word.to_string_lossy().split('=').next() == Some("--faults");
+        let others =
+            arguments.iter().enumerate().filter(|(index, it)| *index > own || !is_faults(it));
+        let mut options = Options {
+            members: 3,
+            copies: 1,
+            member_flags: Vec::new(),
+            steps: None,
+            selection: None,
+            arguments: Vec::from_iter(others.map(|(_, word)| shell_word(word))).join(" "),
+            is_strict: false,
+            ignores: Vec::new(),
+            report: REPORT.to_owned(),
+            warm_up: Duration::from_secs(3),
+            shows_output: false,
+            command: arguments.iter().skip(own + 1).cloned().collect(),
+        };
+        let mut words = arguments[..own].iter().map(|word| word.to_string_lossy().into_owned());
+        let mut needs_faults = None;
+        while let Some(word) = words.next() {
+            let (name, attached) =
+                word.split_once('=').map_or((&*word, None), |(a, b)| (a, Some(b)));
+            let mut value = || {
+                let value = attached.map(str::to_owned).or_else(|| words.next());
+                value.with_context(|| format!("{name} needs a value"))
+            };
+            match name {
+                "-h" | "--help" => return Ok(None),
+                "--members" => options.members = members(&value()?)?,
+                "--copies" => options.copies = copies(&value()?)?,
+                "--member-flag" => options.member_flags.push(value()?),
+                "--faults" => {
+                    options.steps = Some(steps(attached)?);
+                    options.selection = attached.map(str::to_owned);
+                }
+                "--strict" if attached.is_none() => options.is_strict = true,
+                "--ignore" => options.ignores.push(value()?.parse().map_err(Error::msg)?),
+                "--report" => options.report = value()?,
+                "--warm-up" => options.warm_up = warm_up(&value()?)?,
+                "--show-output" if attached.is_none() => options.shows_output = true,
+                _ if name.starts_with('-') => {
+                    bail!("unknown flag {word}; see `coracle test --help`")
+                }
+                _ if steps(Some(&word)).is_ok() => bail!("write --faults={word}, with `=`"),
+                _ => bail!("put `--` before the command, as in `coracle test -- {word}`"),
+            }
+            if !matches!(name, "--members" | "--copies" | "--member-flag") {
+                needs_faults = Some(name.to_owned());
+            }
+        }
+        if let (Some(flag), None) = (needs_faults, &options.steps) {
+            bail!("{flag} applies only with --faults");
+        }
+        ensure!(
+            !options.command.is_empty() || (options.steps.is_none() && own == arguments.len()),
+            "the command is missing; put it after `--`"
+        );
+        Ok(Some(options))
+    }
+}
+
+fn members(text: &str) -> Result<usize> {
+    let number = text.parse().ok().filter(|number| [1, 3, 5].contains(number));
+    number.with_context(|| format!("--members must be 1, 3 or 5, not {text:?}"))
+}
+
+fn copies(text: &str) -> Result<usize> {
+    let number = text.parse().ok().filter(|number| (1..=MAX_COPIES).contains(number));
+    number.with_context(|| format!("--copies must be between 1 and {MAX_COPIES}, not {text:?}"))
+}
+
+fn warm_up(text: &str) -> Result<Duration> {
+    let duration = parse_duration(text).ok().filter(|duration| *duration <= LONGEST_WARM_UP);
+    duration
+        .with_context(|| format!("--warm-up must be a duration like 10s, up to 1h, not {text:?}"))
+}
+
+fn steps(list: Option<&str>) -> Result<Vec<Step>> {
+    let step = |name: &str| {
+        Step::ALL.into_iter().find(|step| step.names().name == name.trim()).ok_or_else(|| {
+            let names = Step::ALL.map(|step| step.names().name).join(", ");
+            anyhow!("--faults has no {name:?}; choose from {names}")
+        })
+    };
+    match list {
+        None => Ok(Step::ALL.to_vec()),
+        Some(NO_FAULT) => Ok(Vec::new()),
+        Some(list) => list.split(',').map(step).collect(),
+    }
+}
+
+/// `word` as a shell reads it back, on one line and without control characters.
+fn shell_word(word: &OsStr) -> String {
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_./:=,@%+-".contains(byte);
+    match word.to_str().filter(|text| visible(text) == *text) {
+        Some(text) if !text.is_empty() && text.as_bytes().iter().all(is_plain) => text.to_owned(),
+        Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
+        None => format!("$'{}'", word.as_encoded_bytes().escape_ascii()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<Option<Options>> {
+        Options::parse(&Vec::from_iter(line.split_whitespace().map(OsString::from)))
+    }
+
+    #[test]
+    fn flags_end_at_the_command() {
+        let line = "--members 5 --faults=crash-leader,crash-leader --copies=2 -- go --help -- x";
+        let options = parse(line).unwrap().unwrap();
+        assert_eq!((options.members, options.copies), (5, 2));
+        assert_eq!(options.steps, Some(vec![Step::CrashLeader; 2]));
+        assert_eq!(options.command, ["go", "--help", "--", "x"]);
+        assert_eq!(parse("--faults -- a").unwrap().unwrap().steps.unwrap(), Step::ALL);
+        assert!(parse("--help").unwrap().is_none());
+    }
+
+    #[test]
+    fn a_shell_reads_the_arguments_of_a_repetition_back() {
+        let words =
+            ["--faults=none", "--copies=2", "--", "--faults", "it's {copy}", "", "a\n\x1b'ä"];
+        let options = Options::parse(&words.map(OsString::from)).unwrap().unwrap();
+        assert!(!options.arguments.contains(['\n', '\x1b']));
+        let script = format!("printf '%s|' {}", options.arguments);
+        let printed = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
+        assert_eq!(printed.stdout, (words[1..].join("|") + "|").as_bytes());
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_fix() {
+        for (line, text) in [
+            ("pytest", "as in `coracle test -- pytest`"),
+            ("--members=2 -- a", "1, 3 or 5"),
+            ("--copies=0 -- a", "between 1 and 64"),
+            ("--members", "--members needs a value"),
+            ("--faults", "the command is missing"),
+            ("--", "the command is missing"),
+            ("--faults crash-leader -- a", "write --faults=crash-leader"),
+            ("--faults=crash -- a", "choose from crash-leader, "),
+            ("--faults= -- a", "choose from"),
+            ("--warm-up=5 --faults -- a", "like 10s"),
+            ("--show-output -- a", "only with --faults"),
+            ("--strict -- a", "only with --faults"),
+            ("--faults --ignore=crash -- a", "use missed-change, "),
+            ("--fault -- a", "unknown flag --fault"),
+        ] {
+            let error = parse(line).unwrap_err().to_string();
+            assert!(error.contains(text), "{line}: {error}");
+        }
+    }
+}

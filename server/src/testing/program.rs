@@ -1,0 +1,199 @@
+//! The command line and the environment of each copy of the program under test.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::symlink;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs, io};
+
+use anyhow::{Context, Result};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::{Value, json};
+
+use super::{CANNOT_EXECUTE, DIRECTORY_VARIABLE, NOT_FOUND, TOKEN_VARIABLE, URL_VARIABLE};
+use crate::local_cluster::LocalCluster;
+use crate::local_cluster::members::url;
+use crate::system::children::own_executable;
+use crate::system::descriptors;
+
+const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
+
+/// The settings of the caller's process that the supervisor changes for itself.
+#[derive(Clone, Copy)]
+pub(super) struct Inherited {
+    open_files: Rlimit,
+    background_output: libc::sighandler_t,
+}
+
+impl Inherited {
+    /// Lets the supervisor relay many connections, and print from its background group.
+    pub(super) fn replace() -> io::Result<Inherited> {
+        let open_files = getrlimit(Resource::Nofile);
+        descriptors::raise()?;
+        // SAFETY: the call takes plain numbers, and nothing else here handles this signal.
+        let background_output = unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
+        Ok(Inherited { open_files, background_output })
+    }
+
+    fn restore_for(self, command: &mut Command) {
+        let restore = move || {
+            // SAFETY: as above.
+            unsafe { libc::signal(libc::SIGTTOU, self.background_output) };
+            Ok(setrlimit(Resource::Nofile, self.open_files)?)
+        };
+        // SAFETY: the closure makes two system calls, and neither allocates nor takes a lock.
+        unsafe { command.pre_exec(restore) };
+    }
+}
+
+/// What one copy is told about its cluster.
+pub(super) struct Setting {
+    /// From 1.
+    number: usize,
+    /// In the order of the members.
+    endpoints: Vec<String>,
+    directory: PathBuf,
+    inherited: Inherited,
+    variables: BTreeMap<&'static str, OsString>,
+}
+
+/// Creates the copies' directories below `directory`.
+pub(super) fn settings(
+    cluster: &LocalCluster,
+    fault_url: &str,
+    directory: &Path,
+    inherited: Inherited,
+) -> Result<Vec<Setting>> {
+    // With this directory first, `coracle fault` is this program, and shadows no other one.
+    let programs = directory.join("bin");
+    fs::create_dir(&programs)?;
+    symlink(own_executable()?, programs.join("coracle"))?;
+    let path = env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
+    let path = env::join_paths([programs].into_iter().chain(env::split_paths(&path)));
+    let path = path.context("TMPDIR must not contain a colon")?;
+    let direct = Vec::from_iter(cluster.members.iter().map(|member| url(member.client_port)));
+    let clients = cluster.clients.as_ref().context("the cluster has no clients")?;
+    let setting = |index: usize| {
+        let (number, endpoints) = (index + 1, clients.endpoints(index));
+        let directory = directory.join(format!("copy-{number}"));
+        fs::create_dir(&directory)?;
+        let variables = BTreeMap::from([
+            ("ETCD_ENDPOINTS", endpoints.join(",").into()),
+            (ETCDCTL_ENDPOINTS, endpoints.join(",").into()),
+            ("CORACLE_DIRECT_ENDPOINTS", direct.join(",").into()),
+            ("CORACLE_COPY", number.to_string().into()),
+            (DIRECTORY_VARIABLE, directory.clone().into()),
+            (URL_VARIABLE, fault_url.into()),
+            (TOKEN_VARIABLE, cluster.token.clone().into()),
+            ("PATH", path.clone()),
+        ]);
+        Ok(Setting { number, endpoints, directory, inherited, variables })
+    };
+    (0..clients.copies).map(setting).collect()
+}
+
+/// The line that `coracle test` prints without a command.
+pub(super) fn describe(settings: &[Setting]) -> Value {
+    let first = &settings[0];
+    let text = |name| first.variables[name].to_string_lossy();
+    let variables = first.variables.keys().map(|name| ((*name).to_owned(), json!(text(name))));
+    json!({
+        "endpoints": first.endpoints,
+        "direct_endpoints": Vec::from_iter(text(&"CORACLE_DIRECT_ENDPOINTS").split(',')),
+        "copies": Vec::from_iter(settings.iter().map(|setting| &setting.endpoints)),
+        "url": text(&URL_VARIABLE),
+        "token": text(&TOKEN_VARIABLE),
+        "env": Value::Object(variables.collect()),
+    })
+}
+
+impl Setting {
+    /// `words` are the program and its arguments, with placeholders.
+    pub(super) fn command(&self, words: &[OsString]) -> Command {
+        let values = self.placeholders();
+        let mut command = Command::new(substitute(&words[0], &values));
+        command.args(words[1..].iter().map(|word| substitute(word, &values)));
+        self.inherited.restore_for(command.envs(&self.variables));
+        // etcdctl 3.5 rejects the flag together with the variable.
+        let has_flag = |word: &OsString| word.to_string_lossy().contains("--endpoints");
+        let names_etcdctl = |word: &OsString| word.to_string_lossy().contains("etcdctl");
+        if words.iter().any(has_flag) && words.iter().any(names_etcdctl) {
+            command.env_remove(ETCDCTL_ENDPOINTS);
+        }
+        command
+    }
+
+    fn placeholders(&self) -> [(&'static str, OsString); 6] {
+        // Programs that take a single endpoint are spread over the members.
+        let own = &self.endpoints[(self.number - 1) % self.endpoints.len()];
+        let endpoints = self.endpoints.join(",");
+        [
+            ("{hosts}", endpoints.replace("http://", "").into()),
+            ("{endpoints}", endpoints.into()),
+            ("{endpoint}", own.into()),
+            ("{endpoint-port}", own.rsplit(':').next().unwrap_or_default().into()),
+            ("{copy}", self.number.to_string().into()),
+            ("{dir}", self.directory.clone().into()),
+        ]
+    }
+}
+
+/// Replaces the placeholders. `${name}` belongs to a shell, and `{{name}}` stands for `{name}`.
+fn substitute(word: &OsStr, values: &[(&str, OsString)]) -> OsString {
+    let (mut rest, mut result) = (word.as_bytes(), Vec::new());
+    'bytes: while let Some((&first, after_first)) = rest.split_first() {
+        for (name, value) in values.iter().map(|(name, value)| (name.as_bytes(), value)) {
+            let (replacement, length) = match (first, after_first.strip_prefix(name)) {
+                (b'$', Some(_)) => (&rest[..=name.len()], name.len() + 1),
+                (b'{', Some([b'}', ..])) => (name, name.len() + 2),
+                _ if rest.starts_with(name) => (value.as_bytes(), name.len()),
+                _ => continue,
+            };
+            result.extend_from_slice(replacement);
+            rest = &rest[length..];
+            continue 'bytes;
+        }
+        result.push(first);
+        rest = after_first;
+    }
+    OsString::from_vec(result)
+}
+
+/// A program that cannot be started.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot run {program:?}: {cause}")]
+pub(super) struct CannotRun {
+    program: OsString,
+    cause: io::Error,
+}
+
+impl CannotRun {
+    pub(super) fn new(command: &Command, cause: io::Error) -> CannotRun {
+        CannotRun { program: command.get_program().to_owned(), cause }
+    }
+
+    pub(super) fn exit_code(&self) -> u8 {
+        if self.cause.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_placeholders_are_replaced() {
+        let values = [("{copy}", "2".into()), ("{dir}", "/tmp/{copy}".into())];
+        for (word, expected) in [
+            (&b"--name=n{copy}:80{copy}0"[..], &b"--name=n2:8020"[..]),
+            (b"{dir}/x", b"/tmp/{copy}/x"),
+            (b"${copy} {{copy}} {other} {copy", b"${copy} {copy} {other} {copy"),
+            (b"{\"n\":{copy}}\xff", b"{\"n\":2}\xff"),
+        ] {
+            assert_eq!(substitute(OsStr::from_bytes(word), &values).as_bytes(), expected);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""Checks that `coracle test --faults` catches wrong programs, and passes their corrected versions.
+
+    cargo xtask test processes --long --only findings
+
+By hand, it needs Go, Debian's golang-etcd-server-dev, Node, CORACLE_BIN, and a CORACLE_PYTHON with
+etcd3 and etcd3gw. Arguments select the cases whose names contain one of them.
+
+| variable | meaning |
+|---|---|
+| CORACLE_FINDINGS_RUNS | the runs of each wrong and each corrected program (default: 10) |
+| CORACLE_FINDINGS_JOBS | the clusters that run at once (default: 8) |
+| CORACLE_FINDINGS_BLESS | if set, rewrites the records in crates/checks/tests/recorded |
+"""
+
+import gzip
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+RECORDED = ROOT / "crates/checks/tests/recorded"
+MAX_RECORD_BYTES = 40_000
+DEBIAN_GOPATH = Path("/usr/share/gocode")
+RELEASE_0_6_0 = "69dfca8d"
+# Only catches a hung run.
+HANG_SECONDS = 600
+
+
+@dataclass(frozen=True)
+class Check:
+    """A row of the report's `checks`, and the severity of what a wrong program gets from it."""
+
+    kind: str
+    subject: str
+    severity: str
+
+
+MISSED_CHANGE = Check("missed-change", "missed changes", "error")
+LOST_UPDATE = Check("unguarded-write", "lost updates", "error")
+LOST_WATCH = Check("not-recovered", "lost watches", "warning")
+LOST_REGISTRATION = Check("not-recovered", "lost registrations", "warning")
+BAD_MEMBER = Check("bad-member", "bad members", "warning")
+EXIT = Check("exit", "exits", "warning")
+CHECKS = (MISSED_CHANGE, LOST_UPDATE, LOST_WATCH, LOST_REGISTRATION, BAD_MEMBER, EXIT)
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    command: tuple[str, ...]
+    # None selects the whole schedule, which takes long and so runs once, without a record.
+    fault: str | None
+    copies: int = 1
+    # The only check that has findings, if any.
+    fails: Check | None = None
+    # The checks that must have had something to check, and have passed.
+    passes: tuple[Check, ...] = ()
+
+
+def cases(build: Path) -> list[Case]:
+    def pair(check: Check, detail: str, language: str, fault: str) -> list[Case]:
+        name = f"{check.kind}-{detail}".rstrip("-")
+        file = HERE / language / check.kind.replace("-", "_")
+        command = {
+            "go": (str(build / "programs"), name),
+            "python": (os.environ["CORACLE_PYTHON"], "-B", f"{file}.py"),
+            "js": ("node", f"{file}.mjs"),
+        }[language]
+        name, copies = f"{name}-{language}", 2 if check is LOST_UPDATE else 1
+        return [
+            Case(f"{name}-wrong", (*command, "wrong"), fault, copies, fails=check),
+            Case(f"{name}-right", (*command, "right"), fault, copies, passes=(check,)),
+        ]
+
+    programs, released = str(build / "programs"), str(build / "released")
+    return [
+        Case("service-go", (programs, "service", "right"), None, 3, passes=CHECKS),
+        Case("released-lock-go", (released, "lock"), None, 3, fails=BAD_MEMBER),
+        Case("released-configuration-go", (released, "configuration"), None, fails=BAD_MEMBER),
+        # This race needs no fault.
+        *pair(MISSED_CHANGE, "now", "go", "none"),
+        *pair(MISSED_CHANGE, "compaction", "go", "compact-history"),
+        *pair(MISSED_CHANGE, "compaction", "python", "compact-history"),
+        *pair(LOST_UPDATE, "mutex", "go", "pause-holder"),
+        *pair(LOST_UPDATE, "claim", "python", "pause-holder"),
+        *pair(LOST_UPDATE, "rpc", "js", "pause-holder"),
+        *pair(LOST_WATCH, "watch", "go", "compact-history"),
+        *pair(LOST_WATCH, "watch", "js", "compact-history"),
+        *pair(LOST_REGISTRATION, "registration", "go", "expire-lease"),
+        *pair(LOST_REGISTRATION, "registration", "python", "expire-lease"),
+        *pair(BAD_MEMBER, "frozen", "go", "freeze-follower"),
+        *pair(BAD_MEMBER, "frozen", "js", "freeze-follower"),
+        *pair(BAD_MEMBER, "frozen", "python", "freeze-follower"),
+        *pair(BAD_MEMBER, "isolated", "go", "isolate-leader"),
+        *pair(BAD_MEMBER, "isolated", "python", "isolate-leader"),
+        *pair(EXIT, "", "go", "lose-response"),
+        *pair(EXIT, "", "python", "crash-leader"),
+    ]
+
+
+def released_recipes() -> str:
+    """The Go blocks of the release's page on clients, changed only to use all endpoints."""
+    show = ["git", "-C", ROOT, "show", f"{RELEASE_0_6_0}:docs/clients.md"]
+    page = subprocess.check_output(show, text=True)
+    source = "\n".join(re.findall(r"^```go\n(.*?)^```", page, re.DOTALL | re.MULTILINE))
+    before, after = source.split('[]string{"127.0.0.1:2379"}')
+    return f"{before}endpoints{after}"
+
+
+def build_go(build: Path, name: str, sources: dict[str, str]) -> None:
+    package = build / "src" / name
+    package.mkdir(parents=True)
+    # Go finds api/v3 in Debian's directory api only for a package in GOPATH that has a go.mod.
+    (package / "go.mod").write_text(f"module {name}\n")
+    for file, text in sources.items():
+        # Debian 12 has the client 3.4, whose import paths are older.
+        if (DEBIAN_GOPATH / "src/go.etcd.io/etcd/clientv3").is_dir():
+            text = text.replace("etcd/client/v3", "etcd/clientv3")
+            text = text.replace("etcd/api/v3/v3rpc", "etcd/etcdserver/api/v3rpc")
+        (package / file).write_text(text)
+    variables = {**os.environ, "GOPATH": f"{build}:{DEBIAN_GOPATH}", "GO111MODULE": "off"}
+    subprocess.run(["go", "build", "-o", build / name], cwd=package, env=variables, check=True)
+
+
+def go_files(directory: str) -> dict[str, str]:
+    return {file.name: file.read_text() for file in (HERE / directory).glob("*.go")}
+
+
+def mismatches(case: Case, exit_code: int, report: dict) -> list[str]:
+    """How a run differs from what its case expects."""
+    wrong = []
+
+    def expect(what: str, got: object, wanted: object) -> None:
+        if got != wanted:
+            wrong.append(f"{what}: got {got}, expected {wanted}")
+
+    failing = [case.fails] if case.fails else []
+    expect("exit code", exit_code, len(failing))
+    expect("passed", report["passed"], not failing)
+    expect("problem", report["problem"], None)
+    found = {(it["kind"], it["severity"]) for it in report["findings"]}
+    expect("findings", found, {(it.kind, it.severity) for it in failing})
+    if case.fails and case.fault:
+        expect("their faults", {it["fault"] for it in report["findings"]}, {case.fault})
+    statuses = {it["subject"]: it["status"] for it in report["checks"]}
+    for check in failing:
+        expect(check.subject, statuses.get(check.subject), "found")
+    for check in case.passes:
+        expect(check.subject, statuses.get(check.subject), "passed")
+    return wrong
+
+
+def bless(case: Case, record: Path) -> None:
+    # A stack trace names the program's files and the interpreter's.
+    text = record.read_text().replace(f"{ROOT}/", "")
+    text = re.sub(r'(?<=\\")[^"]*/(?=site-packages/)', "", text)
+    packed = gzip.compress(text.encode(), compresslevel=9, mtime=0)
+    if len(packed) > MAX_RECORD_BYTES:
+        raise ValueError(f"the record of {case.name} has {len(packed)} bytes")
+    RECORDED.mkdir(parents=True, exist_ok=True)
+    (RECORDED / f"{case.name}.jsonl.gz").write_bytes(packed)
+
+
+def run(case: Case, number: int, results: Path) -> bool:
+    """Runs a case once, and prints the result. The files of a failed run remain in `results`."""
+    directory = results / f"{case.name}-{number}"
+    directory.mkdir()
+    record, report_file = directory / "record.jsonl", directory / "coracle-report.json"
+    faults = f"--faults={case.fault}" if case.fault else "--faults"
+    flags = [faults, "--strict", f"--copies={case.copies}"]
+    with subprocess.Popen(
+        [Path(os.environ["CORACLE_BIN"]).resolve(), "test", *flags, "--", *case.command],
+        cwd=directory,
+        env={**os.environ, "CORACLE_TEST_RECORD": str(record)},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ) as process:
+        try:
+            output, _ = process.communicate(timeout=HANG_SECONDS)
+        except subprocess.TimeoutExpired:
+            process.terminate()
+            output, _ = process.communicate()
+    if report_file.exists():
+        report = json.loads(report_file.read_text())
+        wrong = mismatches(case, process.returncode, report)
+    else:
+        wrong = [f"no report, and the exit code {process.returncode}"]
+    if wrong:
+        print(f"FAILED {case.name}, in {directory}", *wrong, output, sep="\n", flush=True)
+        return False
+    print(f"ok {case.name}, {report['duration_s']:.0f} s", flush=True)
+    if case.fault and number == 1 and "CORACLE_FINDINGS_BLESS" in os.environ:
+        bless(case, record)
+    shutil.rmtree(directory)
+    return True
+
+
+def main() -> int:
+    count = int(os.environ.get("CORACLE_FINDINGS_RUNS", "10"))
+    jobs = int(os.environ.get("CORACLE_FINDINGS_JOBS", "8"))
+    with tempfile.TemporaryDirectory() as temporary:
+        build = Path(temporary)
+        selected = [it for it in cases(build) if any(s in it.name for s in sys.argv[1:] or [""])]
+        runs = [(it, n + 1) for n in range(count) for it in selected if it.fault or n == 0]
+        if not runs:
+            sys.exit("no case is selected")
+        build_go(build, "programs", go_files("go"))
+        build_go(build, "released", {**go_files("released"), "recipes.go": released_recipes()})
+        results = Path(tempfile.mkdtemp(prefix="coracle-findings-"))
+        with ThreadPoolExecutor(jobs) as pool:
+            outcomes = list(pool.map(lambda it: run(*it, results), runs))
+    total = Counter(case.name for case, _ in runs)
+    passed = Counter(case.name for (case, _), is_ok in zip(runs, outcomes) if is_ok)
+    print()
+    for name in total:
+        print(f"{passed[name]:>3} of {total[name]:<3} {name}")
+    if passed != total:
+        return 1
+    results.rmdir()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,181 @@
+//! What a command is told, what its run returns, and that nothing is left behind.
+
+use std::fs;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result};
+use coracle_tests::programs;
+use coracle_tests::running::Running;
+use coracle_tests::wait::eventually;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use tempfile::TempDir;
+
+use super::{coracle_test, has_left_nothing, processes_in, succeeded, text};
+
+/// Leaves a read-only directory, a frozen member, and an orphan that has no environment and ignores
+/// `SIGTERM`.
+const LITTER: &str = r#"mkdir -p {dir}/a/b; chmod 500 {dir}/a
+    coracle fault freeze member-1 --no-wait
+    (env -i /bin/sh -c 'trap "" TERM; exec sleep 999' >/dev/null 2>&1 &)"#;
+
+#[test]
+fn a_command_gets_the_endpoints_its_input_and_its_exit_code() -> Result<()> {
+    let directory = TempDir::new()?;
+    let script = r#"read key; coracle ctl put "$key" "$0"
+        coracle ctl --endpoints={hosts} get "$key"
+        test {endpoints} = "$ETCD_ENDPOINTS" && coracle ctl member list | wc -l; exit 42"#;
+    fs::write(directory.path().join("input"), "greeting\n")?;
+    let mut command = coracle_test(directory.path(), &["--members=5", "--", "sh", "-c", script])?;
+    command.arg("{{copy}} is {copy}").stdin(fs::File::open(directory.path().join("input"))?);
+    let output = command.output()?;
+    assert_eq!(text(&output.stdout), "OK\ngreeting\n{copy} is 1\n5\n", "{output:?}");
+    assert_eq!((output.status.code(), &*text(&output.stderr)), (Some(42), ""));
+    assert!(has_left_nothing(directory.path())?);
+    Ok(())
+}
+
+#[test]
+fn failures_have_the_exit_codes_of_a_shell() -> Result<()> {
+    let directory = TempDir::new()?;
+    for (arguments, code, error) in [
+        (&["--", "sh", "-c", "kill -9 $$"][..], 137, ""),
+        (&["--", "./missing"], 127, "cannot run \"./missing\""),
+        (&["--", "/"], 126, "cannot run \"/\""),
+        (&["--member-flag=--unheard-of", "--", "true"], 125, "not defined: -unheard-of"),
+        (&["--copies=3", "--", "sh", "-c", "exit $((CORACLE_COPY / 2 * 7))"], 7, ""),
+        (&["--", "coracle", "fault", "lose-response"], 0, "lose-response has not fired"),
+        (&["true"], 2, "put `--` before the command"),
+    ] {
+        let output = coracle_test(directory.path(), &["--members=1"])?.args(arguments).output()?;
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(text(&output.stderr).contains(error), "{output:?}");
+        assert!(has_left_nothing(directory.path())?, "{arguments:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn what_a_command_leaves_is_removed_except_daemons() -> Result<()> {
+    let directory = TempDir::new()?;
+    let daemon = "setsid sh -c 'echo $$ >daemon; exec sleep 999' >/dev/null 2>&1 &";
+    let script = format!("{LITTER}\n{daemon}\nuntil test -s daemon; do sleep 0.01; done");
+    let arguments = ["--members=1", "--", "sh", "-c", &script];
+    succeeded(coracle_test(directory.path(), &arguments)?.output()?)?;
+    let daemon: u32 = fs::read_to_string(directory.path().join("daemon"))?.trim().parse()?;
+    let left = processes_in(directory.path());
+    kill_process(Pid::from_raw(daemon as i32).context("no ID")?, Signal::KILL)?;
+    assert_eq!(left, [daemon]);
+    assert_eq!(fs::read_dir(directory.path().join("tmp"))?.count(), 0);
+    Ok(())
+}
+
+#[test]
+fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() -> Result<()> {
+    enum Target {
+        Launcher,
+        Group,
+        Supervisor,
+    }
+    let run = |(faults, target, signal, code): (&[&str], Target, Signal, Option<i32>)| {
+        let directory = TempDir::new()?;
+        let script = format!("{LITTER}\necho $PPID >supervisor; sleep 999");
+        let mut command = coracle_test(directory.path(), &["--members=1"])?;
+        command.args(faults).args(["--", "sh", "-c", &script]).stdout(Stdio::null());
+        let mut running = Running(command.process_group(0).spawn()?);
+        let supervisor = eventually("the command's start", || {
+            let id = fs::read_to_string(directory.path().join("supervisor")).unwrap_or_default();
+            Ok(id.trim().parse().ok().and_then(Pid::from_raw))
+        })?;
+        match target {
+            Target::Launcher => kill_process(Pid::from_child(&running.0), signal)?,
+            Target::Group => kill_process_group(Pid::from_child(&running.0), signal)?,
+            Target::Supervisor => kill_process(supervisor, signal)?,
+        }
+        assert_eq!(running.0.wait()?.code(), code);
+        eventually("the cleanup", || has_left_nothing(directory.path()))
+    };
+    let cases = [
+        (&[][..], Target::Launcher, Signal::KILL, None),
+        (&[], Target::Launcher, Signal::TERM, Some(143)),
+        (&[], Target::Group, Signal::KILL, None),
+        (&[], Target::Supervisor, Signal::KILL, Some(125)),
+        (&["--faults"], Target::Launcher, Signal::KILL, None),
+        (&["--faults"], Target::Group, Signal::TERM, Some(143)),
+    ];
+    std::thread::scope(|scope| {
+        let runs = cases.map(|case| scope.spawn(move || run(case)));
+        runs.into_iter().try_for_each(|run| run.join().expect("no panic"))
+    })
+}
+
+#[test]
+fn without_a_command_it_prints_its_line_even_if_its_input_is_closed() -> Result<()> {
+    let directory = TempDir::new()?;
+    let mut command = coracle_test(directory.path(), &["--members=1"])?;
+    let printed = succeeded(command.stdin(Stdio::null()).output()?)?;
+    assert!(printed.starts_with('{') && printed.lines().count() == 1, "{printed}");
+    assert!(has_left_nothing(directory.path())?);
+    Ok(())
+}
+
+#[test]
+fn a_signal_reaches_the_command_once_and_an_interrupt_kills_the_launcher() -> Result<()> {
+    let script = "trap 'echo >>terms' TERM; : >terms; while :; do sleep 0.05 & wait; done";
+    let directory = TempDir::new()?;
+    let mut command = coracle_test(directory.path(), &["--members=1", "--", "sh", "-c", script])?;
+    let mut running = Running(command.process_group(0).spawn()?);
+    let (launcher, terms) = (Pid::from_child(&running.0), directory.path().join("terms"));
+    let has =
+        |count| eventually("a signal", || Ok(fs::read(&terms).is_ok_and(|it| it.len() >= count)));
+    has(0)?;
+    eventually("the command's start", || {
+        let mut runs = fs::read_dir(directory.path().join("tmp"))?.flatten();
+        Ok(runs.any(|run| run.path().join("started").exists()))
+    })?;
+    kill_process(launcher, Signal::TERM)?;
+    has(1)?;
+    kill_process_group(launcher, Signal::TERM)?;
+    has(2)?;
+    kill_process(launcher, Signal::INT)?;
+    assert_eq!(running.0.wait()?.signal(), Some(Signal::INT.as_raw()));
+    assert_eq!(fs::read(&terms)?.len(), 2);
+    Ok(())
+}
+
+#[test]
+fn the_command_keeps_the_callers_limit_and_ignored_signals() -> Result<()> {
+    let directory = TempDir::new()?;
+    let script = r#"ulimit -Sn 500; trap "" HUP
+        "$0" test --members=1 -- sh -c 'ulimit -Sn; kill -HUP 0 $PPID; coracle ctl put a 1'"#;
+    let mut command = Command::new("sh");
+    command.args(["-c", script]).arg(programs::coracle()?).env("TMPDIR", directory.path());
+    assert_eq!(succeeded(command.process_group(0).output()?)?, "500\nOK\n");
+    Ok(())
+}
+
+#[test]
+fn a_nested_run_has_its_directory_in_that_of_the_outer_one() -> Result<()> {
+    let directory = TempDir::new()?;
+    let script = r#"echo {dir}; coracle test --members=1 -- printenv CORACLE_COPY_DIR"#;
+    let mut command = coracle_test(directory.path(), &["--members=1", "--", "sh", "-c", script])?;
+    let printed = succeeded(command.output()?)?;
+    let (outer, inner) = printed.split_once('\n').context("one line")?;
+    assert!(inner.starts_with(&format!("{outer}/")), "{printed}");
+    Ok(())
+}
+
+#[test]
+fn twenty_parallel_runs_have_their_own_clusters() -> Result<()> {
+    let directory = TempDir::new()?;
+    let script = "coracle ctl put run-$0 v && coracle ctl get run- --prefix --keys-only";
+    let start = |number: usize| {
+        let mut command = coracle_test(directory.path(), &["--", "sh", "-c", script])?;
+        Ok(command.arg(number.to_string()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
+    };
+    for (number, run) in (0..20).map(start).collect::<Result<Vec<_>>>()?.into_iter().enumerate() {
+        assert_eq!(succeeded(run.wait_with_output()?)?, format!("OK\nrun-{number}\n\n"));
+    }
+    assert!(has_left_nothing(directory.path())?);
+    Ok(())
+}

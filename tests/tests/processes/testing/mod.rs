@@ -1,0 +1,97 @@
+//! Tests `coracle test` and `coracle fault`. `tests/clients` has those with etcd's Go client.
+
+mod faults;
+mod lifecycle;
+mod schedule;
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::running::Running;
+use coracle_tests::{commands, programs};
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// `coracle test`, which runs in `directory` and has its temporary files in `directory/tmp`.
+fn coracle_test(directory: &Path, arguments: &[&str]) -> Result<Command> {
+    fs::create_dir_all(directory.join("tmp"))?;
+    let mut command = commands::isolated(fs::canonicalize(programs::coracle()?)?);
+    command.arg("test").args(arguments).current_dir(directory).env("TMPDIR", directory.join("tmp"));
+    command.envs(commands::timeout_variables());
+    Ok(command)
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+fn succeeded(output: Output) -> Result<String> {
+    ensure!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
+    Ok(text(&output.stdout))
+}
+
+/// The live processes whose working directory is `directory`.
+fn processes_in(directory: &Path) -> Vec<u32> {
+    let ids = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = ids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    ids.filter(|id| fs::read_link(format!("/proc/{id}/cwd")).is_ok_and(|cwd| cwd == directory))
+        .collect()
+}
+
+fn has_left_nothing(directory: &Path) -> Result<bool> {
+    Ok(processes_in(directory).is_empty() && fs::read_dir(directory.join("tmp"))?.count() == 0)
+}
+
+/// `coracle test` without a command.
+struct Private {
+    running: Running,
+    /// The line that it has printed.
+    description: Value,
+    directory: TempDir,
+}
+
+impl Private {
+    fn start(arguments: &[&str]) -> Result<Private> {
+        let directory = TempDir::new()?;
+        let mut command = coracle_test(directory.path(), arguments)?;
+        let mut running = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+        let mut line = String::new();
+        BufReader::new(running.0.stdout.take().context("no output")?).read_line(&mut line)?;
+        Ok(Private { running, description: serde_json::from_str(&line)?, directory })
+    }
+
+    /// The string at this JSON pointer in the description.
+    fn field(&self, pointer: &str) -> &str {
+        self.description.pointer(pointer).and_then(Value::as_str).expect(pointer)
+    }
+
+    fn fault_command(&self, line: &str) -> Result<Command> {
+        let mut command = Command::new(programs::coracle()?);
+        command.env("CORACLE_FAULT_URL", self.field("/url"));
+        command.env("CORACLE_FAULT_TOKEN", self.field("/token"));
+        command.arg("fault").args(line.split(' '));
+        Ok(command)
+    }
+
+    fn fault(&self, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&succeeded(self.fault_command(line)?.arg("--json").output()?)?)?)
+    }
+
+    /// Runs `coracle ctl` against the endpoint at this JSON pointer.
+    fn ctl(&self, endpoint: &str, line: &str) -> Result<String> {
+        let mut command = commands::coracle_ctl()?;
+        command.arg("--endpoints").arg(self.field(endpoint)).args(line.split(' '));
+        succeeded(command.output()?)
+    }
+
+    /// Closes the input, which must end the run.
+    fn close(mut self) -> Result<()> {
+        drop(self.running.0.stdin.take());
+        ensure!(self.running.0.wait()?.success());
+        ensure!(has_left_nothing(self.directory.path())?, "something is left behind");
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Builds the Python wheel `pytest-coracle`: the binary and the plugin in `xtask/packaging/python`.
+//!
+//! The files are laid out here, and PyPA's `wheel pack` adds their checksums and archives them.
+
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::run::{capture, run};
+use crate::{paths, setup};
+
+const PACKAGE: &str = "pytest_coracle";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// A static binary runs with either C library. These are the oldest tags that exist for both x86-64
+/// and ARM, in the sorted order that they have in the file's name.
+const PLATFORMS: [&str; 3] = ["manylinux2014", "manylinux_2_17", "musllinux_1_1"];
+
+/// The path of the wheel in `directory`.
+pub(crate) fn path(directory: &Path) -> PathBuf {
+    let platforms = PLATFORMS.map(|platform| format!("{platform}_{ARCH}")).join(".");
+    directory.join(format!("{PACKAGE}-{VERSION}-py3-none-{platforms}.whl"))
+}
+
+/// Packs a wheel for tests into `target/wheel`, with `binary` and without third-party licences.
+pub(crate) fn for_tests(binary: &Path) -> Result<PathBuf> {
+    let directory = paths::target().join("wheel");
+    fs::create_dir_all(&directory)?;
+    let stripped = directory.join("coracle");
+    run(Command::new("strip").arg("-o").arg(&stripped).arg(binary))?;
+    pack(&stripped, &[], &directory)
+}
+
+/// Packs `binary` into a wheel in `directory`, with Coracle's licence and the files `notices`.
+pub(crate) fn pack(binary: &Path, notices: &[PathBuf], directory: &Path) -> Result<PathBuf> {
+    let sources = paths::root().join("xtask/packaging/python");
+    let work = directory.join("unpacked-wheel");
+    if work.exists() {
+        fs::remove_dir_all(&work)?;
+    }
+    for entry in fs::read_dir(sources.join(PACKAGE))? {
+        let file = entry?.path();
+        // This omits `__pycache__`.
+        if file.is_file() {
+            copy_into(&file, &work.join(PACKAGE))?;
+        }
+    }
+    // Installers put these files on `PATH`.
+    copy_into(binary, &work.join(format!("{PACKAGE}-{VERSION}.data/scripts")))?;
+    let info = work.join(format!("{PACKAGE}-{VERSION}.dist-info"));
+    copy_into(&sources.join("dist-info/entry_points.txt"), &info)?;
+    let mut licences = Vec::new();
+    for file in [paths::root().join("LICENSE")].iter().chain(notices) {
+        licences.push(format!("License-File: {}", copy_into(file, &info.join("licenses"))?));
+    }
+    let metadata = fs::read_to_string(sources.join("dist-info/METADATA"))?;
+    let metadata =
+        metadata.replace("RELEASE", VERSION).replace("LICENSE_FILES", &licences.join("\n"));
+    fs::write(info.join("METADATA"), metadata)?;
+    let tags = PLATFORMS.map(|platform| format!("Tag: py3-none-{platform}_{ARCH}\n")).concat();
+    let header = "Wheel-Version: 1.0\nGenerator: coracle-xtask\nRoot-Is-Purelib: false\n";
+    fs::write(info.join("WHEEL"), format!("{header}{tags}"))?;
+    let said = capture(setup::wheel()?.arg("pack").arg("--dest-dir").arg(directory).arg(&work))?;
+    fs::remove_dir_all(work)?;
+    let wheel = path(directory);
+    ensure!(wheel.exists(), "{} was not written: {said}", paths::shown(&wheel));
+    Ok(wheel)
+}
+
+/// Copies `file` with its permissions; returns its name.
+fn copy_into(file: &Path, directory: &Path) -> Result<String> {
+    let name = file.file_name().context("a file has a name")?;
+    fs::create_dir_all(directory)?;
+    fs::copy(file, directory.join(name))
+        .with_context(|| format!("cannot copy {}", paths::shown(file)))?;
+    Ok(name.to_string_lossy().into_owned())
+}
