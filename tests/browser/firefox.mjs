@@ -1,7 +1,6 @@
 // Debian's Firefox, driven over WebDriver BiDi: playwright-core needs a Firefox of its own.
 //
-// xtask says where the program is (CORACLE_FIREFOX). Node's WebSocket is behind a flag before
-// version 22, which xtask sets.
+// xtask says where the program is (CORACLE_FIREFOX).
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

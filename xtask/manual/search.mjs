@@ -49,6 +49,7 @@ const QUERIES = {
   "no-op entry": ["internals/glossary"],
   "point-in-time recovery": ["backups"],
   "puts per second": ["results/benchmarks"],
+  pytest: ["testing"],
   "quorum loss": ["operations/recover"],
   "rate limits": ["operations/limits"],
   "renew a lease": ["concepts", "clients"],

@@ -59,8 +59,7 @@ impl Visit {
         let mut save = cargo();
         save.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT));
         run(save.args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
-        let firefox = is_long.then(setup::firefox).transpose()?;
-        is_long.then(setup::webkit).transpose()?;
+        let firefox = is_long.then(setup::other_browsers).transpose()?;
         let applications = is_long.then(setup::applications).transpose()?;
         // The tests of the console start real members, and use them with etcdctl.
         let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
@@ -118,8 +117,7 @@ fn escaped(text: &str) -> String {
 
 fn node_test(pattern: Option<&str>) -> Command {
     let mut command = Command::new("node");
-    // The test in Firefox needs a WebSocket, which Node has without this since version 22.
-    command.current_dir(paths::root()).env("NODE_OPTIONS", "--experimental-websocket");
+    command.current_dir(paths::root());
     command.arg("--test").args(pattern.map(|pattern| format!("--test-name-pattern={pattern}")));
     command
 }

@@ -1,17 +1,17 @@
 //! `cargo xtask test`: runs checks and tests, also in a new clone. A change must pass `--all`;
 //! without a flag, only the first [`Share`] of that runs.
 //!
-//! Each [`Part`] installs and builds what it needs, so it can run alone. Then the tests of all
-//! parts run together ([`crate::runner`]); a failure does not end the run. Tests that need other
-//! programs are marked as ignored for `cargo test`; they run here, and find the programs through
-//! environment variables:
+//! The run begins with the prerequisites of all its parts. Each [`Part`] then builds what it needs,
+//! so it can run alone, and the tests of all parts run together ([`crate::runner`]); a failure does
+//! not end the run. Tests that need other programs are marked as ignored for `cargo test`; they run
+//! here, and find the programs through environment variables:
 //!
 //! | variable | content |
 //! |---|---|
 //! | `CORACLE_BIN` | Coracle's binary, built like the tests |
 //! | `ETCD_BIN`, `ETCDCTL35_BIN` | etcd 3.5.1 and its etcdctl |
 //! | `ETCDUTL_BIN` | its etcdutl |
-//! | `ETCDCTL34_BIN`, `ETCD34_BIN` | the distribution's etcdctl and etcd (3.4) |
+//! | `ETCDCTL34_BIN`, `ETCD34_BIN` | etcdctl and etcd 3.4, unless `CORACLE_WITHOUT_ETCD34` is set |
 //! | `CORACLE_PYTHON` | a Python with the `etcd3` client |
 //! | `CORACLE_NODE_MODULES` | a `node_modules` with the `etcd3` client and `playwright-core` |
 //! | `CORACLE_PROTOC` | Google's protobuf compiler |
@@ -19,14 +19,15 @@
 //! | `CORACLE_PAGE_DIR` | the built page, which `CORACLE_BIN` serves as its console |
 //! | `CORACLE_EDGE_APP`, `CORACLE_WORKERD` | the store for Durable Objects, and its runtime |
 //! | `CORACLE_PACKAGE` | the archive of the npm package |
-//! | `CORACLE_WRANGLER` | a `node_modules` with wrangler, Vitest and Node 22 |
+//! | `CORACLE_WHEEL` | the Python wheel |
+//! | `CORACLE_WRANGLER` | a `node_modules` with wrangler and Vitest |
 //! | `CORACLE_DEB`, `CORACLE_SYSTEM` | the Debian package, and a system of [`crate::machines`] |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
 //! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
 //! | `CORACLE_RELEASED_COMMIT` | a released version whose tests of the npm package run |
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -35,13 +36,15 @@ use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
 use crate::browser::Visit;
+use crate::prerequisites::{self, Optional};
 use crate::run::{Steps, cargo, run};
 use crate::runner::{Format, Load, Runner, Test};
+use crate::setup::Need;
 use crate::share::{HOSTS, Share};
 use crate::wasm::Build;
 use crate::{
     browser, build, dist, edge, fuzz, library, libtest, machines, package, paths, released,
-    scripts, setup, sim, www,
+    scripts, setup, sim, stock, wheel, www,
 };
 
 #[derive(clap::Args)]
@@ -116,7 +119,9 @@ enum Part {
     Containers,
     /// A member in a virtual machine whose power is cut; needs root
     PowerCuts,
-    /// The packages, installed and used
+    /// The README's commands for an ordinary user of a new Debian 12 and 13; needs root
+    Debian,
+    /// The packages, installed and used; needs root
     Dist,
     /// The parts unit and processes
     Native,
@@ -145,6 +150,12 @@ const PREFIXES: [(&str, Part); 18] = [
     ("edge::", Part::Edge),
     ("page::", Part::Browser),
 ];
+/// The tests in `tests/clients/testing`: each name, and its file.
+const TESTING: [(&str, &str); 3] = [
+    ("pytest_plugin", "test_plugin.py"),
+    ("testing_examples", "test_examples.py"),
+    ("long::testing_example_in_go", "test_go_example.py"),
+];
 /// Tests in a module with this name need `--long`.
 const LONG_MODULE: &str = "::long::";
 const LEFT_TO_REST: &str = "\
@@ -169,11 +180,51 @@ impl Part {
     fn obstacle(self) -> Option<String> {
         match self {
             Part::PowerCuts if !cfg!(target_arch = "x86_64") => Some("it needs x86-64".to_owned()),
-            Part::Machines | Part::PowerCuts => {
+            Part::Machines | Part::Containers | Part::PowerCuts | Part::Debian | Part::Dist
+                if !setup::is_root() =>
+            {
+                Some("it needs root".to_owned())
+            }
+            Part::Machines | Part::PowerCuts | Part::Debian => {
                 machines::obstacle().map(|reason| format!("containers are not allowed: {reason}"))
             }
             _ => None,
         }
+    }
+
+    /// Whether it runs tests of the binary `processes`.
+    fn has_process_tests(self) -> bool {
+        PREFIXES.iter().any(|(prefix, part)| *part == self && prefix.starts_with("processes::"))
+    }
+
+    /// What it needs from the system. Parts that run as root install more later, without sudo.
+    fn needs(self, share: Share, is_long: bool) -> Vec<Need> {
+        let mut needs = Vec::from(setup::PROCESS_TOOLS);
+        if self.has_process_tests() || matches!(self, Part::Edge | Part::Browser) {
+            needs.extend([Need::Npm, Need::Python]);
+            needs.extend(setup::TEST_PROGRAMS.iter().filter(|_| share != Share::First));
+        }
+        if self.has_process_tests() && is_long {
+            needs.extend(setup::PROTOC);
+        }
+        let in_browser = [Need::Wasm, Need::Chromium(tested_build(is_long))];
+        match self {
+            Part::Source | Part::Unit | Part::Bugs => needs.push(Need::program("git", "git")),
+            Part::Lint => {
+                needs.extend([Need::Npm, Need::Python, Need::Promtool]);
+                needs.extend(setup::PROTOC);
+            }
+            Part::Machines | Part::PowerCuts | Part::Debian => needs.extend(machines::NEEDS),
+            Part::Processes if is_long => needs.extend(setup::GO),
+            Part::Browser if is_long => {
+                needs.extend(in_browser.iter().chain(&setup::OTHER_BROWSERS))
+            }
+            Part::Upgrade | Part::Edge | Part::Browser => needs.extend(in_browser),
+            Part::Traces => needs.extend([Need::Wasm, Need::Npm]),
+            Part::Fuzz => needs.push(setup::CPP_COMPILER),
+            _ => {}
+        }
+        needs
     }
 
     fn of(test: &str) -> Part {
@@ -212,7 +263,12 @@ impl Options {
 pub(crate) fn test(options: &Options) -> Result<()> {
     let is_long = options.long
         || options.parts.iter().any(|it| (Part::Conformance1..Part::Native).contains(it));
-    let limit = Duration::from_mins(if is_long { 60 } else { 15 });
+    let limit = Duration::from_mins(match is_long {
+        // Each of its tests builds everything twice: for the demo, and for the tests.
+        true if options.wants(Part::Debian) => 120,
+        true => 60,
+        false => 15,
+    });
     let mut runner = Runner::new(paths::target().join("test-logs"), limit);
     let is_default = options.parts.is_empty() && !options.long;
     let skips_upgrade = is_default && !released::contains(paths::root(), released::COMMITS[0]);
@@ -230,9 +286,11 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         }
     }
     let start = Instant::now();
+    let optional = check_prerequisites(options, &parts)?;
+    not_run.extend(optional.omitted_cases());
     let mut ends = Vec::new();
     for &share in options.shares() {
-        run_share(options, share, &parts, &mut runner)?;
+        run_share(options, share, &parts, &optional, &mut runner)?;
         ends.push(start.elapsed().as_secs());
     }
     let result = runner.finish();
@@ -251,7 +309,32 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     result
 }
 
-fn run_share(options: &Options, share: Share, parts: &[Part], runner: &mut Runner) -> Result<()> {
+/// Installs what all shares need from the system, so that sudo asks for a password only here.
+fn check_prerequisites(options: &Options, parts: &[Part]) -> Result<Optional> {
+    println!("==> Checking the prerequisites");
+    let (mut needs, mut has_optional) = (Vec::new(), false);
+    for &share in options.shares() {
+        for part in parts.iter().filter(|part| part.is_in(share)) {
+            needs.extend(part.needs(share, options.long));
+            has_optional |= share != Share::First && part.has_process_tests();
+        }
+    }
+    prerequisites::install(&needs)?;
+    if has_optional { Optional::find() } else { Ok(Optional::default()) }
+}
+
+/// A long run tests the WebAssembly that is published.
+fn tested_build(is_long: bool) -> Build {
+    if is_long { Build::Published } else { Build::Quick }
+}
+
+fn run_share(
+    options: &Options,
+    share: Share,
+    parts: &[Part],
+    optional: &Optional,
+    runner: &mut Runner,
+) -> Result<()> {
     let mut steps = Steps::default();
     let only = [&options.only[..], &options.processes].concat();
     for &part in parts.iter().filter(|part| part.is_in(share)) {
@@ -260,7 +343,8 @@ fn run_share(options: &Options, share: Share, parts: &[Part], runner: &mut Runne
         let purpose = value.get_help().cloned().unwrap_or_default().to_string();
         let is_long = options.long;
         let command = format!("cargo xtask test {name}{}", if is_long { " --long" } else { "" });
-        let mut plan = Plan { part, share, is_long, only: &only, command: &command, runner };
+        let mut plan =
+            Plan { part, share, is_long, only: &only, command: &command, optional, runner };
         if let Err(error) = steps.step(name, &purpose, || plan.prepare()) {
             runner.record(Err(error), command);
         }
@@ -284,6 +368,7 @@ struct Plan<'a> {
     only: &'a [String],
     /// The command that runs this part alone.
     command: &'a str,
+    optional: &'a Optional,
     runner: &'a mut Runner,
 }
 
@@ -311,16 +396,10 @@ impl Plan<'_> {
             | Part::Conformance1
             | Part::Conformance2
             | Part::Conformance3
-            | Part::Conformance4 => {
-                let protoc = self.is_long.then(setup::protoc).transpose()?;
-                let variables = Vec::from_iter(protoc.map(|path| ("CORACLE_PROTOC", path.into())));
-                self.queue(self.process_tests("processes")?, &variables);
-                if self.part == Part::Processes && self.is_long {
-                    self.recipes()?;
-                }
-            }
+            | Part::Conformance4 => self.processes()?,
             Part::Machines => self.machines()?,
             Part::PowerCuts => self.power_cuts()?,
+            Part::Debian => self.stock_debian()?,
             Part::Upgrade => self.upgrade()?,
             Part::Edge => self.queue_with_package(self.process_tests("edge")?)?,
             Part::Traces => self.check("traces", sim::compare_with_wasm),
@@ -357,6 +436,7 @@ impl Plan<'_> {
                 });
                 self.check("install", install);
                 self.with_packaged_binary()?;
+                self.testing(|| Ok(wheel::path(&paths::target().join("dist"))))?;
                 // The packaged binary looks names up with another C library.
                 self.containers(&paths::target().join("dist"), &["image", "manual"])?;
             }
@@ -383,21 +463,53 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Queues the test of the recipes in docs/clients.md.
-    fn recipes(&mut self) -> Result<()> {
-        let mut command = Command::new("node");
-        command.arg(paths::root().join("tests/clients/recipes.mjs"));
-        let name = "processes::long::recipes".to_owned();
-        let (load, format) = (Load::Waits, Format::Plain);
-        let tests =
-            self.selected(vec![Test { name, command, load, format, needs_only_rust: false }]);
-        if !tests.is_empty() {
-            setup::programs(&[("go", "golang-go")])?;
-            if !Path::new("/usr/share/gocode/src/go.etcd.io/etcd").exists() {
-                setup::apt(&["golang-etcd-server-dev"])?;
+    fn processes(&mut self) -> Result<()> {
+        let protoc = self.is_long.then(setup::protoc).transpose()?;
+        let variables = Vec::from_iter(protoc.map(|path| ("CORACLE_PROTOC", path.into())));
+        self.queue(self.process_tests("processes")?, &variables);
+        if self.part == Part::Processes {
+            self.testing(|| wheel::for_tests(&build::tested("coracle")?))?;
+            if self.is_long {
+                self.go_clients()?;
             }
         }
-        self.queue(self.with_programs(tests)?, &[]);
+        Ok(())
+    }
+
+    /// Queues the tests of the Python wheel, and of the examples in docs/testing.md.
+    fn testing(&mut self, wheel: impl FnOnce() -> Result<PathBuf>) -> Result<()> {
+        let part = self.part.value();
+        let directory = paths::root().join("tests/clients/testing");
+        let mut tests = Vec::from(TESTING.map(|(name, file)| {
+            let mut command = Command::new(directory.join("run"));
+            command.arg(file);
+            let name = format!("{}::{name}", part.get_name());
+            Test { name, command, load: Load::Waits, format: Format::Plain, needs_only_rust: false }
+        }));
+        let has_go = self.is_long && self.part == Part::Processes;
+        tests.retain(|test| has_go || !test.name.contains(LONG_MODULE));
+        let tests = self.selected(tests);
+        if tests.is_empty() {
+            return Ok(());
+        }
+        setup::pytest()?;
+        let variables = [("CORACLE_WHEEL", wheel()?.into())];
+        self.queue(self.with_programs(tests)?, &variables);
+        Ok(())
+    }
+
+    /// Queues the tests with etcd's Go client: of docs/clients.md, the faults and the findings.
+    fn go_clients(&mut self) -> Result<()> {
+        let mut recipes = Command::new("node");
+        recipes.arg(paths::root().join("tests/clients/recipes.mjs"));
+        let faults = Command::new(paths::root().join("tests/clients/faults/run"));
+        let findings = Command::new(paths::root().join("tests/clients/findings/run.py"));
+        let commands = [("recipes", recipes), ("faults_in_go", faults), ("findings", findings)];
+        let tests = commands.map(|(name, command)| {
+            let name = format!("processes::long::{name}");
+            Test { name, command, load: Load::Waits, format: Format::Plain, needs_only_rust: false }
+        });
+        self.queue(self.with_programs(self.selected(tests.into()))?, &[]);
         Ok(())
     }
 
@@ -465,6 +577,13 @@ impl Plan<'_> {
             ("CORACLE_SYSTEM", machines::system()?.into()),
         ];
         self.queue(tests, &variables);
+        Ok(())
+    }
+
+    fn stock_debian(&mut self) -> Result<()> {
+        let mut tests = self.selected(stock::tests());
+        tests.iter_mut().try_for_each(stock::provide)?;
+        self.queue(tests, &[]);
         Ok(())
     }
 
@@ -542,9 +661,8 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// A long run tests the WebAssembly that is published.
     fn build(&self) -> Build {
-        if self.is_long { Build::Published } else { Build::Quick }
+        tested_build(self.is_long)
     }
 
     /// Runs a check at once, unless the share or `--only` leaves it out.
@@ -559,7 +677,11 @@ impl Plan<'_> {
         for mut test in tests {
             test.command.envs(variables.iter().cloned());
             test.command.envs(self.is_long.then_some(("CORACLE_LONG", "1")));
-            self.runner.add(test, self.command);
+            self.optional.set_environment(&mut test.command);
+            match self.optional.obstacle(&test.name) {
+                Some(reason) => self.runner.skip(&test, reason),
+                None => self.runner.add(test, self.command),
+            }
         }
     }
 
@@ -609,6 +731,8 @@ impl Plan<'_> {
             ) || (self.is_long && test.name.starts_with("processes::chaos::"));
             // Each of these fills 2 cores. Four at once would exceed the time limit.
             let is_heavy = (Part::Conformance1..=Part::Conformance4).contains(&self.part);
+            // Beside other tests, its 60 members get too little CPU time to keep their leaders.
+            let is_heavy = is_heavy || test.name.contains("::twenty_parallel_runs_");
             test.load = if measures || is_heavy { Load::Alone } else { Load::Waits };
         }
         Ok(tests)

@@ -14,7 +14,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::run::Beside;
-use crate::{build, paths, site, www};
+use crate::setup::Need;
+use crate::{build, paths, setup, site, www};
 
 /// The port of the page, unless another program uses it.
 const PAGE_PORT: u16 = 8080;
@@ -35,6 +36,12 @@ pub(crate) struct Options {
 /// Returns only if the demo cannot start.
 pub(crate) fn demo(options: &Options) -> Result<()> {
     println!("Coracle: a cluster in a browser tab, and then three members on this machine.");
+    println!("\n==> Checking the prerequisites");
+    let needs = [&setup::PROCESS_TOOLS[..], &[Need::Wasm, Need::Npm]].concat();
+    if let Err(error) = setup::require(&needs).and_then(|()| setup::node()) {
+        println!("\nThe members will run, but the page may be incomplete: {error:#}");
+    }
+
     println!("\n==> Building the page (some minutes the first time)");
     let compiled = www::compile_laboratory();
     // The server's build starts here, because writing the site leaves a core idle.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `coracle-….tar.gz`, `coracle_….deb` | packages for any Linux system and for Debian |
 //! | `coracle-….oci.tar`, `coracle-chart-….tgz` | the container image and the Helm chart |
+//! | `pytest_coracle-….whl` | the Python wheel: the binary and a pytest plugin |
 //! | `root/usr/local/bin/coracle` | the static binary with the page, and links by etcd's names |
 //! | `root/etc/ssl`, `root/usr/share/zoneinfo` | root certificates and time zones |
 //! | `root/tmp` | an empty folder that every user can write to |
@@ -32,7 +33,7 @@ use clap::ValueEnum;
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
-use crate::{containers, edge, manual, paths, pgo, setup, texts, www};
+use crate::{containers, edge, manual, paths, pgo, setup, texts, wheel, www};
 
 /// Rust's targets, without the architecture.
 const MUSL: &str = "unknown-linux-musl";
@@ -68,11 +69,14 @@ pub(crate) struct Options {
     /// Build nothing: pack an image with this binary, and the chart, into target/containers.
     #[arg(long, value_name = "BINARY", exclusive = true)]
     pub(crate) containers_with: Option<PathBuf>,
+    /// Build nothing: pack a Python wheel with this binary into target/wheel.
+    #[arg(long, value_name = "BINARY", exclusive = true)]
+    pub(crate) wheel_with: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// For operators: the archive, the Debian package, the image and the Helm chart
+    /// For operators: the archive, the Debian package, the image and the Helm chart; and the wheel
     Server,
     /// For teachers: the lessons, the laboratory and the manual as a ZIP, for any web server
     Site,
@@ -122,6 +126,10 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
         println!("\n    {}", paths::shown(&containers_with(binary)?));
         return Ok(());
     }
+    if let Some(binary) = &options.wheel_with {
+        println!("\n    {}", paths::shown(&wheel::for_tests(binary)?));
+        return Ok(());
+    }
     ensure!(
         options.wants(Part::Server) || !(options.glibc || options.pgo || options.try_out),
         "--glibc, --pgo and --try-out apply only to the part `server`: add it, or leave them out"
@@ -150,6 +158,9 @@ fn build_parts(options: &Options, steps: &mut Steps) -> Result<Vec<PathBuf>> {
             setup::programs(&[("zip", "zip")])
         })?;
     }
+    if options.wants(Part::Server) {
+        steps.step("python", "the program that packs the wheel", || setup::wheel().map(drop))?;
+    }
     if options.wants(Part::Server) || options.wants(Part::Site) {
         let page = steps.step("page", "the console, the lessons and the laboratory", || {
             www::build(Build::Published)
@@ -175,14 +186,18 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
         lay_out(&binary, dist)
     })?;
     steps.step("manual", "manual pages and completions", || man_pages(dist))?;
-    steps.step("notices", "the licences of the dependencies", || notices(target, dist))?;
+    let notices =
+        steps.step("notices", "the licences of the dependencies", || notices(target, dist))?;
     let packages = steps.step("package", "an archive and a Debian package", || package(dist))?;
     let containers =
         steps.step("containers", "the image and the Helm chart", || containers::pack(dist))?;
+    let wheel = steps.step("wheel", "the binary and the pytest plugin", || {
+        wheel::pack(&dist.join("root/usr/local/bin/coracle"), &[notices], dist)
+    })?;
     if options.try_out {
         steps.step("try out", "the package in a bare Debian", || try_out(&packages[1]))?;
     }
-    Ok(packages.into_iter().chain(containers).collect())
+    Ok(packages.into_iter().chain(containers).chain([wheel]).collect())
 }
 
 /// Packs the site in `page` with the manual and licences. The files are at the top of the ZIP,
@@ -341,8 +356,9 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the licences into the image, from which the packages take them.
-fn notices(target: &str, dist: &Path) -> Result<()> {
+/// Writes the licences into the image, from which the packages take them. Returns the path of the
+/// dependencies' licences.
+fn notices(target: &str, dist: &Path) -> Result<PathBuf> {
     let folder = dist.join("root/usr/share/doc/coracle");
     fs::create_dir_all(&folder)?;
     // Debian expects the licence under this name.
@@ -350,7 +366,9 @@ fn notices(target: &str, dist: &Path) -> Result<()> {
     let triple = format!("{ARCH}-{target}");
     let mut products = vec![("coracle-server", triple.as_str())];
     products.extend_from_slice(&PAGE_PRODUCTS);
-    Ok(fs::write(folder.join(texts::NOTICES), texts::notices(&products)?)?)
+    let path = folder.join(texts::NOTICES);
+    fs::write(&path, texts::notices(&products)?)?;
+    Ok(path)
 }
 
 /// Writes manual pages and completions from the binary's description of itself.
@@ -374,6 +392,7 @@ mod tests {
         let owners = [
             ("coracle-0.1.0-linux-arm64.tar.gz", Part::Server),
             ("coracle-chart-0.1.0.tgz", Part::Server),
+            ("pytest_coracle-0.1.0-py3-none-musllinux_1_1_x86_64.whl", Part::Server),
             ("man/etcd.1", Part::Server),
             ("coracle-site-0.1.0.zip", Part::Site),
             ("coracle-0.1.0.tgz", Part::Npm),

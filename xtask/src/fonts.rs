@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::{paths, setup};
+use crate::setup;
 
 struct Font {
     package: &'static str,
@@ -44,8 +44,7 @@ pub(crate) fn files() -> Result<Vec<(PathBuf, PathBuf)>> {
 /// The same for the demo's first page, which must also start without npm. Browsers then use the
 /// system's fonts.
 pub(crate) fn files_if_available() -> Vec<(PathBuf, PathBuf)> {
-    let files = paths::program("npm").and_then(|_| files().ok());
-    files.unwrap_or_else(|| {
+    files().unwrap_or_else(|_| {
         println!("    npm cannot install the page's fonts, so the page uses those of the system");
         Vec::new()
     })

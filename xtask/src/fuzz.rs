@@ -41,8 +41,7 @@ impl Default for Options {
 
 /// Builds the target and runs it. It continues with the inputs that earlier runs have found.
 pub(crate) fn fuzz(options: &Options) -> Result<()> {
-    // libFuzzer is written in C++.
-    setup::programs(&[("c++", "g++")])?;
+    setup::require(&[setup::CPP_COMPILER])?;
     let folder = paths::target().join("fuzz");
     let corpus = folder.join("corpus");
     fs::create_dir_all(&corpus)?;

@@ -4,13 +4,14 @@
 //! to this machine.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
 
 use crate::run::{capture, run};
 use crate::runner::{Format, Load, Test};
+use crate::setup::Need;
 use crate::{paths, setup};
 
 /// The tests under systemd, and their names for `unittest`.
@@ -35,6 +36,13 @@ pub(crate) const RELEASED: &str = "57013dc0";
 const DEBIAN: &str = "trixie";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
+pub(crate) const NEEDS: [Need; 4] = [
+    Need::program("ip", "iproute2"),
+    Need::program("python3", "python3"),
+    Need::program("mmdebstrap", "mmdebstrap"),
+    Need::File { path: KEYRING, package: "debian-archive-keyring" },
+];
+
 /// Why this machine cannot run containers, if it cannot.
 pub(crate) fn obstacle() -> Option<String> {
     match script().arg("--probe").output() {
@@ -48,16 +56,17 @@ pub(crate) fn obstacle() -> Option<String> {
 }
 
 pub(crate) fn tests() -> Vec<Test> {
-    Vec::from(UNDER_SYSTEMD.map(|(name, selection)| test(name, selection, Load::Waits)))
+    Vec::from(UNDER_SYSTEMD.map(|(name, selection)| test(name, &[selection], Load::Waits)))
 }
 
 pub(crate) fn power_cuts() -> Vec<Test> {
-    vec![test("power-cuts::ext4", "test_power_cuts", Load::Alone)]
+    vec![test("power-cuts::ext4", &["test_power_cuts"], Load::Alone)]
 }
 
-fn test(name: &str, selection: &str, load: Load) -> Test {
+/// A test that passes `arguments` to `tests/machines/run`.
+pub(crate) fn test(name: &str, arguments: &[&str], load: Load) -> Test {
     let mut command = script();
-    command.arg(selection);
+    command.args(arguments);
     Test { name: name.to_owned(), command, load, format: Format::Plain, needs_only_rust: false }
 }
 
@@ -70,34 +79,37 @@ pub(crate) fn system() -> Result<PathBuf> {
     let download = "--customize-hook=mkdir \"$1/debs\" && \
                     chroot \"$1\" sh -c 'cd /debs && apt-get download etcd-server etcd-client'";
     let packages = "--include=systemd-sysv,systemd-container,openssh-server,openssl,curl,adduser";
-    bootstrap("machines", &["--variant=apt", "--dpkgopt=force-unsafe-io", packages, download])
+    let options = ["--variant=apt", "--dpkgopt=force-unsafe-io", packages, download];
+    bootstrap("machines", DEBIAN, &options, &[])
 }
 
 /// The unpacked packages of QEMU, and of its guest's kernel and shell.
 pub(crate) fn emulator() -> Result<PathBuf> {
     let packages = "--include=qemu-system-x86,linux-image-cloud-amd64,busybox-static";
     setup::programs(&[("mke2fs", "e2fsprogs")])?;
-    bootstrap("emulator", &["--variant=extract", packages])
+    bootstrap("emulator", DEBIAN, &["--variant=extract", packages], &[])
 }
 
 /// Makes a Debian system in `.cache/NAME`, unless a complete one with these options is there.
-fn bootstrap(name: &str, options: &[&str]) -> Result<PathBuf> {
-    setup::programs(&[("ip", "iproute2"), ("python3", "python3")])?;
+pub(crate) fn bootstrap(
+    name: &str,
+    release: &str,
+    options: &[&str],
+    sources: &[String],
+) -> Result<PathBuf> {
+    setup::require(&NEEDS)?;
     let folder = paths::cache().join(name);
     let root = folder.join("root");
-    let recipe = format!("{DEBIAN} {options:?}");
+    let recipe = format!("{release} {options:?}{}", sources.concat());
     if fs::read_to_string(folder.join("recipe")).is_ok_and(|made| made == recipe) {
         return Ok(root);
-    }
-    setup::programs(&[("mmdebstrap", "mmdebstrap")])?;
-    if !Path::new(KEYRING).exists() {
-        setup::apt(&["debian-archive-keyring"])?;
     }
     // An interrupted run may have left /proc or /dev mounted there.
     capture(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&folder))?;
     fs::create_dir_all(&folder)?;
     let mut make = Command::new("mmdebstrap");
-    run(make.arg(format!("--keyring={KEYRING}")).args(options).arg(DEBIAN).arg(&root))?;
+    make.arg(format!("--keyring={KEYRING}")).args(options);
+    run(make.arg(release).arg(&root).args(sources))?;
     fs::write(folder.join("recipe"), recipe)?;
     Ok(root)
 }

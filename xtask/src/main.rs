@@ -41,6 +41,7 @@ mod offline;
 mod package;
 mod paths;
 mod pgo;
+mod prerequisites;
 mod released;
 mod run;
 mod runner;
@@ -49,9 +50,11 @@ mod setup;
 mod share;
 mod sim;
 mod site;
+mod stock;
 mod styles;
 mod texts;
 mod wasm;
+mod wheel;
 mod www;
 
 use std::process::ExitCode;
@@ -104,6 +107,9 @@ fn main() -> ExitCode {
 }
 
 fn execute(command: Command) -> Result<()> {
+    let path = setup::search_path()?;
+    // SAFETY: no other thread has started yet.
+    unsafe { std::env::set_var("PATH", path) };
     match command {
         Command::Demo(options) => demo::demo(&options),
         Command::Test(options) => check::test(&options),

@@ -68,19 +68,26 @@ pub(crate) struct Runner {
     limit: Duration,
     durations: Vec<(Duration, String)>,
     passed: usize,
+    /// The tests that this machine cannot run, each with the reason.
+    skipped: Vec<String>,
     /// Each failure's output, and the command that repeats it.
     failures: Vec<(String, String)>,
 }
 
 impl Runner {
     pub(crate) fn new(logs: PathBuf, limit: Duration) -> Runner {
-        let (queued, durations, failures) = Default::default();
-        Runner { queued, logs, limit, durations, passed: 0, failures }
+        let (queued, durations, skipped, failures) = Default::default();
+        Runner { queued, logs, limit, durations, passed: 0, skipped, failures }
     }
 
     /// Queues `test`. The command `part`, with `--only` and the test's name, must repeat it.
     pub(crate) fn add(&mut self, test: Test, part: &str) {
         self.queued.push((test, part.to_owned()));
+    }
+
+    /// Reports `test` as not run.
+    pub(crate) fn skip(&mut self, test: &Test, reason: &str) {
+        self.skipped.push(format!("{} ({reason})", test.name));
     }
 
     /// Whether a test with this name waits to run.
@@ -157,10 +164,13 @@ impl Runner {
         for (output, repeat) in &self.failures {
             println!("\n---- {repeat} ----\n{output}");
         }
-        let (passed, failed) = (self.passed, self.failures.len());
-        ensure!(passed + failed > 0, "no test of these parts has such a name");
+        let (passed, failed, ignored) = (self.passed, self.failures.len(), self.skipped.len());
+        if ignored > 0 {
+            println!("\nThis machine cannot run:\n  {}", self.skipped.join("\n  "));
+        }
+        ensure!(passed + failed > 0, "no test of these parts has such a name and can run here");
         let verdict = if failed == 0 { "ok" } else { "FAILED" };
-        println!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored");
+        println!("\ntest result: {verdict}. {passed} passed; {failed} failed; {ignored} ignored");
         let repeats: Vec<&str> = self.failures.iter().map(|(_, repeat)| repeat.as_str()).collect();
         ensure!(failed == 0, "each of these repeats a failure:\n  {}", repeats.join("\n  "));
         Ok(())

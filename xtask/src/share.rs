@@ -10,9 +10,12 @@ pub(crate) const HOSTS: [&str; 4] = [
     "sim::seeds_1_to_5",
 ];
 
+/// Tests in a module with this name open the data of neither the oldest nor the newest release.
+const INTERMEDIATE_RELEASES: &str = "::intermediate_releases::";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Share {
-    /// The tests that need only Rust, and [`HOSTS`].
+    /// The tests that need only Rust except [`INTERMEDIATE_RELEASES`], and [`HOSTS`].
     First,
     Rest,
     /// Both at once, for parts and tests that are selected by name.
@@ -22,7 +25,8 @@ pub(crate) enum Share {
 impl Share {
     /// Whether it has the test or check `name`.
     pub(crate) fn has(self, name: &str, needs_only_rust: bool) -> bool {
-        let is_first = needs_only_rust || HOSTS.contains(&name);
+        let is_first =
+            (needs_only_rust && !name.contains(INTERMEDIATE_RELEASES)) || HOSTS.contains(&name);
         match self {
             Share::First => is_first,
             Share::Rest => !is_first,

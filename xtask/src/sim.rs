@@ -135,6 +135,7 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     run(bindgen()?.arg(&compiled).arg(&work).arg("simulator"))?;
     // Node accepts modules only with this file name.
     fs::rename(work.join("simulator.js"), work.join("simulator.mjs"))?;
+    crate::setup::node()?;
     let mut as_wasm = Command::new("node");
     as_wasm.arg(paths::root().join("tests/sim/js/traces.mjs"));
     as_wasm.arg(work.join("simulator.mjs")).arg(work.join("simulator_bg.wasm"));

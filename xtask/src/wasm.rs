@@ -12,12 +12,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::Result;
 
+use crate::setup::{Finding, Missing, Need, Version};
 use crate::{build, paths, run, setup};
 
 /// The target of all commands in this module.
 const TARGET: &str = "wasm32-unknown-unknown";
+/// The oldest compiler that builds the workspace.
+const RUST: &str = env!("CARGO_PKG_RUST_VERSION");
 
 /// Builds the standard library from its source code, without backtraces, which this target lacks.
 const BUILD_STD: [&str; 2] = ["-Zbuild-std=std,panic_abort", "-Zbuild-std-features="];
@@ -79,36 +82,36 @@ enum Toolchain {
 
 /// Finds a toolchain, or installs one.
 fn ensure() -> Result<Toolchain> {
-    let wants_debian = env::var_os("CORACLE_WASM").is_some_and(|name| name == "debian");
-    if !wants_debian && rustup_has_target() {
-        println!("    rustup has the target {TARGET}");
-        return Ok(Toolchain::Rustup);
-    }
-    if debian_is_complete() {
-        println!("    Debian's rustc-web is installed");
-        return Ok(Toolchain::Debian);
-    }
-    let rustup = match wants_debian {
-        true => Err(anyhow!("CORACLE_WASM is `debian`")),
-        false => rustup_adds(&["target", "add", TARGET]),
-    };
-    match rustup {
-        Ok(()) => Ok(Toolchain::Rustup),
-        Err(error) => {
-            println!("    {error:#}; taking Debian's compiler instead");
-            setup::apt(&DEBIAN_PACKAGES).with_context(|| {
-                format!("no compiler for {TARGET}: rustup cannot add it, and apt cannot either")
-            })?;
-            Ok(Toolchain::Debian)
-        }
-    }
+    setup::require(&[Need::Wasm])?;
+    Ok(if !wants_debian() && rustup_has_target() { Toolchain::Rustup } else { Toolchain::Debian })
 }
 
-fn rustup_adds(arguments: &[&str]) -> Result<()> {
-    run::run_within(
-        Command::new("rustup").current_dir(paths::root()).args(arguments),
-        Duration::from_secs(180),
-    )
+/// Checks [`Need::Wasm`]. It tries to add rustup's target first, which needs no root.
+pub(crate) fn check() -> Finding {
+    let of_rustup = || Ok(format!("rustup's target {TARGET}"));
+    if !wants_debian() && rustup_has_target() {
+        return of_rustup();
+    }
+    if let Some(version) = debian_version() {
+        return Ok(format!("Debian's rustc {version}, for {TARGET}"));
+    }
+    if !wants_debian() {
+        let mut add = Command::new("rustup");
+        add.current_dir(paths::root()).args(["target", "add", TARGET]);
+        match run::run_within(&mut add, Duration::from_secs(180)) {
+            Ok(()) => return of_rustup(),
+            Err(error) => println!("    {error:#}; Debian's compiler can replace it"),
+        }
+    }
+    Err(Missing {
+        what: format!("Rust {RUST} for WebAssembly (`rustup target add {TARGET}`)"),
+        packages: DEBIAN_PACKAGES.to_vec(),
+        is_in_ubuntu: false,
+    })
+}
+
+fn wants_debian() -> bool {
+    env::var_os("CORACLE_WASM").is_some_and(|name| name == "debian")
 }
 
 fn rustup_has_target() -> bool {
@@ -117,13 +120,15 @@ fn rustup_has_target() -> bool {
     run::capture(&mut list).is_ok_and(|targets| targets.lines().any(|line| line.trim() == TARGET))
 }
 
-fn debian_is_complete() -> bool {
+/// The version of Debian's compiler, if it is complete and new enough.
+fn debian_version() -> Option<Version> {
     let source = Path::new("/usr/lib/rustlib/src/rust/library/std/Cargo.toml");
     let alternative = Path::new("/usr/share/rustlib-src/library/std/Cargo.toml");
-    paths::is_program(Path::new(DEBIAN_CARGO))
-        && paths::is_program(Path::new(DEBIAN_RUSTC))
+    let is_complete = paths::is_program(Path::new(DEBIAN_CARGO))
         && paths::program(DEBIAN_LINKER).is_some()
-        && (source.exists() || alternative.exists())
+        && (source.exists() || alternative.exists());
+    let version = is_complete.then(|| Version::of(Command::new(DEBIAN_RUSTC).arg("--version")));
+    version.flatten().filter(|version| version.is_at_least(RUST))
 }
 
 impl Toolchain {

@@ -1,0 +1,67 @@
+//! Finds etcd 3.4, which only Debian 12 and Ubuntu 24.04 have as packages.
+
+use std::env;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::apt::{self, Distribution};
+use super::version::Version;
+
+const SERVER: &str = "ETCD34_BIN";
+const CLIENT: &str = "ETCDCTL34_BIN";
+
+pub(crate) enum Etcd34 {
+    Found { server: PathBuf, client: PathBuf },
+    Absent { reason: String },
+}
+
+impl Etcd34 {
+    /// Takes the programs from the user's variables, or else from the distribution's packages. A
+    /// failed download is an error, so that it cannot reduce what is tested.
+    pub(crate) fn find() -> Result<Etcd34> {
+        let is_chosen = env::var_os(SERVER).is_some() || env::var_os(CLIENT).is_some();
+        let [server, client] = if is_chosen {
+            let chosen = |name| -> Result<PathBuf> {
+                let path = env::var_os(name).with_context(|| format!("set {name} too"))?;
+                Ok(std::path::absolute(path)?)
+            };
+            [chosen(SERVER)?, chosen(CLIENT)?]
+        } else if Distribution::current() == Distribution::Other {
+            return Ok(Etcd34::absent("there is no Debian package"));
+        } else {
+            [apt::unpack("etcd-server", "etcd")?, apt::unpack("etcd-client", "etcdctl")?]
+        };
+        for (program, argument) in [(&server, "--version"), (&client, "version")] {
+            let shown = crate::paths::shown(program);
+            let version = Version::of(Command::new(program).env("ETCDCTL_API", "3").arg(argument))
+                .with_context(|| format!("{shown} does not print its version"))?;
+            if !version.is_in("3.4") {
+                ensure!(
+                    !is_chosen,
+                    "{SERVER} and {CLIENT} must be etcd 3.4, but {shown} is {version}"
+                );
+                return Ok(Etcd34::absent(&format!("this distribution has {version}")));
+            }
+            println!("    {shown} {version}");
+        }
+        Ok(Etcd34::Found { server, client })
+    }
+
+    fn absent(cause: &str) -> Etcd34 {
+        println!("    etcd 3.4 will not be tested: {cause}");
+        Etcd34::Absent { reason: format!("{cause}; set {SERVER} and {CLIENT}") }
+    }
+
+    /// Tells a test where the programs are, or that it must omit its cases with etcd 3.4.
+    pub(crate) fn set_environment(&self, command: &mut Command) {
+        const WITHOUT: &str = "CORACLE_WITHOUT_ETCD34";
+        match self {
+            Etcd34::Found { server, client } => {
+                command.env(SERVER, server).env(CLIENT, client).env_remove(WITHOUT)
+            }
+            Etcd34::Absent { .. } => command.env(WITHOUT, "1"),
+        };
+    }
+}

@@ -1,0 +1,196 @@
+//! Checks what a command needs from the system, and installs all that is missing at once.
+//!
+//! `demo` and `test` pass all their needs to [`require`] before they build. The code that uses a
+//! program requires it again, which serves the other commands and costs nothing the second time.
+
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::{Result, bail, ensure};
+
+use super::apt::{self, Distribution};
+use super::{chromium, npm, pypi};
+use crate::paths;
+use crate::wasm::{self, Build};
+
+/// Something that xtask cannot download into `.cache`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// A program on `PATH`, in any version.
+    Program {
+        name: &'static str,
+        package: &'static str,
+    },
+    /// A file at Debian's path. Other distributions have it elsewhere, and are not checked.
+    File {
+        path: &'static str,
+        package: &'static str,
+    },
+    /// Any npm, which then installs the pinned Node.
+    Npm,
+    Python,
+    /// A Rust compiler for WebAssembly.
+    Wasm,
+    Chromium(Build),
+    /// promtool on `PATH`, or a package to unpack it from.
+    Promtool,
+}
+
+/// A need that the system does not meet.
+pub(crate) struct Missing {
+    /// What to install, for a user of any distribution.
+    pub(crate) what: String,
+    /// The packages that provide it in Debian, if a package can.
+    pub(crate) packages: Vec<&'static str>,
+    /// Whether Ubuntu has the same packages.
+    pub(crate) is_in_ubuntu: bool,
+}
+
+/// The program that meets a need, with its version if that matters.
+pub(crate) type Finding = Result<String, Missing>;
+
+impl Missing {
+    pub(super) fn new(what: impl Into<String>, packages: &[&'static str]) -> Missing {
+        Missing { what: what.into(), packages: packages.to_vec(), is_in_ubuntu: true }
+    }
+
+    /// Whether the distribution has `packages`. For other distributions, Debian's names are a hint.
+    fn has_packages(&self, distribution: Distribution) -> bool {
+        !self.packages.is_empty() && (self.is_in_ubuntu || distribution != Distribution::Ubuntu)
+    }
+}
+
+impl Need {
+    pub(crate) const fn program(name: &'static str, package: &'static str) -> Need {
+        Need::Program { name, package }
+    }
+
+    fn check(self) -> Finding {
+        let has_apt = || Distribution::current() != Distribution::Other;
+        match self {
+            Need::Program { name, package } => match paths::program(name) {
+                Some(path) => Ok(path.display().to_string()),
+                None => Err(Missing::new(name, &[package])),
+            },
+            Need::File { path, .. } if Path::new(path).exists() => Ok(path.to_owned()),
+            Need::File { package, .. } if !has_apt() => Ok(format!("{package} is not checked")),
+            Need::File { path, package } => Err(Missing::new(path, &[package])),
+            Need::Npm => npm::check(),
+            Need::Python => pypi::check(),
+            Need::Wasm => wasm::check(),
+            Need::Chromium(build) => chromium::check(build),
+            Need::Promtool if has_apt() => Ok("promtool can be unpacked".to_owned()),
+            Need::Promtool => Need::program("promtool", "prometheus").check(),
+        }
+    }
+}
+
+/// The needs that this process has checked.
+struct Checked {
+    met: Vec<Need>,
+    /// These have been reported, and are not installed again: the demo continues without them.
+    unmet: Vec<Need>,
+}
+
+static CHECKED: Mutex<Checked> = Mutex::new(Checked { met: Vec::new(), unmet: Vec::new() });
+
+/// Installs the needs that are missing. If it cannot, the error lists all of them.
+pub(crate) fn require(needs: &[Need]) -> Result<()> {
+    let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+    ensure!(
+        !needs.iter().any(|need| checked.unmet.contains(need)),
+        "a prerequisite is missing; see the list above"
+    );
+    let missing = checked.check(needs);
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let distribution = Distribution::current();
+    if !missing.iter().all(|it| it.has_packages(distribution)) {
+        bail!(report(
+            "some prerequisites cannot be installed automatically",
+            &missing,
+            distribution
+        ));
+    }
+    if let Err(error) = apt::install(&packages(&missing, distribution)) {
+        bail!(report(&format!("{error:#}"), &missing, distribution));
+    }
+    checked.unmet.retain(|need| !needs.contains(need));
+    let missing = checked.check(needs);
+    ensure!(
+        missing.is_empty(),
+        report(
+            "the installed packages are too old, or others precede them on PATH",
+            &missing,
+            distribution
+        )
+    );
+    Ok(())
+}
+
+impl Checked {
+    /// Checks the needs that are new, prints what meets them, and returns the others.
+    fn check(&mut self, needs: &[Need]) -> Vec<Missing> {
+        let mut all_missing = Vec::new();
+        for &need in needs {
+            if self.met.contains(&need) || self.unmet.contains(&need) {
+                continue;
+            }
+            match need.check() {
+                Ok(found) => {
+                    println!("    {found}");
+                    self.met.push(need);
+                }
+                Err(missing) => {
+                    all_missing.push(missing);
+                    self.unmet.push(need);
+                }
+            }
+        }
+        all_missing
+    }
+}
+
+fn packages(missing: &[Missing], distribution: Distribution) -> Vec<&'static str> {
+    let available = missing.iter().filter(|it| it.has_packages(distribution));
+    let mut packages = Vec::from_iter(available.flat_map(|it| it.packages.iter().copied()));
+    packages.sort_unstable();
+    packages.dedup();
+    packages
+}
+
+fn report(cause: &str, missing: &[Missing], distribution: Distribution) -> String {
+    let mut text = format!("{cause}. Install the following, and run this command again:");
+    for Missing { what, .. } in missing {
+        text += &format!("\n  - {what}");
+    }
+    let packages = packages(missing, distribution).join(" ");
+    match distribution {
+        _ if packages.is_empty() => text,
+        Distribution::Other => format!("{text}\nDebian's names for the packages: {packages}"),
+        _ => format!("{text}\nAs root: apt-get update && apt-get install {packages}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_report_lists_all_missing_needs_with_the_packages_that_exist() {
+        let mut checked = Checked { met: Vec::new(), unmet: Vec::new() };
+        let [one, two] = ["absent-1", "absent-2"].map(|name| Need::program(name, "absent"));
+        let mut missing = checked.check(&[one, Need::program("sh", "dash"), two, one]);
+        missing.push(Missing { is_in_ubuntu: false, ..Missing::new("a browser", &["chromium"]) });
+        let list = "why. Install the following, and run this command again:\n  \
+                    - absent-1\n  - absent-2\n  - a browser\n";
+        for (distribution, advice) in [
+            (Distribution::Debian, "As root: apt-get update && apt-get install absent chromium"),
+            (Distribution::Ubuntu, "As root: apt-get update && apt-get install absent"),
+            (Distribution::Other, "Debian's names for the packages: absent chromium"),
+        ] {
+            assert_eq!(report("why", &missing, distribution), format!("{list}{advice}"));
+        }
+    }
+}

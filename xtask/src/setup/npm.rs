@@ -1,0 +1,138 @@
+//! Installs the pinned Node, and packages from npm.
+//!
+//! Distributions have releases of Node that are too old for the tests. Their npm only installs the
+//! pinned Node and the pinned npm, which come first on `PATH` and do everything else.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::needs::{Finding, Missing, Need, require};
+use super::version::Version;
+use super::{NODE, NPM};
+use crate::{paths, run};
+
+/// Older releases have another format for their lock files.
+const NPM_MINIMUM: &str = "7";
+
+fn runtime() -> PathBuf {
+    paths::cache().join("nodejs")
+}
+
+fn runtime_programs() -> PathBuf {
+    runtime().join("node_modules/.bin")
+}
+
+/// The package with this release of Node for this platform. The package `node` would install it
+/// with a script, which npm's settings can forbid.
+pub(super) fn node_package(version: &str) -> String {
+    let platform = match (env::consts::OS, env::consts::ARCH) {
+        ("macos", "aarch64") => "bin-darwin-arm64",
+        ("macos", _) => "darwin-x64",
+        (_, "aarch64") => "linux-arm64",
+        _ => "linux-x64",
+    };
+    format!("node-{platform}@{version}")
+}
+
+/// Debian's npm cannot run with another Node than Debian's, so npm is pinned too.
+fn runtime_packages() -> [String; 2] {
+    [node_package(NODE), NPM.to_owned()]
+}
+
+/// The `PATH` of xtask and its children. An ordinary user's lacks the directories of system tools.
+pub(crate) fn search_path() -> Result<OsString> {
+    let given = env::var_os("PATH").unwrap_or_default();
+    let directories = [runtime_programs()].into_iter().chain(env::split_paths(&given));
+    let directories = directories.chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    env::join_paths(directories).context("the path of this clone must not contain a colon")
+}
+
+/// The system's npm, with the system's Node.
+fn system_npm() -> Command {
+    let (path, ours) = (env::var_os("PATH").unwrap_or_default(), runtime_programs());
+    let others = env::split_paths(&path).filter(|directory| *directory != ours);
+    let mut npm = Command::new("npm");
+    npm.env("PATH", env::join_paths(others).unwrap_or_default());
+    npm
+}
+
+pub(super) fn check() -> Finding {
+    if runtime_packages().iter().all(|package| is_installed(&runtime(), package)) {
+        return Ok(format!("Node {NODE} in {}", paths::shown(&runtime())));
+    }
+    match Version::of(system_npm().arg("--version")) {
+        Some(version) if version.is_at_least(NPM_MINIMUM) => Ok(format!("npm {version}")),
+        _ => Err(Missing::new(format!("npm {NPM_MINIMUM} or later"), &["npm"])),
+    }
+}
+
+/// Installs the pinned Node.
+pub(crate) fn node() -> Result<()> {
+    require(&[Need::Npm])?;
+    install_with(system_npm(), &runtime(), &runtime_packages().each_ref().map(String::as_str))?;
+    let version = run::capture(Command::new("node").arg("--version"))
+        .with_context(|| format!("Node {NODE} does not run here; it needs glibc 2.28 or macOS"))?;
+    ensure!(
+        version == format!("v{NODE}"),
+        "`node` is {version} instead of v{NODE}; delete {}",
+        paths::shown(&runtime())
+    );
+    Ok(())
+}
+
+/// Installs `packages` (each `name@version`) into `.cache/NAME`; returns their `node_modules`.
+pub(super) fn install(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    node()?;
+    let directory = paths::cache().join(name);
+    install_with(Command::new("npm"), &directory, packages)?;
+    Ok(directory.join("node_modules"))
+}
+
+fn install_with(mut npm: Command, directory: &Path, packages: &[&str]) -> Result<()> {
+    // npm takes no lock, and concurrent installations delete each other's packages.
+    let _lock = super::lock(directory)?;
+    if packages.iter().all(|package| is_installed(directory, package)) {
+        return Ok(());
+    }
+    npm.args(["install", "--save", "--save-exact", "--loglevel=error", "--no-audit", "--no-fund"]);
+    run::run(npm.arg("--prefix").arg(directory).args(packages))
+        .context("cannot install packages from npm")
+}
+
+/// Whether exactly this version is installed. npm records a dependency last, so an interrupted
+/// installation does not count.
+fn is_installed(directory: &Path, package: &str) -> bool {
+    let manifest = |directory: &Path| {
+        let text = fs::read(directory.join("package.json")).unwrap_or_default();
+        serde_json::from_slice::<Value>(&text).unwrap_or_default()
+    };
+    package.rsplit_once('@').is_some_and(|(name, version)| {
+        let recorded = &manifest(directory)["dependencies"][name];
+        recorded.as_str().is_some_and(|range| range.trim_start_matches('^') == version)
+            && manifest(&directory.join("node_modules").join(name))["version"] == version
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_pin_or_an_interrupted_installation_is_noticed() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let (directory, package) = (directory.path(), directory.path().join("node_modules/@a/b"));
+        fs::create_dir_all(&package)?;
+        fs::write(package.join("package.json"), r#"{"version": "1.0.0"}"#)?;
+        assert!(!is_installed(directory, "@a/b@1.0.0"));
+        fs::write(directory.join("package.json"), r#"{"dependencies": {"@a/b": "1.0.0"}}"#)?;
+        assert!(is_installed(directory, "@a/b@1.0.0") && !is_installed(directory, "@a/b@1.0.1"));
+        fs::write(package.join("package.json"), r#"{"version": "1.0.1"}"#)?;
+        assert!(!is_installed(directory, "@a/b@1.0.0"));
+        Ok(())
+    }
+}

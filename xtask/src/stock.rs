@@ -1,0 +1,48 @@
+//! Prepares the tests of the README's commands on new Debian systems (`test_readme.py`).
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::run::capture;
+use crate::runner::{Load, Test};
+use crate::wasm::Build;
+use crate::{machines, paths, setup};
+
+/// Debian 12 and 13.
+const RELEASES: [&str; 2] = ["bookworm", "trixie"];
+const PREFIX: &str = "debian::";
+/// What the README asks for, besides rustup. `gcc` recommends `libc6-dev`, and cannot link without.
+const PACKAGES: &str = "--include=git,gcc,libc6-dev,sudo,ca-certificates";
+
+pub(crate) fn tests() -> Vec<Test> {
+    let test = |release| {
+        let arguments = ["--online", "test_readme"];
+        machines::test(&format!("{PREFIX}{release}"), &arguments, Load::Alone)
+    };
+    Vec::from(RELEASES.map(test))
+}
+
+/// Bootstraps the test's system. The browser and etcdctl that use its demo stay on this machine.
+pub(crate) fn provide(Test { name, command, .. }: &mut Test) -> Result<()> {
+    let release = name.trim_start_matches(PREFIX);
+    let options = ["--variant=minbase", "--dpkgopt=force-unsafe-io", PACKAGES];
+    let system = machines::bootstrap(release, release, &options, &mirrors(release))?;
+    command.env("CORACLE_STOCK_SYSTEM", system).env("CORACLE_SYSTEM", machines::system()?);
+    command.env("CORACLE_STOCK_WORK", paths::target().join("stock").join(release));
+    setup::browser(Build::Quick)?.set_environment(command);
+    setup::test_tools()?.set_environment(command);
+    Ok(())
+}
+
+/// The release's package sources on this machine's Debian mirrors, or none for Debian's defaults.
+fn mirrors(release: &str) -> Vec<String> {
+    let source = |label: &str, suite: &str| {
+        let mut targets = Command::new("apt-get");
+        targets.args(["indextargets", "--format=$(REPO_URI)", &format!("Label: {label}")]);
+        Some(format!("deb {} {suite} main", capture(&mut targets).ok()?.lines().next()?))
+    };
+    let sources =
+        [source("Debian", release), source("Debian-Security", &format!("{release}-security"))];
+    sources.into_iter().collect::<Option<_>>().unwrap_or_default()
+}
