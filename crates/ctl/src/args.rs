@@ -13,8 +13,9 @@
 
 use std::time::Duration;
 
-use crate::commands::Run;
+use crate::commands::{Run, hints};
 use crate::go::{format_duration, parse_bool, parse_duration, parse_i64, parse_u64};
+use crate::invocation::Invocation;
 use crate::text;
 
 /// The type of a flag's value.
@@ -233,12 +234,23 @@ pub struct Parsed {
     pub arguments: Vec<Vec<u8>>,
     /// How many arguments stood before a `--`, if there was one.
     pub(crate) before_dashes: Option<usize>,
+    /// Selects the wording of errors.
+    pub(crate) invocation: Invocation,
 }
 
 impl Parsed {
-    /// Parses `words` with the flags of `sets`.
+    /// Parses `words` with the flags of `sets`. Errors have `pflag`'s text.
     pub fn parse(sets: &[&'static [Flag]], words: &[Vec<u8>]) -> Result<Parsed, FlagError> {
-        let mut parsed = Parsed { sets: sets.to_vec(), ..Parsed::default() };
+        Parsed::parse_as(Invocation::Etcd, sets, words)
+    }
+
+    /// Like [`Parsed::parse`]; for `coracle`, errors say which value a flag expects.
+    pub fn parse_as(
+        invocation: Invocation,
+        sets: &[&'static [Flag]],
+        words: &[Vec<u8>],
+    ) -> Result<Parsed, FlagError> {
+        let mut parsed = Parsed { sets: sets.to_vec(), invocation, ..Parsed::default() };
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == b"--" {
@@ -324,6 +336,10 @@ impl Parsed {
     /// Gives `flag` a value, as if it followed the other flags on the command line.
     pub fn set(&mut self, flag: &'static Flag, value: String) -> Result<(), FlagError> {
         if let Err(error) = flag.check(&value) {
+            let error = match self.invocation {
+                Invocation::Etcd => error,
+                Invocation::Coracle => hints::expected_value(flag.kind, &value),
+            };
             let short = flag.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             return Err(FlagError::Bad(format!(
                 "invalid argument \"{value}\" for \"{short}--{}\" flag: {error}",

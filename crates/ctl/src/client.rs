@@ -35,6 +35,9 @@ pub struct RpcError {
 /// These are gRPC's words.
 pub const HANDSHAKE_FAILED: &str = "authentication handshake failed";
 
+/// The cause in the error of a TLS connection to a server that responds to plain HTTP.
+pub const NO_TLS: &str = "the server does not use TLS";
+
 /// etcd gives many errors the same code, so only the message identifies one on the wire. Commands
 /// use these methods instead of reading the message.
 impl RpcError {
@@ -55,7 +58,7 @@ impl RpcError {
 
     /// Whether a server was reached, but TLS failed, as with an untrusted certificate.
     pub fn is_tls_failure(&self) -> bool {
-        self.message.contains(HANDSHAKE_FAILED)
+        [HANDSHAKE_FAILED, NO_TLS].iter().any(|cause| self.message.contains(cause))
     }
 
     /// Whether the call's deadline has passed, at the client or at the server.
@@ -179,6 +182,14 @@ pub trait Client {
 
     /// Opens a keep-alive stream; returns at once, and asks for a leader, like [`Client::watch`].
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
+
+    /// Fails unless the member responds, votes and has a leader.
+    fn ping(&self) -> Reply<'_, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Disables failover: all further calls go to the member that is in use now.
+    fn stay_on_member(&mut self) {}
 
     /// Calls one of the RPCs of [`coracle_api::console`], whose messages are JSON.
     fn console(&self, path: &'static str, _: Effect, _request: Vec<u8>) -> Reply<'_, Vec<u8>> {

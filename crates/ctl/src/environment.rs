@@ -86,6 +86,35 @@ pub struct UndoError {
     pub rpc: Option<RpcError>,
 }
 
+/// When a [`Job`] gets `SIGTERM` and `SIGKILL`, by [`Environment::now`].
+#[derive(Clone, Copy, Debug)]
+pub struct JobDeadline {
+    pub terminate: Duration,
+    pub kill: Duration,
+}
+
+/// A program and its descendants, from [`Environment::start_job`].
+pub struct Job {
+    /// Replaces the deadline. A job that has had `SIGTERM` can only be killed earlier.
+    pub set_deadline: Box<dyn Fn(JobDeadline)>,
+    /// Resolves when the job's processes have exited. Deadlines and signals reach the job only
+    /// while this is polled.
+    pub end: LocalBoxFuture<'static, JobEnd>,
+}
+
+/// How a [`Job`] has ended.
+#[derive(Debug)]
+pub enum JobEnd {
+    /// The program has exited before its deadline, with a code as from [`Environment::execute`].
+    Exited(i32),
+    /// The deadline has passed, and all processes have exited.
+    Stopped,
+    /// A process is still running, for this reason.
+    Survived(String),
+    /// The program could not be started or supervised.
+    Failed(String),
+}
+
 /// A file being written, from [`Environment::create_file`].
 pub trait FileWriter {
     fn write(&mut self, data: Bytes) -> LocalBoxFuture<'_, Result<(), String>>;
@@ -171,6 +200,12 @@ pub trait Environment {
         false
     }
 
+    /// Whether long-running commands may send a request to several members. Saved experiments
+    /// replay the laboratory's commands, so their requests must not change.
+    fn hedges_requests(&self) -> bool {
+        false
+    }
+
     /// Runs a program with these additional environment variables, the output of this process and
     /// no input. Returns its exit code, or the negative number of the signal that ended it. Fails
     /// on hosts that cannot run programs.
@@ -181,6 +216,18 @@ pub trait Environment {
     ) -> LocalBoxFuture<'_, Result<i32, String>> {
         let _ = (command, variables);
         Box::pin(std::future::ready(Err("programs cannot be run here".into())))
+    }
+
+    /// Starts a program as [`Environment::execute`] does, and forwards signals to it. The host stops
+    /// it and its descendants at the deadline, and if this process exits.
+    fn start_job(
+        &self,
+        command: &[String],
+        variables: &[(String, String)],
+        deadline: JobDeadline,
+    ) -> Result<Job, String> {
+        let _ = (command, variables, deadline);
+        Err("programs cannot be run here".into())
     }
 
     /// Reads `path` from the connection's first endpoint over HTTP. Fails on hosts without a

@@ -46,7 +46,7 @@ use coracle_api::{go, text};
 use futures_util::future::{Either, select};
 
 use args::{Command, FlagError, GLOBAL, Parsed, descend, first_argument};
-use commands::{Context, Failure, ROOT, Run};
+use commands::{Context, Failure, ROOT, Run, hints};
 use environment::Environment;
 pub use outline::{FlagOutline, Outline, describe_flag, outline};
 
@@ -69,7 +69,7 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     let invocation = environment.invocation();
     let print_help =
         |path: &[&Command]| environment.stdout(help::help(path, invocation).as_bytes());
-    let mut parsed = match Parsed::parse(&[command.flags, &GLOBAL], &words) {
+    let mut parsed = match Parsed::parse_as(invocation, &[command.flags, &GLOBAL], &words) {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => {
             print_help(&path);
@@ -100,6 +100,10 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
             print_help(&help_topic(parsed.arguments, environment));
         } else {
             print_help(&path);
+            if let Some(hint) = parsed.arguments.first().and_then(|it| hint(&path, it, invocation))
+            {
+                environment.stderr(hint.as_bytes());
+            }
         }
         return 0;
     };
@@ -157,13 +161,23 @@ fn unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
     let mut message = format!("Error: unknown command \"{name}\" for \"{program}\"\n");
     let similar = ROOT.subcommands.iter().filter(|command| is_similar(command.name, &name));
     let similar: Vec<_> = similar.map(|command| format!("\t{}\n", command.name)).collect();
-    if !similar.is_empty() {
+    if let Some(hint) = hint(&[&ROOT], name.as_bytes(), invocation) {
+        message.push_str(&hint);
+    } else if !similar.is_empty() {
         message.push_str(&format!("\nDid you mean this?\n{}\n", similar.concat()));
     }
     // etcdctl prints the error twice.
     let again = if invocation == Invocation::Etcd { message.as_str() } else { "" };
     environment.stderr(format!("{message}Run '{program} --help' for usage.\n{again}").as_bytes());
     1
+}
+
+/// Names the command that does what `name` would, after the commands of `path`.
+fn hint(path: &[&Command], name: &[u8], invocation: Invocation) -> Option<String> {
+    let replacement = hints::replacement(path.last()?, name)?;
+    let (group, name) = (help::command_line(path, invocation), String::from_utf8_lossy(name));
+    (invocation == Invocation::Coracle)
+        .then(|| format!("Instead of `{name}`, use `{group} {replacement}`.\n"))
 }
 
 /// Whether `typed` may have been meant for `name`: it is the beginning of `name`, or at most two

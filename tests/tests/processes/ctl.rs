@@ -700,3 +700,21 @@ mod long {
         Ok(())
     }
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn coracle_ctl_explains_tls_to_a_port_without_it() -> Result<()> {
+    for kind in [Kind::Coracle, Kind::Etcd] {
+        let cluster = Cluster::start(kind, 1)?;
+        let address = cluster.client_address(0);
+        let mut command = commands::coracle_ctl()?;
+        command.arg(format!("--endpoints=https://{address}")).args(["watch", "a"]);
+        let mut watch = coracle_tests::running::Running(command.stderr(Stdio::piped()).spawn()?);
+        let stderr = BufReader::new(watch.0.stderr.take().context("its output is a pipe")?);
+        let expected = format!(
+            "cannot connect to https://{address}: the server does not use TLS; use http://{address}"
+        );
+        assert_eq!(stderr.lines().next().transpose()?, Some(expected));
+    }
+    Ok(())
+}

@@ -31,6 +31,7 @@ mod joining;
 mod large_data;
 mod limits;
 mod lock_and_election;
+mod locked_jobs;
 mod long;
 mod lost_folders;
 mod metrics;

@@ -4,7 +4,7 @@ use coracle_api::etcdserverpb::CompactionRequest;
 
 use super::{Context, Exit, Failure};
 use crate::args::{Command, Flag};
-use crate::go::parse_i64;
+use crate::go::{parse_i64, quote};
 
 pub(super) const COMMAND: Command = Command {
     name: "compaction",
@@ -23,7 +23,13 @@ static FLAGS: [Flag; 1] = [Flag::switch(
 
 async fn compaction(context: &Context<'_>) -> Result<(), Failure> {
     let argument = context.only_argument("compaction command needs 1 argument")?;
-    let revision = parse_i64(&argument, 10).map_err(|error| Failure::new(Exit::Error, error))?;
+    let revision = parse_i64(&argument, 10).map_err(|error| {
+        let message = format!(
+            "bad revision {}: give a whole number; `coracle ctl revision` prints the current one",
+            quote(argument.as_bytes())
+        );
+        Failure::new(Exit::Error, error).explained(context.environment.invocation(), message)
+    })?;
     let client = context.client().await?;
     let request = CompactionRequest { revision, physical: context.parsed.is_on("physical") };
     context.within_timeout(client.compact(request)).await?;

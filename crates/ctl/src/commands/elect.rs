@@ -4,11 +4,11 @@ use coracle_api::etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateReques
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::mvccpb::event::EventType;
 
-use super::session::{DEFAULT_TTL, Ended, Session, canceled, first_of};
-use super::watch::Watches;
+use super::failover::{Cluster, attempt};
+use super::session::{DEFAULT_TTL, Ended, Session, Turn, canceled, first_of};
+use super::watches::Watches;
 use super::{Context, Exit, Failure};
 use crate::args::{Command, Flag};
-use crate::client::Client;
 use crate::format::Output;
 
 pub(super) const COMMAND: Command = Command {
@@ -36,15 +36,20 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
             ));
         }
     };
-    let client = context.patient_client(context.connection().await?).await?;
-    let mut session = Session::begin(context, &*client, DEFAULT_TTL).await?;
-    match proposal {
-        Some(proposal) => campaign(context, &mut session, name, proposal).await,
-        None => match session.run(observe(context, &*client, name)).await {
-            Ended::Signalled => Ok(()),
-            Ended::Done(Err(failure)) => Err(failure),
-            _ => Err(Failure::new(Exit::Error, "elect: observer lost")),
-        },
+    let cluster = Cluster::wait_for(context).await?;
+    let mut session = Session::begin(&cluster, DEFAULT_TTL).await?;
+    if let Some(proposal) = proposal {
+        return campaign(context, &mut session, name, proposal).await;
+    }
+    let mut observing = Box::pin(observe(&cluster, name));
+    loop {
+        match session.run(&mut observing).await {
+            Ended::Signalled => return Ok(()),
+            Ended::Done(Err(failure)) => return Err(failure),
+            // An observer has no key that depends on the lease.
+            Ended::Expired => {}
+            _ => return Err(Failure::new(Exit::Error, "elect: observer lost")),
+        }
     }
 }
 
@@ -54,33 +59,31 @@ async fn campaign(
     name: &[u8],
     proposal: &[u8],
 ) -> Result<(), Failure> {
+    let expired = || Failure::new(Exit::Error, "elect: session expired");
     let place = session.queue_up(name, proposal).await?;
-    let elected = match session.run(place.wait()).await {
-        Ended::Done(elected) => elected,
+    match session.run(place.wait(None)).await {
+        Ended::Done(Ok(Turn::Ours(elected))) => context.show(&Output::Get(elected))?,
+        Ended::Done(Ok(_)) | Ended::Expired | Ended::Overdue => return Err(expired()),
+        Ended::Done(Err(failure)) => {
+            place.abandon().await;
+            return Err(failure);
+        }
         Ended::Signalled => {
             place.leave().await?;
             return Err(canceled());
         }
-        Ended::Expired => return Err(Failure::new(Exit::Error, "elect: session expired")),
-    };
-    match elected {
-        Ok(elected) => context.show(&Output::Get(elected))?,
-        Err(failure) => {
-            // The user sees the first failure, without waiting long for this request.
-            let _ = context.within_timeout(Box::pin(place.leave())).await;
-            return Err(failure);
-        }
     }
     match session.run(std::future::pending::<()>()).await {
-        Ended::Expired => Err(Failure::new(Exit::Error, "elect: session expired")),
+        Ended::Expired | Ended::Overdue => Err(expired()),
         _ => Ok(place.leave().await?),
     }
 }
 
 /// Shows every leader and each value that it proclaims.
-async fn observe(context: &Context<'_>, client: &dyn Client, name: &[u8]) -> Result<(), Failure> {
+async fn observe(cluster: &Cluster<'_>, name: &[u8]) -> Result<(), Failure> {
+    let (context, request) = (cluster.context, first_of(name));
     loop {
-        let found = context.within_timeout(client.range(first_of(name))).await?;
+        let found = cluster.persist(attempt!(range, request)).await?;
         let header = found.header;
         let (leader, seen) = match found.kvs.into_iter().next() {
             Some(leader) => {
@@ -89,12 +92,12 @@ async fn observe(context: &Context<'_>, client: &dyn Client, name: &[u8]) -> Res
                 (leader, seen)
             }
             None => {
-                let leader = first_put(context, client, name, header).await?;
+                let Some(leader) = first_put(cluster, name, header).await? else { continue };
                 let seen = leader.mod_revision;
                 (leader, seen)
             }
         };
-        follow(context, client, leader, seen + 1).await?;
+        follow(cluster, leader, seen + 1).await?;
     }
 }
 
@@ -107,15 +110,15 @@ fn show(
     context.show(&Output::Get(RangeResponse { header, kvs: vec![kv], ..RangeResponse::default() }))
 }
 
-/// Waits for the first key in the empty queue, and shows it.
+/// Waits for the first key in the empty queue, and shows it. Returns `None` after a compaction,
+/// when the caller must read the queue again.
 async fn first_put(
-    context: &Context<'_>,
-    client: &dyn Client,
+    cluster: &Cluster<'_>,
     name: &[u8],
     read: Option<ResponseHeader>,
-) -> Result<KeyValue, Failure> {
+) -> Result<Option<KeyValue>, Failure> {
     let queue = first_of(name);
-    let mut watches = Watches::open_without_leader(context, client);
+    let mut watches = Watches::open_without_leader(cluster);
     watches.follow(WatchCreateRequest {
         key: queue.key,
         range_end: queue.range_end,
@@ -124,6 +127,9 @@ async fn first_put(
     });
     loop {
         let reply = watches.next().await?;
+        if reply.compact_revision != 0 {
+            return Ok(None);
+        }
         if reply.canceled {
             return Err(Failure::new(Exit::Error, "elect: observer lost"));
         }
@@ -132,20 +138,19 @@ async fn first_put(
         if let Some(kv) = puts.filter_map(|event| event.kv).next() {
             let revision = kv.mod_revision;
             let header = reply.header.map(|header| ResponseHeader { revision, ..header });
-            show(context, header, kv.clone())?;
-            return Ok(kv);
+            show(cluster.context, header, kv.clone())?;
+            return Ok(Some(kv));
         }
     }
 }
 
 /// Shows what the leader proclaims, until its key is deleted.
 async fn follow(
-    context: &Context<'_>,
-    client: &dyn Client,
+    cluster: &Cluster<'_>,
     leader: KeyValue,
     start_revision: i64,
 ) -> Result<(), Failure> {
-    let mut watches = Watches::open_without_leader(context, client);
+    let mut watches = Watches::open_without_leader(cluster);
     watches.follow(WatchCreateRequest {
         key: leader.key,
         start_revision,
@@ -162,7 +167,7 @@ async fn follow(
             if event.r#type() == EventType::Delete {
                 return Ok(());
             }
-            show(context, reply.header, event.kv.unwrap_or_default())?;
+            show(cluster.context, reply.header, event.kv.unwrap_or_default())?;
         }
     }
 }

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
-    LeaseRevokeRequest, LeaseTimeToLiveRequest,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
+use futures_util::StreamExt;
 use futures_util::future::{Either, select};
-use futures_util::{FutureExt, StreamExt};
 
-use super::{Context, Exit, Failure, UNAVAILABLE, parse_lease};
+use super::failover::Cluster;
+use super::renewal::{Renewer, sleep_until};
+use super::{Context, Exit, Failure, hints};
 use crate::args::{Command, Flag};
-use crate::client::{Client, Duplex, RpcError};
+use crate::client::RpcError;
 use crate::format::{Format, Output};
-use crate::go::parse_i64;
 
 pub(super) const COMMAND: Command = Command {
     name: "lease",
@@ -78,13 +78,15 @@ static KEEP_ALIVE_FLAGS: [Flag; 1] = [Flag::switch(
 )];
 static TIME_TO_LIVE_FLAGS: [Flag; 1] = [Flag::switch("keys", "Get keys attached to this lease")];
 
-/// Pause before a broken stream is opened again.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The lease in the only argument; `complaint` is the error for another number of arguments.
+fn lease_id(context: &Context<'_>, complaint: &str) -> Result<i64, Failure> {
+    let argument = context.only_argument(complaint)?;
+    hints::parse_lease(context.environment.invocation(), "bad lease ID arg", &argument)
+}
 
 async fn grant(context: &Context<'_>) -> Result<(), Failure> {
     let argument = context.only_argument("lease grant command needs TTL argument")?;
-    let ttl = parse_i64(&argument, 10)
-        .map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
+    let ttl = hints::parse_ttl(context.environment.invocation(), &argument)?;
     let client = context.client().await?;
     let response = context.within_timeout(client.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
     let response = response
@@ -94,7 +96,7 @@ async fn grant(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 async fn revoke(context: &Context<'_>) -> Result<(), Failure> {
-    let id = parse_lease(&context.only_argument("lease revoke command needs 1 argument")?)?;
+    let id = lease_id(context, "lease revoke command needs 1 argument")?;
     let client = context.client().await?;
     let response = context.within_timeout(client.lease_revoke(LeaseRevokeRequest { id }));
     let response = response
@@ -104,8 +106,7 @@ async fn revoke(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 async fn time_to_live(context: &Context<'_>) -> Result<(), Failure> {
-    let complaint = "lease timetolive command needs lease ID as argument";
-    let id = parse_lease(&context.only_argument(complaint)?)?;
+    let id = lease_id(context, "lease timetolive command needs lease ID as argument")?;
     let keys = context.parsed.is_on("keys");
     let client = context.client().await?;
     let request = LeaseTimeToLiveRequest { id, keys };
@@ -124,77 +125,43 @@ fn bad_connection(error: RpcError) -> Failure {
 }
 
 async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
-    let complaint = "lease keep-alive command needs lease ID as argument";
-    let id = parse_lease(&context.only_argument(complaint)?)?;
-    let client = context.client().await?;
+    let id = lease_id(context, "lease keep-alive command needs lease ID as argument")?;
+    let cluster = Cluster::connect(context).await?;
+    let renewer = Renewer::new(&cluster, id, None);
     if context.parsed.is_on("once") {
-        let response = context.within_timeout(once(client.as_ref(), id).boxed_local()).await;
-        let response = response.map_err(bad_connection)?;
-        return context.show(&Output::LeaseKeepAlive(response));
+        let renewal = cluster.call(&|client| renewer.attempt(client)).await;
+        let gone = || Failure::new(Exit::BadConnection, Error::LeaseNotFound.to_string());
+        let renewal = renewal.map_err(bad_connection)?.ok_or_else(gone)?;
+        return context.show(&Output::LeaseKeepAlive(renewal.response));
     }
-    let show = |response| context.show(&Output::LeaseKeepAlive(response));
-    renew(context, client.as_ref(), id, show).await?;
-    if context.format()? == Format::Simple {
-        context.print(&format!("lease {id:016x} expired or revoked."));
-    }
-    Ok(())
-}
-
-async fn once(client: &dyn Client, id: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
-    let mut stream = client.lease_keep_alive();
-    stream.requests.send(LeaseKeepAliveRequest { id })?;
-    match stream.replies.next().await {
-        Some(Ok(response)) if response.ttl <= 0 => {
-            Err(RpcError { code: 5, message: Error::LeaseNotFound.to_string() })
-        }
-        Some(answer) => answer,
-        None => Err(RpcError { code: UNAVAILABLE, message: "EOF".into() }),
-    }
-}
-
-/// Renews the lease at each third of its TTL until it has ended, or must have ended because no
-/// renewal succeeded for a whole TTL. `told` gets every reply.
-pub(super) async fn renew(
-    context: &Context<'_>,
-    client: &dyn Client,
-    id: i64,
-    told: impl Fn(LeaseKeepAliveResponse) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let environment = context.environment;
-    let first = context.parsed.duration("dial-timeout") + Duration::from_secs(1);
-    let mut deadline = environment.now() + first;
-    let mut stream = client.lease_keep_alive();
-    loop {
-        let answer = ask(&mut stream, id).boxed_local();
-        let left = deadline.saturating_sub(environment.now());
-        let answer = match select(answer, environment.sleep(left)).await {
-            Either::Left((answer, _)) => answer,
-            Either::Right(_) => return Ok(()),
+    let (environment, parsed) = (context.environment, &context.parsed);
+    let first_limit = parsed.duration("dial-timeout") + Duration::from_secs(1);
+    let mut deadline = environment.now() + first_limit.max(parsed.duration("command-timeout"));
+    let mut is_renewed = false;
+    let mut renewals = renewer.renewals();
+    while let Either::Left((renewal, _)) =
+        select(renewals.next(), sleep_until(environment, deadline)).await
+    {
+        let Some(renewal) = renewal else {
+            if context.format()? == Format::Simple {
+                context.print(&format!("lease {id:016x} expired or revoked."));
+            }
+            return Ok(());
         };
-        match answer {
-            Ok(response) if response.ttl <= 0 => return Ok(()),
-            Ok(response) => {
-                let ttl = Duration::from_secs(response.ttl.unsigned_abs());
-                deadline = environment.now() + ttl;
-                told(response)?;
-                environment.sleep(ttl / 3).await;
-            }
-            Err(error) if error.is(Error::LeaseNotFound) => return Ok(()),
-            Err(_) if environment.now() >= deadline => return Ok(()),
-            Err(_) => {
-                environment.sleep(RETRY_PAUSE).await;
-                stream = client.lease_keep_alive();
-            }
-        }
+        (deadline, is_renewed) = (renewal.validity.at_percent(100), true);
+        context.show(&Output::LeaseKeepAlive(renewal.response))?;
     }
-}
-
-type KeepAlive = Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
-
-async fn ask(stream: &mut KeepAlive, id: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
-    stream.requests.send(LeaseKeepAliveRequest { id })?;
-    match stream.replies.next().await {
-        Some(answer) => answer,
-        None => Err(RpcError { code: UNAVAILABLE, message: "EOF".into() }),
+    let cause = cluster.failure();
+    if !is_renewed {
+        let message = format!("cannot renew lease {id:016x}: {cause}");
+        return Err(Failure::new(Exit::BadConnection, message));
     }
+    // The lease may be alive, for example after quorum loss. Scripts rely on this exit, and on its
+    // code, to stop what the lease protects.
+    context.complain(&format!(
+        "Warning: giving up on lease {id:016x}: no keep-alive has succeeded within its TTL \
+         ({cause}); check it with `{} lease timetolive`",
+        environment.invocation().ctl()
+    ));
+    Ok(())
 }

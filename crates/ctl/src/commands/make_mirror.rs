@@ -16,7 +16,8 @@ use coracle_api::mvccpb::Event;
 use coracle_api::mvccpb::event::EventType;
 use futures_util::future::{Either, select};
 
-use super::watch::Watches;
+use super::failover::{Cluster, attempt};
+use super::watches::Watches;
 use super::{Context, Failure, prefix_range};
 use crate::args::{Command, Flag, Kind};
 use crate::client::Client;
@@ -87,7 +88,7 @@ async fn make_mirror(context: &Context<'_>) -> Result<(), Failure> {
     }
     let source = context.connection().await?;
     let target = destination_connection(context, &source, destination).await?;
-    let source = context.patient_client(source).await?;
+    let source = Cluster::new(context, source.clone(), context.patient_client(source).await?);
     let target = context.patient_client(target).await?;
     let prefix = parsed.text("prefix").as_bytes().to_vec();
     let target_prefix = match parsed.text("dest-prefix") {
@@ -96,8 +97,7 @@ async fn make_mirror(context: &Context<'_>) -> Result<(), Failure> {
         other => other.as_bytes().to_vec(),
     };
     let mirror = Mirror {
-        context,
-        source: &*source,
+        source: &source,
         target: &*target,
         prefix,
         target_prefix,
@@ -140,8 +140,7 @@ async fn destination_connection(
 }
 
 struct Mirror<'a> {
-    context: &'a Context<'a>,
-    source: &'a dyn Client,
+    source: &'a Cluster<'a>,
     target: &'a dyn Client,
     prefix: Vec<u8>,
     target_prefix: Vec<u8>,
@@ -156,7 +155,7 @@ impl Mirror<'_> {
     /// destination have no time limit: the mirror waits until it is reachable again.
     async fn run(&self, revision: i64) -> Result<(), Failure> {
         let start = if revision > 1 { revision } else { self.copy_base().await? + 1 };
-        let mut watches = Watches::open_without_leader(self.context, self.source);
+        let mut watches = Watches::open_without_leader(self.source);
         let (key, range_end) = self.range();
         watches.follow(WatchCreateRequest {
             key: key.into(),
@@ -193,7 +192,7 @@ impl Mirror<'_> {
                 revision,
                 ..RangeRequest::default()
             };
-            let page = self.context.within_timeout(self.source.range(request)).await?;
+            let page = self.source.call(attempt!(range, request)).await?;
             if revision == 0 {
                 revision = page.header.unwrap_or_default().revision;
             }

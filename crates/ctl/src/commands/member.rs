@@ -6,7 +6,7 @@ use coracle_api::etcdserverpb::{
 };
 
 use super::get::{CONSISTENCY, is_serializable};
-use super::{Context, Exit, Failure, parse_member};
+use super::{Context, Exit, Failure, hints};
 use crate::args::{Command, Flag, Kind};
 use crate::format::{Format, Output};
 use crate::go::quote;
@@ -79,7 +79,11 @@ static UPDATE_FLAGS: [Flag; 1] =
 
 static LIST_FLAGS: [Flag; 1] = [CONSISTENCY];
 
-const NO_ID: &str = "member ID is not provided";
+async fn member_id(context: &Context<'_>) -> Result<u64, Failure> {
+    let argument = context.only_argument("member ID is not provided")?;
+    let complain = |error| format!("bad member ID arg ({error}), expecting ID in Hex");
+    hints::parse_member(context, &argument, complain).await
+}
 
 async fn list(context: &Context<'_>) -> Result<(), Failure> {
     let linearizable = !is_serializable(&context.parsed)?;
@@ -123,28 +127,28 @@ fn settings_of_new_member(name: &str, peer_urls: &str, response: &MemberAddRespo
 }
 
 async fn remove(context: &Context<'_>) -> Result<(), Failure> {
-    let id = parse_member(&context.only_argument(NO_ID)?)?;
+    let id = member_id(context).await?;
     let client = context.client().await?;
     let request = MemberRemoveRequest { id };
-    let response = context.within_timeout(client.member_remove(request)).await?;
+    let response = hints::about_member(context, client.member_remove(request)).await?;
     context.show(&Output::MemberRemove(id, response))
 }
 
 async fn update(context: &Context<'_>) -> Result<(), Failure> {
-    let id = parse_member(&context.only_argument(NO_ID)?)?;
+    let id = member_id(context).await?;
     let peer_ur_ls = peer_urls(context)?;
     let client = context.client().await?;
     check_urls(&peer_ur_ls)?;
     let request = MemberUpdateRequest { id, peer_ur_ls };
-    let response = context.within_timeout(client.member_update(request)).await?;
+    let response = hints::about_member(context, client.member_update(request)).await?;
     context.show(&Output::MemberUpdate(id, response))
 }
 
 async fn promote(context: &Context<'_>) -> Result<(), Failure> {
-    let id = parse_member(&context.only_argument(NO_ID)?)?;
+    let id = member_id(context).await?;
     let client = context.client().await?;
     let request = MemberPromoteRequest { id };
-    let response = context.within_timeout(client.member_promote(request)).await?;
+    let response = hints::about_member(context, client.member_promote(request)).await?;
     context.show(&Output::MemberPromote(id, response))
 }
 

@@ -40,7 +40,9 @@ mod diagnose;
 mod downgrade;
 mod elect;
 mod endpoint;
+mod failover;
 mod get;
+pub(crate) mod hints;
 mod lease;
 mod lock;
 #[cfg(feature = "native")]
@@ -52,6 +54,7 @@ mod move_leader;
 #[cfg(feature = "native")]
 mod options;
 mod put;
+mod renewal;
 mod revision;
 mod role;
 mod script;
@@ -67,6 +70,7 @@ mod upload;
 mod user;
 mod version;
 mod watch;
+mod watches;
 mod words;
 
 use std::cell::{Cell, RefCell};
@@ -78,7 +82,7 @@ use crate::args::{Command, Parsed};
 use crate::client::{Client, Reply, RpcError};
 use crate::environment::{Connection, Credentials, Environment, Tls};
 use crate::format::{Format, Output, Style, render};
-use crate::go::{parse_i64, parse_u64, quote};
+use crate::go::quote;
 use crate::invocation::Invocation;
 
 /// The release of etcdctl whose commands these are, and its API version.
@@ -150,7 +154,7 @@ pub(crate) static ROOT: Command = Command {
 /// A command's function.
 pub(crate) type Run = for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Result<(), Failure>>;
 
-/// The exit codes of etcdctl (CTL-02).
+/// The exit codes of etcdctl (CTL-02), and those of the flags that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Error,
@@ -162,6 +166,10 @@ pub(crate) enum Exit {
     /// The server or a connection error ended a command that had started.
     Interrupted,
     BadArguments,
+    /// `lock` has given up waiting (`EX_TEMPFAIL`).
+    LockHeld,
+    /// `lock --stop-on-loss` has stopped its program.
+    LockLost,
     /// The exit code of the program that the command ran, or the result of `diagnose`.
     Program(i32),
 }
@@ -175,6 +183,8 @@ impl Exit {
             Exit::BadFeature => 4,
             Exit::Interrupted => 5,
             Exit::BadArguments => 128,
+            Exit::LockHeld => 75,
+            Exit::LockLost => 76,
             Exit::Program(code) => code,
         }
     }
@@ -565,20 +575,6 @@ fn connection_failure(error: RpcError) -> Failure {
 
 pub(crate) fn deadline_exceeded() -> RpcError {
     RpcError { code: DEADLINE_EXCEEDED, message: "context deadline exceeded".into() }
-}
-
-/// A lease's ID as given on the command line.
-fn parse_lease(text: &str) -> Result<i64, Failure> {
-    parse_i64(text, 16).map_err(|error| {
-        Failure::arguments(format!("bad lease ID arg ({error}), expecting ID in Hex"))
-    })
-}
-
-/// A member's ID as given on the command line.
-fn parse_member(text: &str) -> Result<u64, Failure> {
-    parse_u64(text, 16).map_err(|error| {
-        Failure::arguments(format!("bad member ID arg ({error}), expecting ID in Hex"))
-    })
 }
 
 /// The range of all keys that start with `prefix`. The empty prefix is written as the range from

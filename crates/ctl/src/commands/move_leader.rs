@@ -2,10 +2,9 @@
 
 use coracle_api::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
-use super::{Context, Failure};
+use super::{Context, Failure, hints};
 use crate::args::Command;
 use crate::format::Output;
-use crate::go::parse_u64;
 
 pub(super) const COMMAND: Command = Command {
     name: "move-leader",
@@ -21,7 +20,7 @@ pub(super) const COMMAND: Command = Command {
 /// request.
 async fn move_leader(context: &Context<'_>) -> Result<(), Failure> {
     let argument = context.only_argument("move-leader command needs 1 argument")?;
-    let target_id = parse_u64(&argument, 16).map_err(Failure::arguments)?;
+    let target_id = hints::parse_member(context, &argument, |error| error).await?;
     let connection = context.connection().await?;
     for endpoint in &connection.endpoints {
         let client = context.client_of(connection.to(endpoint)).await?;
@@ -30,7 +29,7 @@ async fn move_leader(context: &Context<'_>) -> Result<(), Failure> {
             continue;
         }
         let request = MoveLeaderRequest { target_id };
-        let response = context.within_timeout(client.move_leader(request)).await?;
+        let response = hints::about_member(context, client.move_leader(request)).await?;
         return context.show(&Output::MoveLeader { from: status.leader, to: target_id, response });
     }
     let endpoints = connection.endpoints.join(" ");

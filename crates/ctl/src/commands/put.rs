@@ -2,11 +2,10 @@
 
 use coracle_api::etcdserverpb::PutRequest;
 
-use super::{Context, Failure};
+use super::{Context, Failure, hints};
 use crate::args::{Command, Flag, Kind, Parsed};
 use crate::environment::Environment;
 use crate::format::Output;
-use crate::go::parse_i64;
 
 const COUNT: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
@@ -65,9 +64,7 @@ pub(super) async fn request(
             None => return Err(Failure::arguments(COUNT)),
         },
     };
-    let lease = parse_i64(parsed.text("lease"), 16).map_err(|error| {
-        Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex"))
-    })?;
+    let lease = hints::parse_lease(parsed.invocation, "bad lease ID", parsed.text("lease"))?;
     Ok(PutRequest {
         key: key.clone().into(),
         value: value.into(),

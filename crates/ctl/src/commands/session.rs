@@ -3,89 +3,144 @@
 //! The protocol is that of etcd's `concurrency` package (CC-01 to CC-03): each session has a key
 //! `name/<lease>`; the one with the lowest create revision holds the lock or leads.
 
-use std::future::Future;
-use std::pin::Pin;
+use std::cell::Cell;
+use std::future::{Future, pending};
+use std::pin::pin;
+use std::time::Duration;
 
+use bytes::Bytes;
+use coracle_api::error::Error;
 use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_api::etcdserverpb::response_op::Response as OpResponse;
 use coracle_api::etcdserverpb::{
-    Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
-    RequestOp, ResponseOp, TxnRequest, WatchCreateRequest,
+    Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+    RangeResponse, RequestOp, ResponseOp, TxnRequest, WatchCreateRequest,
 };
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::mvccpb::event::EventType;
+use futures_util::StreamExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
+use futures_util::stream::{self, LocalBoxStream};
 
-use super::watch::Watches;
-use super::{Context, Exit, Failure, lease, prefix_range};
-use crate::client::{Client, RpcError};
+use super::failover::{Cluster, HEDGE_DELAY, attempt};
+use super::renewal::{Renewal, Renewer, Validity, sleep_until};
+use super::watches::Watches;
+use super::{Exit, Failure, prefix_range};
+use crate::client::{Reply, RpcError};
+
+/// How often a waiter reads the queue although its watch is silent. A member whose disk hangs may
+/// respond to pings and keep-alives, but deliver no events.
+const REREAD_EVERY: Duration = Duration::from_secs(30);
+/// Pause before a holder whose watch was rejected looks at its key again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The TTL of a session's lease in seconds, Go's default.
 pub(super) const DEFAULT_TTL: i64 = 60;
 
-/// A lease that is renewed while [`Session::run`] drives the session's work.
+/// A lease that is renewed while [`Session::run`] or [`Session::step`] drives the session's work.
 pub(super) struct Session<'a> {
-    context: &'a Context<'a>,
-    client: &'a dyn Client,
+    pub(super) cluster: &'a Cluster<'a>,
     lease: i64,
-    /// Resolves when the lease has ended.
-    expired: LocalBoxFuture<'a, ()>,
+    validity: Validity,
+    /// Whether [`Ended::Overdue`] or [`Ended::Expired`] was returned since the last keep-alive.
+    is_reported: bool,
+    renewals: LocalBoxStream<'a, Renewal>,
     /// Resolves when the user or the system asks the program to end.
     signalled: LocalBoxFuture<'a, ()>,
 }
 
-/// How [`Session::run`] ended.
+/// How [`Session::run`] ended. Each signal, expiry and outage is reported once.
 pub(super) enum Ended<T> {
     Done(T),
     Signalled,
+    /// The cluster has reported that the lease is gone.
     Expired,
+    /// No keep-alive has succeeded in time. They continue if the session is run again.
+    Overdue,
 }
 
 impl<'a> Session<'a> {
     /// Grants a lease of `ttl` seconds; as in Go, the default replaces a number that is not
     /// positive. From now on the session handles interrupts.
-    pub(super) async fn begin(
-        context: &'a Context<'a>,
-        client: &'a dyn Client,
-        ttl: i64,
-    ) -> Result<Session<'a>, Failure> {
+    pub(super) async fn begin(cluster: &'a Cluster<'a>, ttl: i64) -> Result<Session<'a>, Failure> {
+        let context = cluster.context;
         let ttl = if ttl > 0 { ttl } else { DEFAULT_TTL };
         context.handles_interrupts.set(true);
         let environment = context.environment;
         let signalled = select(environment.interrupted(), environment.terminated());
         let mut signalled: LocalBoxFuture<'a, ()> = Box::pin(async { drop(signalled.await) });
-        let grant =
-            Box::pin(context.within_timeout(client.lease_grant(LeaseGrantRequest { ttl, id: 0 })));
-        let lease = match select(grant, &mut signalled).await {
-            Either::Left((granted, _)) => granted?.id,
+        let grant = Box::pin(async {
+            cluster
+                .call(&|client| {
+                    Box::pin(async move {
+                        let since = environment.now();
+                        let lease = client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
+                        // The cluster may round a short TTL up.
+                        Ok((lease.id, Validity::new(since, lease.ttl.max(ttl))))
+                    })
+                })
+                .await
+        });
+        let (lease, validity) = match select(grant, &mut signalled).await {
+            Either::Left((granted, _)) => granted?,
             Either::Right(_) => return Err(canceled()),
         };
-        let expired = Box::pin(async move {
-            // Without renewals the lease ends, whatever stopped them.
-            let _ = lease::renew(context, client, lease, |_| Ok(())).await;
-        });
-        Ok(Session { context, client, lease, expired, signalled })
+        let renewals = Renewer::new(cluster, lease, Some(validity)).renewals();
+        Ok(Session { cluster, lease, validity, is_reported: false, renewals, signalled })
     }
 
-    /// Drives `work` and the renewals of the lease, until the work ends, the lease expires or a
-    /// signal comes.
+    pub(super) fn validity(&self) -> Validity {
+        self.validity
+    }
+
+    /// Drives `work` and the keep-alives, until the work ends, a signal comes, or the lease may have
+    /// expired.
     pub(super) async fn run<T>(&mut self, work: impl Future<Output = T>) -> Ended<T> {
-        let work: Pin<Box<dyn Future<Output = T> + '_>> = Box::pin(work);
-        let ended = select(&mut self.signalled, &mut self.expired);
-        let ended = match select(work, ended).await {
-            Either::Left((done, _)) => Ended::Done(done),
-            Either::Right((Either::Left(_), _)) => Ended::Signalled,
-            Either::Right((Either::Right(_), _)) => Ended::Expired,
-        };
-        // Each of these ends is reported once.
-        match ended {
-            Ended::Done(_) => {}
-            Ended::Signalled => self.signalled = Box::pin(std::future::pending()),
-            Ended::Expired => self.expired = Box::pin(std::future::pending()),
+        let mut work = Box::pin(work);
+        loop {
+            if let Some(ended) = self.step(100, &mut work).await {
+                return ended;
+            }
         }
-        ended
+    }
+
+    /// Like [`Session::run`], but returns `None` after a keep-alive, which is overdue after `percent`
+    /// of the TTL.
+    pub(super) async fn step<T>(
+        &mut self,
+        percent: u32,
+        work: impl Future<Output = T> + Unpin,
+    ) -> Option<Ended<T>> {
+        let environment = self.cluster.context.environment;
+        let overdue = match self.is_reported {
+            true => Box::pin(pending()),
+            false => sleep_until(environment, self.validity.at_percent(percent)),
+        };
+        // The timer goes first: after a pause of this process, a finished job proves nothing.
+        let lease = select(&mut self.signalled, self.renewals.next());
+        let event = match select(overdue, select(work, lease)).await {
+            Either::Left(_) => Either::Left(Ended::Overdue),
+            Either::Right((Either::Left((done, _)), _)) => return Some(Ended::Done(done)),
+            Either::Right((Either::Right((lease, _)), _)) => match lease {
+                Either::Left(_) => Either::Left(Ended::Signalled),
+                Either::Right((None, _)) => Either::Left(Ended::Expired),
+                Either::Right((Some(renewal), _)) => Either::Right(renewal),
+            },
+        };
+        match &event {
+            Either::Left(Ended::Signalled) => self.signalled = Box::pin(pending()),
+            Either::Left(Ended::Expired) => {
+                (self.renewals, self.is_reported) = (stream::pending().boxed_local(), true);
+            }
+            Either::Left(_) => self.is_reported = true,
+            Either::Right(renewal) => (self.validity, self.is_reported) = (renewal.validity, false),
+        }
+        match event {
+            Either::Left(ended) => Some(ended),
+            Either::Right(_) => None,
+        }
     }
 
     /// Puts the session's key into the queue `name`.
@@ -105,85 +160,165 @@ impl<'a> Session<'a> {
             success: vec![op(OpRequest::RequestPut(put))],
             failure: vec![op(OpRequest::RequestRange(get))],
         };
-        let response = self.context.within_timeout(self.client.txn(request)).await?;
+        let attempts = Cell::new(0);
+        let response = self
+            .cluster
+            .call(&|client| {
+                attempts.update(|count| count + 1);
+                let request = request.clone();
+                Box::pin(async move { client.txn(request).await })
+            })
+            .await?;
         let revision = response.header.unwrap_or_default().revision;
         let found = response.responses.into_iter().next().and_then(only_kv);
         Ok(Place {
-            context: self.context,
-            client: self.client,
+            cluster: self.cluster,
             name: [name, b"/"].concat(),
             key,
             revision: found.map_or(revision, |kv| kv.create_revision),
+            ttl: self.validity.ttl,
+            lease_to_revoke: (attempts.get() > 1).then_some(self.lease),
         })
     }
 }
 
 /// A session's key in a queue.
 pub(super) struct Place<'a> {
-    context: &'a Context<'a>,
-    client: &'a dyn Client,
+    cluster: &'a Cluster<'a>,
     /// The prefix of all keys in the queue.
     name: Vec<u8>,
     pub(super) key: Vec<u8>,
     /// The key's create revision, which is its position in the queue.
     revision: i64,
+    ttl: Duration,
+    /// Set if the key was requested more than once. A delayed request could create it again after
+    /// its deletion, unless the lease is gone.
+    lease_to_revoke: Option<i64>,
+}
+
+/// How [`Place::wait`] ended.
+pub(super) enum Turn {
+    /// The key is the first in the queue; this is a read of it.
+    Ours(RangeResponse),
+    KeyDeleted,
+    TimedOut,
 }
 
 impl Place<'_> {
-    /// Waits until the key is the first in the queue; returns a read of the key.
-    pub(super) async fn wait(&self) -> Result<RangeResponse, Failure> {
+    /// Waits until the key is the first in the queue. `patience` limits the wait for other keys, and
+    /// not the requests that find them.
+    pub(super) async fn wait(&self, patience: Option<Duration>) -> Result<Turn, Failure> {
+        let environment = self.cluster.context.environment;
+        let deadline = patience.map(|patience| environment.now().saturating_add(patience));
+        let (key, range_end) = prefix_range(&self.name);
+        let before = RangeRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            limit: 1,
+            sort_order: SortOrder::Descend.into(),
+            sort_target: SortTarget::Create.into(),
+            max_create_revision: self.revision - 1,
+            ..RangeRequest::default()
+        };
         loop {
-            let (key, range_end) = prefix_range(&self.name);
-            let before = RangeRequest {
-                key: key.into(),
-                range_end: range_end.into(),
-                limit: 1,
-                sort_order: SortOrder::Descend.into(),
-                sort_target: SortTarget::Create.into(),
-                max_create_revision: self.revision - 1,
-                ..RangeRequest::default()
-            };
-            let response = self.context.within_timeout(self.client.range(before)).await?;
+            let response = self.cluster.persist(attempt!(range, before)).await?;
             let Some(predecessor) = response.kvs.into_iter().next() else { break };
+            let now = environment.now();
+            if deadline.is_some_and(|deadline| now >= deadline) {
+                return Ok(Turn::TimedOut);
+            }
+            let reread = self.cluster.has_alternatives().then(|| now + REREAD_EVERY);
+            let limit = match deadline.into_iter().chain(reread).min() {
+                Some(limit) => sleep_until(environment, limit),
+                None => Box::pin(pending()),
+            };
             let start_revision = response.header.unwrap_or_default().revision + 1;
-            self.wait_deleted(predecessor, start_revision).await?;
+            let deleted = pin!(self.watch_deletion(predecessor.key, start_revision));
+            if let Either::Left((deleted, _)) = select(deleted, limit).await {
+                deleted?;
+            }
         }
-        let get = RangeRequest { key: self.key.clone().into(), ..RangeRequest::default() };
-        Ok(self.context.within_timeout(self.client.range(get)).await?)
+        let own = self.read().await?;
+        Ok(if self.is_in(&own) { Turn::Ours(own) } else { Turn::KeyDeleted })
     }
 
-    /// Waits until the key was deleted, or may have been.
-    async fn wait_deleted(&self, kv: KeyValue, start_revision: i64) -> Result<(), Failure> {
-        let mut watches = Watches::open_without_leader(self.context, self.client);
-        watches.follow(WatchCreateRequest {
-            key: kv.key,
-            start_revision,
-            ..WatchCreateRequest::default()
-        });
+    async fn read(&self) -> Result<RangeResponse, RpcError> {
+        let get = RangeRequest { key: self.key.clone().into(), ..RangeRequest::default() };
+        self.cluster.persist(attempt!(range, get)).await
+    }
+
+    fn is_in(&self, read: &RangeResponse) -> bool {
+        read.kvs.first().is_some_and(|kv| kv.create_revision == self.revision)
+    }
+
+    /// Resolves when the key is known to have been deleted, at `start_revision` or later.
+    pub(super) async fn deleted(&self, mut start_revision: i64) {
+        while self.watch_deletion(self.key.clone().into(), start_revision).await != Ok(true) {
+            match self.read().await {
+                Ok(own) if !self.is_in(&own) => return,
+                Ok(own) => start_revision = own.header.unwrap_or_default().revision + 1,
+                Err(_) => {}
+            }
+            self.cluster.context.environment.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Waits for the key's deletion. Returns false if the watch was cancelled first: a compaction
+    /// may have hidden the event, so the caller must read again.
+    async fn watch_deletion(&self, key: Bytes, start_revision: i64) -> Result<bool, RpcError> {
+        let mut watches = Watches::open_without_leader(self.cluster);
+        watches.follow(WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() });
         loop {
             let reply = watches.next().await?;
-            let mut events = reply.events.iter();
-            // A compaction that overtook the watch hides events, so the caller reads the queue
-            // again.
-            if reply.canceled || events.any(|event| event.r#type() == EventType::Delete) {
-                return Ok(());
+            let is_deleted = reply.events.iter().any(|event| event.r#type() == EventType::Delete);
+            if is_deleted || reply.canceled {
+                return Ok(is_deleted);
             }
             watches.settle(&reply);
         }
     }
 
-    /// Deletes the key. As in etcdctl there is no time limit: the next in the queue should not have
-    /// to wait until the lease expires.
+    /// Deletes the key, so that the next in the queue need not wait until the lease expires. After
+    /// an outage of a whole TTL, it only warns: the expiry then deletes the key.
     pub(super) async fn leave(&self) -> Result<(), RpcError> {
-        let delete =
-            DeleteRangeRequest { key: self.key.clone().into(), ..DeleteRangeRequest::default() };
-        let request = TxnRequest {
-            compare: vec![created_at(&self.key, self.revision)],
-            success: vec![op(OpRequest::RequestDeleteRange(delete))],
-            failure: Vec::new(),
-        };
-        self.client.txn(request).await?;
+        let context = self.cluster.context;
+        if !self.cluster.hedges() {
+            return self.delete().await;
+        }
+        let limit = self.ttl.max(context.parsed.duration("command-timeout"));
+        match select(self.delete(), context.environment.sleep(limit)).await {
+            Either::Left((deleted, _)) => return deleted,
+            Either::Right(_) => context.complain(&format!(
+                "Warning: could not delete {} ({}); it stays until its lease expires",
+                String::from_utf8_lossy(&self.key),
+                self.cluster.failure()
+            )),
+        }
         Ok(())
+    }
+
+    /// Tries to delete the key after a failure, which the user should see without a long wait.
+    pub(super) async fn abandon(&self) {
+        let _ = self.cluster.context.within_timeout(self.delete()).await;
+    }
+
+    fn delete(&self) -> Reply<'_, ()> {
+        Box::pin(async {
+            if let Some(id) = self.lease_to_revoke {
+                let revoke = LeaseRevokeRequest { id };
+                return match self.cluster.hedge(HEDGE_DELAY, attempt!(lease_revoke, revoke)).await {
+                    Err(error) if !error.is(Error::LeaseNotFound) => Err(error),
+                    _ => Ok(()),
+                };
+            }
+            let delete = DeleteRangeRequest { key: self.key.clone().into(), ..Default::default() };
+            let request = TxnRequest {
+                compare: vec![created_at(&self.key, self.revision)],
+                success: vec![op(OpRequest::RequestDeleteRange(delete))],
+                failure: Vec::new(),
+            };
+            self.cluster.hedge(HEDGE_DELAY, attempt!(txn, request)).await.map(drop)
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{io, iter};
 
-use coracle_api::error::Code;
+use coracle_api::error::{Code, Error};
 use coracle_ctl::client::{HANDSHAKE_FAILED, RpcError};
 use coracle_ctl::environment::Connection;
 use futures_util::stream::FuturesUnordered;
@@ -17,7 +17,7 @@ use tonic::{ConnectError, Status};
 
 use super::dial::{COLD_START_LIMIT, Dialer, Dialers};
 use super::fetch;
-use super::grpc::{is_from_learner, probe, rpc_error};
+use super::grpc::{is_from_learner, probe, probe_leader, rpc_error};
 
 /// gRPC servers treat shorter intervals as abuse; etcd's client uses the same minimum.
 const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ pub(super) struct Channels {
 }
 
 impl Channels {
-    /// Connects, starting with the voter that answers first.
+    /// Connects, starting with the first voter that answers and has a leader.
     pub(super) async fn connect(connection: &Connection) -> Result<Channels, RpcError> {
         // As in Go, zero means no limit.
         let limit = match connection.dial_timeout {
@@ -75,6 +75,11 @@ impl Channels {
 
     pub(super) fn count(&self) -> usize {
         self.all.len()
+    }
+
+    /// Only the connection that is in use.
+    pub(super) fn only_current(&self) -> Channels {
+        Channels { all: Arc::new([self.current().1]), current: Arc::default() }
     }
 
     /// The connection to use, and its index.
@@ -120,10 +125,19 @@ struct Target<'a> {
     dialer: Dialer,
 }
 
+/// What a server's response to a probe shows, from the least useful to the most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fitness {
+    Learner,
+    /// It may be isolated from the other members.
+    Leaderless,
+    Serving,
+}
+
 /// A connection on which a server has answered.
-enum Probed {
-    Voter(Channel),
-    Learner(Channel),
+struct Probed {
+    channel: Channel,
+    fitness: Fitness,
 }
 
 impl Target<'_> {
@@ -183,19 +197,23 @@ impl Target<'_> {
         let channel = self.dial().await?;
         // A process that has completed a TLS handshake does not hang, but may be a CDN.
         let limit = if self.dialer.is_secure() { limit.max(COLD_START_LIMIT) } else { limit };
-        match timeout(limit, probe(&channel)).await {
-            Ok(Err(status)) if is_from_learner(&status) => Ok(Probed::Learner(channel)),
+        let fitness = match timeout(limit, probe_leader(&channel)).await {
+            Ok(Err(status)) if is_from_learner(&status) => Fitness::Learner,
+            Ok(Err(status)) if status.message() == Error::NoLeader.message() => Fitness::Leaderless,
             // Any other error is an answer, too.
-            Ok(Err(status)) => self.failure_in(&status).map_or(Ok(Probed::Voter(channel)), Err),
-            Ok(Ok(())) => Ok(Probed::Voter(channel)),
-            Err(_) => Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into())),
-        }
+            Ok(Err(status)) => self.failure_in(&status).map_or(Ok(Fitness::Serving), Err)?,
+            Ok(Ok(())) => Fitness::Serving,
+            Err(_) => {
+                return Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into()));
+            }
+        };
+        Ok(Probed { channel, fitness })
     }
 }
 
 /// Dials the targets in order, each one when the one before has failed or was silent for a while.
-/// Returns the index and connection of the first voter that answers. A learner rejects most calls,
-/// so it is chosen only if all other targets have failed or were silent for a while.
+/// Returns the index and connection of the first voter with a leader. Other members fail most calls,
+/// so the fittest of them is chosen only if all other targets have failed or were silent a while.
 async fn first_to_answer(
     targets: &[Target<'_>],
     limit: Duration,
@@ -206,22 +224,27 @@ async fn first_to_answer(
     let mut failure = rpc_error(Code::Unavailable, "no endpoints available".to_owned());
     let mut waiting = targets.iter().enumerate();
     let mut dialled = FuturesUnordered::new();
-    let mut learner = None;
+    let mut fallback: Option<(usize, Probed)> = None;
+    let chosen = |(place, probed): (usize, Probed)| (place, probed.channel);
     loop {
         if let Some((place, target)) = waiting.next() {
             let answered = target.dial_and_ask(limit);
             dialled.push(answered.map_ok(move |probed| (place, probed)));
         }
         match timeout(HEAD_START, dialled.next()).await {
-            Ok(Some(Ok((place, Probed::Voter(channel))))) => return Ok((place, channel)),
-            Ok(Some(Ok((place, Probed::Learner(channel))))) => {
-                learner.get_or_insert((place, channel));
+            Ok(Some(Ok(found))) if found.1.fitness == Fitness::Serving => return Ok(chosen(found)),
+            Ok(Some(Ok((place, probed)))) => {
+                if fallback.as_ref().is_none_or(|(_, best)| best.fitness < probed.fitness) {
+                    fallback = Some((place, probed));
+                }
             }
             // A TLS failure says more than an endpoint that is down.
             Ok(Some(Err(_))) if failure.is_tls_failure() => {}
             Ok(Some(Err(error))) => failure = error,
-            Ok(None) => return learner.ok_or(failure),
-            Err(_) if waiting.len() == 0 && learner.is_some() => return learner.ok_or(failure),
+            Ok(None) => return fallback.map(chosen).ok_or(failure),
+            Err(_) if waiting.len() == 0 && fallback.is_some() => {
+                return fallback.map(chosen).ok_or(failure);
+            }
             // Start the next one in parallel.
             Err(_) => {}
         }

@@ -195,6 +195,10 @@ impl Dialer {
         self.tls.is_some()
     }
 
+    pub(super) fn without_tls(&self) -> Dialer {
+        Dialer { tls: None, ..self.clone() }
+    }
+
     /// The server's name and port, as in a URL.
     pub(super) fn authority(&self) -> String {
         authority(&self.url)

@@ -301,6 +301,17 @@ pub(super) async fn probe(channel: &Channel) -> Result<(), Status> {
     unary(channel.clone(), Limits::DEFAULT, HEALTH_RPC, Request::new(Bytes::new())).await.map(drop)
 }
 
+/// Like [`probe`], but a member without a leader rejects it.
+pub(super) async fn probe_leader(channel: &Channel) -> Result<(), Status> {
+    let mut request = Request::new(Bytes::new());
+    require_leader(&mut request);
+    unary(channel.clone(), Limits::DEFAULT, HEALTH_RPC, request).await.map(drop)
+}
+
+fn require_leader<Q>(request: &mut Request<Q>) {
+    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+}
+
 /// Whether a learner has rejected the call without executing it. Only the text identifies this
 /// error, because etcd changed its code in 3.6.
 pub(super) fn is_from_learner(status: &Status) -> bool {
@@ -332,6 +343,22 @@ impl Client for GrpcClient {
 
     fn watch_without_leader(&self) -> Duplex<WatchRequest, WatchResponse> {
         duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Optional))
+    }
+
+    fn ping(&self) -> Reply<'_, ()> {
+        Box::pin(async {
+            match probe_leader(&self.channels.current().1).await {
+                // A proxy may lack the health service.
+                Err(status) if status.code() != tonic::Code::Unimplemented => {
+                    Err(status_error(status))
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+
+    fn stay_on_member(&mut self) {
+        self.channels = self.channels.only_current();
     }
 
     fn console(&self, path: &'static str, effect: Effect, request: Vec<u8>) -> Reply<'_, Vec<u8>> {
@@ -371,7 +398,7 @@ impl GrpcClient {
             client.log_in().await?;
             let mut request = with_token(requests, client.token().as_ref());
             if leader == Leader::Required {
-                request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+                require_leader(&mut request);
             }
             let (number, channel) = client.channels.skip_learners().await.map_err(status_error)?;
             let failed = move |status| {

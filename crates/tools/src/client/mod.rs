@@ -6,6 +6,7 @@ mod dial;
 mod fetch;
 mod grpc;
 mod json;
+pub(crate) mod plain_port;
 mod upload;
 mod upstream;
 

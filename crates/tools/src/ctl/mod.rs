@@ -4,6 +4,7 @@
 mod input;
 mod output;
 mod process;
+mod supervisor;
 mod terminal;
 mod undo;
 
@@ -16,14 +17,14 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::{ExitCode, exit};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::client::{Dialers, GrpcClient, JsonClient};
 use bytes::Bytes;
 use coracle_ctl::Invocation;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{Connection, Environment, FileWriter, Tls};
-use coracle_ctl::environment::{Undo, UndoError};
+use coracle_ctl::environment::{Job, JobDeadline, Undo, UndoError};
 use coracle_net::srv;
 use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
@@ -49,14 +50,13 @@ pub fn run(
             return ExitCode::FAILURE;
         }
     };
+    if arguments.first().is_some_and(|first| first == supervisor::ARGUMENT) {
+        let command = arguments[1..].iter().map(|word| word.to_string_lossy().into_owned());
+        let supervised = runtime.block_on(supervisor::supervise(command.collect()));
+        return supervised.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     let (is_interrupted, speaks_json) = Default::default();
-    let native = Native {
-        invocation,
-        started: Instant::now(),
-        is_interrupted,
-        speaks_json,
-        check_server_flags,
-    };
+    let native = Native { invocation, is_interrupted, speaks_json, check_server_flags };
     let arguments = arguments.into_iter().map(OsString::into_vec).collect();
     let code = runtime.block_on(coracle_ctl::run(arguments, &native));
     terminal::restore();
@@ -89,7 +89,6 @@ fn after_writing(written: io::Result<()>) {
 
 struct Native {
     invocation: Invocation,
-    started: Instant,
     is_interrupted: Cell<bool>,
     /// Whether the user was told that the server has no gRPC.
     speaks_json: Cell<bool>,
@@ -102,6 +101,10 @@ impl Environment for Native {
     }
 
     fn waits_for_members(&self) -> bool {
+        true
+    }
+
+    fn hedges_requests(&self) -> bool {
         true
     }
 
@@ -148,7 +151,7 @@ impl Environment for Native {
     }
 
     fn now(&self) -> Duration {
-        self.started.elapsed()
+        supervisor::monotonic_now()
     }
 
     fn sleep(&self, duration: Duration) -> LocalBoxFuture<'static, ()> {
@@ -197,14 +200,19 @@ impl Environment for Native {
             if !first.is_some_and(|endpoint| crate::client::is_hosted(endpoint)) {
                 match GrpcClient::connect(connection.clone()).await {
                     Err(error) if error == crate::client::no_grpc() => {}
+                    Err(error) if self.invocation == Invocation::Coracle => {
+                        return Err(crate::client::plain_port::explain(error, &connection).await);
+                    }
                     client => return Ok(Box::new(client?) as Box<dyn Client>),
                 }
             }
             if !self.speaks_json.replace(true) {
                 self.stderr(b"The server does not support gRPC; using its JSON gateway.\n");
-            }
-            if let Some(reason) = first.and_then(|endpoint| crate::client::ignored_path(endpoint)) {
-                self.stderr(format!("Warning: using the default store; {reason}\n").as_bytes());
+                if let Some(reason) =
+                    first.and_then(|endpoint| crate::client::ignored_path(endpoint))
+                {
+                    self.stderr(format!("Warning: using the default store; {reason}\n").as_bytes());
+                }
             }
             Ok(Box::new(JsonClient::connect(&connection).await?) as Box<dyn Client>)
         })
@@ -220,6 +228,16 @@ impl Environment for Native {
             let ended = spawn_blocking(|| process::execute(command, variables)).await;
             ended.map_err(|error| error.to_string())?
         })
+    }
+
+    fn start_job(
+        &self,
+        command: &[String],
+        variables: &[(String, String)],
+        deadline: JobDeadline,
+    ) -> Result<Job, String> {
+        supervisor::start(command, variables, deadline)
+            .map_err(|error| format!("cannot start the command's supervisor: {error}"))
     }
 
     fn fetch(

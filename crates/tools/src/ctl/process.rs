@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 /// Runs `command` with `variables` added to its environment. It writes to this process's output and
 /// has no input, because an interactive watch reads that itself. Returns the exit code, or the
@@ -11,12 +11,22 @@ pub(super) fn execute(
     command: Vec<String>,
     variables: Vec<(String, String)>,
 ) -> Result<i32, String> {
+    let mut child = spawn(&command, |command| _ = command.envs(variables))?;
+    let status = child.wait().map_err(|error| format!("wait: {error}"))?;
+    Ok(status.code().unwrap_or_else(|| -status.signal().unwrap_or(1)))
+}
+
+/// Starts `command` without input, after `configure` has seen it.
+pub(super) fn spawn(
+    command: &[String],
+    configure: impl FnOnce(&mut Command),
+) -> Result<Child, String> {
     let Some((program, arguments)) = command.split_first() else {
         return Err("exec: no command".to_owned());
     };
     let mut command = Command::new(program);
-    let status = command.args(arguments).envs(variables).stdin(Stdio::null()).status();
-    let status = status.map_err(|error| match error.kind() {
+    configure(command.args(arguments).stdin(Stdio::null()));
+    command.spawn().map_err(|error| match error.kind() {
         // Go's texts.
         ErrorKind::NotFound if !program.contains('/') => {
             format!("exec: {program:?}: executable file not found in $PATH")
@@ -24,8 +34,7 @@ pub(super) fn execute(
         ErrorKind::NotFound => format!("fork/exec {program}: no such file or directory"),
         ErrorKind::PermissionDenied => format!("fork/exec {program}: permission denied"),
         _ => format!("fork/exec {program}: {error}"),
-    })?;
-    Ok(status.code().unwrap_or_else(|| -status.signal().unwrap_or(1)))
+    })
 }
 
 #[cfg(test)]

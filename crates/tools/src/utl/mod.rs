@@ -138,7 +138,7 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         print_error(&misuse(invocation, &path, message));
         ExitCode::from(command.error_exit)
     };
-    let mut parsed = match Parsed::parse(&[command.flags, &GLOBAL], &words) {
+    let mut parsed = match Parsed::parse_as(invocation, &[command.flags, &GLOBAL], &words) {
         Ok(parsed) => parsed,
         Err(FlagError::Help) => return print(&commands::usage(&path, invocation)),
         Err(FlagError::Bad(message)) => return misused(&message),

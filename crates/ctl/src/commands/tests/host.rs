@@ -29,6 +29,7 @@ type Streams<T> = RefCell<VecDeque<Vec<Result<T, RpcError>>>>;
 #[derive(Default)]
 pub(super) struct Script {
     pub(super) invocation: Invocation,
+    pub(super) hedges: bool,
     pub(super) stdin: Stdin,
     pub(super) is_stdout_a_terminal: bool,
     pub(super) variables: Vec<(&'static str, &'static str)>,
@@ -36,10 +37,12 @@ pub(super) struct Script {
     pub(super) errors: Vec<(&'static str, RpcError)>,
     /// Unary requests that take some time, by the beginning of their `Debug` text.
     pub(super) slow: Vec<(&'static str, Duration)>,
-    /// What `range`, `status`, `alarm` and `member_add` answer; the others answer empty messages.
+    /// What `range`, `status`, `alarm`, `member_list` and `member_add` answer; the others answer
+    /// empty messages.
     pub(super) range: RangeResponse,
     pub(super) status: VecDeque<StatusResponse>,
     pub(super) alarms: Vec<AlarmMember>,
+    pub(super) members: Vec<Member>,
     pub(super) member_add: MemberAddResponse,
     pub(super) watches: Streams<WatchResponse>,
     pub(super) keep_alives: Streams<LeaseKeepAliveResponse>,
@@ -149,6 +152,10 @@ impl Environment for Host {
 
     fn waits_for_members(&self) -> bool {
         true
+    }
+
+    fn hedges_requests(&self) -> bool {
+        self.script.hedges
     }
 
     fn stdout(&self, data: &[u8]) {
@@ -340,7 +347,6 @@ impl Client for Scripted {
         lease_leases LeaseLeasesRequest LeaseLeasesResponse;
         member_remove MemberRemoveRequest MemberRemoveResponse;
         member_update MemberUpdateRequest MemberUpdateResponse;
-        member_list MemberListRequest MemberListResponse;
         member_promote MemberPromoteRequest MemberPromoteResponse;
         defragment DefragmentRequest DefragmentResponse;
         hash_kv HashKvRequest HashKvResponse;
@@ -350,6 +356,13 @@ impl Client for Scripted {
 
     fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse> {
         self.answer(&request, self.script.range.clone())
+    }
+
+    fn member_list(&self, request: MemberListRequest) -> Reply<'_, MemberListResponse> {
+        self.answer(
+            &request,
+            MemberListResponse { header: None, members: self.script.members.clone() },
+        )
     }
 
     fn member_add(&self, request: MemberAddRequest) -> Reply<'_, MemberAddResponse> {

@@ -4,6 +4,7 @@
 //! 3.7.1 where it differs.
 
 mod endpoints;
+mod hints;
 mod host;
 mod invocation;
 mod snapshot;

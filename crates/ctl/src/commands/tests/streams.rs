@@ -335,17 +335,67 @@ fn a_lease_is_kept_alive_through_errors_for_as_long_as_it_lives() {
     assert_eq!(ran.took, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
     let refused = (0..1000).map(|_| failed(7, "etcdserver: permission denied"));
     let ran = keeping_alive("lease keep-alive 1f", refused.collect());
-    assert_eq!(ran.took, Duration::from_secs(3), "the dial timeout and a second");
+    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(5)), "the command timeout");
+    let expected = "Error: cannot renew lease 000000000000001f: etcdserver: permission denied\n";
+    assert_eq!((&*ran.stdout, &*ran.stderr), ("", expected));
+}
+
+fn hedging(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> Ran {
+    let keep_alives = RefCell::new(streams.into());
+    run(line, Script { keep_alives, hedges: true, ..Default::default() })
+}
+
+#[test]
+fn a_lease_is_called_expired_only_after_a_linearizable_read() {
+    let streams = vec![vec![alive(0)], vec![alive(60), alive(0)], vec![alive(0)]];
+    let ran = hedging("lease keep-alive 1f", streams);
+    let expected = "lease 000000000000001f keepalived with TTL(60)\n\
+                    lease 000000000000001f expired or revoked.\n";
+    assert_eq!((ran.code, &*ran.stdout), (0, expected));
+    assert_eq!(ran.log[1], "MemberListRequest { linearizable: true }");
+}
+
+#[test]
+fn a_keep_alive_that_only_learners_receive_fails() {
+    let learner = || vec![Err(error(14, "etcdserver: rpc not supported for learner"))];
+    let streams = || Vec::from_iter(std::iter::repeat_with(learner).take(100));
+    for line in ["lease keep-alive 1f", "lease keep-alive 1f --once --endpoints=a:1,b:1"] {
+        let ran = hedging(line, streams());
+        assert_eq!((ran.code, &*ran.stdout), (2, ""), "{line}");
+        assert!(ran.stderr.ends_with("rpc not supported for learner\n"), "{}", ran.stderr);
+    }
+}
+
+#[test]
+fn a_watch_with_several_endpoints_waits_for_a_leader_until_the_timeout() {
+    let lost = || vec![Err(error(14, "etcdserver: no leader"))];
+    let watches = RefCell::new(std::iter::repeat_with(lost).take(100).collect());
+    let ran =
+        run("watch a --endpoints=a:1,b:1", Script { watches, hedges: true, ..Default::default() });
+    assert_eq!((ran.code, ran.took), (5, Duration::from_secs(5)));
+    assert!(ran.stderr.starts_with("watch was canceled (etcdserver: no leader)"), "{ran:?}");
+}
+
+#[test]
+fn a_progress_report_that_overtakes_events_does_not_skip_them() {
+    let first = vec![created(1, 9), progress(-1, 20), progress(-1, 20), put(1, "a", 12)];
+    let watches = RefCell::new([first, vec![compacted(1)]].into());
+    let ran =
+        run("watch a --endpoints=a:1,b:1", Script { watches, hedges: true, ..Default::default() });
+    assert_eq!(ran.stdout, "PUT\na\nv\n");
+    let resumed = WatchCreateRequest { start_revision: 13, ..request(1, "a", "") };
+    assert_eq!(ran.log.last(), Some(&create(resumed)));
 }
 
 #[test]
 fn renewing_ends_when_a_lease_cannot_be_renewed_in_time() {
     let ran = keeping_alive("lease keep-alive 1f", vec![vec![alive(60)]]);
     assert_eq!(ran.code, 0);
-    assert!(ran.stdout.ends_with("expired or revoked.\n"));
+    assert_eq!(ran.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
+    assert!(ran.stderr.starts_with("Warning: giving up on lease 000000000000001f"), "{ran:?}");
     assert_eq!(ran.took, Duration::from_secs(60));
     let ran = keeping_alive("lease keep-alive 1f", vec![]);
-    assert_eq!(ran.took, Duration::from_secs(3), "the dial timeout and a second");
+    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(5)), "the command timeout");
 }
 
 #[test]

@@ -1,0 +1,142 @@
+//! Errors for common mistakes. Called as `etcdctl`, the program prints etcdctl's own errors,
+//! because scripts match them. Called as `coracle ctl`, it names the fix. Exit codes are the same.
+
+use coracle_api::error::Error;
+use coracle_api::etcdserverpb::MemberListRequest;
+
+use super::{Context, Failure};
+use crate::args::{Command, Kind};
+use crate::client::Reply;
+use crate::go::{parse_duration, parse_i64, parse_u64, quote};
+use crate::invocation::Invocation;
+
+impl Failure {
+    /// Replaces etcdctl's message, unless the program was called as `etcdctl`.
+    pub(super) fn explained(self, invocation: Invocation, message: String) -> Failure {
+        match invocation {
+            Invocation::Etcd => self,
+            Invocation::Coracle => Failure { message: Some(message), ..self },
+        }
+    }
+}
+
+/// What a flag of this kind needs instead of `value`.
+pub(crate) fn expected_value(kind: Kind, value: &str) -> String {
+    let is_number = value.bytes().all(|byte| byte.is_ascii_digit()) && !value.is_empty();
+    match kind {
+        Kind::Bool => "expected true or false".to_owned(),
+        Kind::Duration if is_number => format!("expected a duration with a unit, such as {value}s"),
+        Kind::Duration => "expected a duration, such as 500ms, 10s or 2m".to_owned(),
+        _ if is_number => "the number is too large, or has a leading zero".to_owned(),
+        _ => match whole_seconds(value) {
+            Some(seconds) => format!("expected a number without a unit, such as {seconds}"),
+            None if kind == Kind::Uint64 => "expected a whole number that is not negative".into(),
+            None => "expected a whole number".to_owned(),
+        },
+    }
+}
+
+/// The seconds of a duration such as `2m`, rounded up.
+fn whole_seconds(text: &str) -> Option<u128> {
+    parse_duration(text).ok().map(|duration| duration.as_nanos().div_ceil(1_000_000_000))
+}
+
+pub(super) fn parse_ttl(invocation: Invocation, text: &str) -> Result<i64, Failure> {
+    parse_i64(text, 10).map_err(|error| {
+        let example = whole_seconds(text).unwrap_or(60);
+        let message = format!(
+            "bad TTL {}: give a whole number of seconds without a unit, as in `coracle ctl lease \
+             grant {example}`",
+            quote(text.as_bytes())
+        );
+        Failure::arguments(format!("bad TTL ({error})")).explained(invocation, message)
+    })
+}
+
+/// A lease's ID. `subject` begins etcdctl's error.
+pub(super) fn parse_lease(
+    invocation: Invocation,
+    subject: &str,
+    text: &str,
+) -> Result<i64, Failure> {
+    parse_i64(text, 16).map_err(|error| {
+        let message = format!(
+            "bad lease ID {}: give the hexadecimal ID that `coracle ctl lease list` prints",
+            quote(text.as_bytes())
+        );
+        let failure = Failure::arguments(format!("{subject} ({error}), expecting ID in Hex"));
+        failure.explained(invocation, message)
+    })
+}
+
+/// A member's ID. `complain` turns Go's error into etcdctl's.
+pub(super) async fn parse_member(
+    context: &Context<'_>,
+    text: &str,
+    complain: fn(String) -> String,
+) -> Result<u64, Failure> {
+    let error = match parse_u64(text, 16) {
+        Ok(id) => return Ok(id),
+        Err(error) => error,
+    };
+    let message = format!(
+        "bad member ID {}: give the hexadecimal ID from the first column of `coracle ctl member \
+         list`, not the member's name",
+        quote(text.as_bytes())
+    );
+    let failure = Failure::arguments(complain(error.into()));
+    let failure = failure.explained(context.environment.invocation(), message);
+    Err(with_id_of_name(context, text, failure).await)
+}
+
+/// Awaits a request about the member in the first argument. A name such as `db1` is also a valid
+/// ID, so only the cluster's rejection reveals the mistake.
+pub(super) async fn about_member<T>(
+    context: &Context<'_>,
+    reply: Reply<'_, T>,
+) -> Result<T, Failure> {
+    match context.within_timeout(reply).await {
+        Err(error) if error.is(Error::MemberNotFound) || error.is(Error::BadLeaderTransferee) => {
+            let text = String::from_utf8_lossy(&context.arguments()[0]);
+            Err(with_id_of_name(context, &text, error.into()).await)
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
+/// Replaces the message of `failure` if `text` is a member's name.
+async fn with_id_of_name(context: &Context<'_>, text: &str, failure: Failure) -> Failure {
+    if context.environment.invocation() == Invocation::Etcd {
+        return failure;
+    }
+    let Ok(connection) = context.connection().await else { return failure };
+    let list = context.within_timeout(Box::pin(async {
+        let client = context.environment.connect(connection).await?;
+        client.member_list(MemberListRequest { linearizable: false }).await
+    }));
+    let members = list.await.unwrap_or_default().members;
+    let Some(member) = members.iter().find(|member| member.name == text && !text.is_empty()) else {
+        return failure;
+    };
+    let name = quote(text.as_bytes());
+    let message = format!("{name} is a member's name; give its ID instead: {:x}", member.id);
+    failure.explained(Invocation::Coracle, message)
+}
+
+/// What to type instead of the subcommand `name` of `group`. Most of these are commands of etcd's
+/// v2 API, or of other programs.
+pub(crate) fn replacement(group: &Command, name: &[u8]) -> Option<&'static str> {
+    let has = |name: &&str| group.subcommands.iter().any(|command| command.name == *name);
+    let candidates: &[&str] = match name {
+        b"ls" | b"list" | b"keys" if has(&"put") => return Some("get PREFIX --prefix --keys-only"),
+        b"rmdir" if has(&"put") => return Some("del PREFIX --prefix"),
+        b"cluster-health" if has(&"put") => return Some("endpoint health --cluster"),
+        b"exec-watch" if has(&"put") => return Some("watch KEY -- COMMAND"),
+        b"set" | b"mk" | b"update" if has(&"put") => return Some("put KEY VALUE"),
+        b"rm" | b"remove" | b"delete" if has(&"put") => return Some("del KEY"),
+        b"rm" | b"remove" | b"del" | b"delete" => &["remove", "delete", "revoke"],
+        b"ls" => &["list"],
+        _ => &[],
+    };
+    candidates.iter().copied().find(has)
+}

@@ -1,0 +1,150 @@
+//! Finds and signals all processes that a command has started.
+//!
+//! A process group is not enough: `timeout` and shells with job control create their own. On Linux,
+//! this process adopts orphans and finds its descendants in `/proc`. Elsewhere it knows only the
+//! command's group.
+
+use std::collections::HashMap;
+use std::io;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, test_kill_process_group,
+    wait,
+};
+
+/// How long killed processes may take to exit, and how often that is checked.
+const KILL_LIMIT: Duration = Duration::from_secs(2);
+const KILL_PAUSE: Duration = Duration::from_millis(2);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Leaves out the processes that have detached into another session.
+    ExceptDaemons,
+}
+
+/// A command, which leads a process group, and all other descendants of this process.
+pub(super) struct Family {
+    pub(super) leader: Pid,
+    /// The leader's exit code, or the negative number of the signal that has killed it.
+    code: Option<i32>,
+    /// Once the group is empty, the kernel may reuse its ID.
+    has_group: bool,
+}
+
+impl Family {
+    pub(super) fn new(leader: Pid) -> Family {
+        Family { leader, code: None, has_group: true }
+    }
+
+    /// Reaps all children that have exited. Returns the leader's code if it is among them.
+    pub(super) fn reap(&mut self) -> Option<i32> {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if pid == self.leader && self.code.is_none() {
+                self.code = status.exit_status().or(status.terminating_signal().map(|it| -it));
+            }
+        }
+        self.has_group &= test_kill_process_group(self.leader) != Err(rustix::io::Errno::SRCH);
+        self.code
+    }
+
+    pub(super) fn is_running(&mut self, scope: Scope) -> bool {
+        self.reap();
+        self.has_group || !descendants(scope).is_empty()
+    }
+
+    pub(super) fn signal(&mut self, scope: Scope, signal: Signal) {
+        self.reap();
+        if self.has_group {
+            _ = kill_process_group(self.leader, signal);
+        }
+        let is_elsewhere = |process: &&Process| !self.has_group || process.group != self.leader;
+        for process in descendants(scope).iter().filter(is_elsewhere) {
+            _ = kill_process(process.pid, signal);
+        }
+    }
+
+    /// Kills until nothing runs, because a process may fork just before it is killed. The error
+    /// says what has survived.
+    pub(super) async fn kill(&mut self, scope: Scope) -> Result<(), String> {
+        let started = Instant::now();
+        while self.is_running(scope) {
+            if started.elapsed() > KILL_LIMIT {
+                let pid = descendants(scope).first().map_or(self.leader, |process| process.pid);
+                return Err(format!(
+                    "process {} has survived SIGKILL; it belongs to another user, or hangs in I/O",
+                    pid.as_raw_pid()
+                ));
+            }
+            self.signal(scope, Signal::KILL);
+            tokio::time::sleep(KILL_PAUSE).await;
+        }
+        Ok(())
+    }
+}
+
+/// Kills all descendants of this process.
+pub(super) async fn kill_all() -> Result<(), String> {
+    Family { leader: Pid::INIT, code: None, has_group: false }.kill(Scope::All).await
+}
+
+struct Process {
+    pid: Pid,
+    group: Pid,
+    session: i32,
+}
+
+fn descendants(scope: Scope) -> Vec<Process> {
+    let mut children: HashMap<i32, Vec<Process>> = HashMap::new();
+    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
+            continue;
+        };
+        // The process may have exited meanwhile.
+        let stat = std::fs::read(entry.path().join("stat")).unwrap_or_default();
+        if let Some((parent, process)) = parse_stat(pid, &String::from_utf8_lossy(&stat)) {
+            children.entry(parent).or_default().push(process);
+        }
+    }
+    let mut found = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
+    let mut next = 0;
+    while let Some(process) = found.get(next) {
+        found.extend(children.remove(&process.pid.as_raw_pid()).unwrap_or_default());
+        next += 1;
+    }
+    // SAFETY: the call takes a plain number. rustix rejects the 0 of another PID namespace.
+    let session = unsafe { libc::getsid(0) };
+    found.retain(|process| scope == Scope::All || process.session == session);
+    found
+}
+
+/// Returns the parent's ID and the process. The name, in parentheses, may contain anything.
+fn parse_stat(pid: i32, stat: &str) -> Option<(i32, Process)> {
+    let (_, fields) = stat.rsplit_once(") ")?;
+    let mut numbers = fields.split(' ').skip(1).map(|field| field.parse().ok());
+    let (parent, group, session) = (numbers.next()??, numbers.next()??, numbers.next()??);
+    let process = Process { pid: Pid::from_raw(pid)?, group: Pid::from_raw(group)?, session };
+    Some((parent, process))
+}
+
+/// Makes orphaned descendants children of this process, so that they can still be found.
+pub(super) fn adopt_orphans() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_child_subreaper(Some(getpid()))?;
+    Ok(())
+}
+
+/// Has the kernel kill the command if this process is killed.
+pub(super) fn die_with_parent(command: &mut Command) {
+    #[cfg(target_os = "linux")]
+    {
+        use std::os::unix::process::CommandExt;
+        let ask = || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
+        // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
+        unsafe { command.pre_exec(ask) };
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = command;
+}

@@ -1,0 +1,152 @@
+//! Runs the command of `lock --stop-on-loss` under a deadline.
+//!
+//! `ctl` starts a second copy of itself, the supervisor, which starts the command. The two talk in
+//! lines of JSON over a socket. `ctl` extends the deadline after each keep-alive. The supervisor
+//! needs nothing else from it, so it stops the command in time even if `ctl` is stopped, killed or
+//! blocked on its output.
+
+mod descendants;
+mod job;
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use coracle_ctl::environment::{Job, JobDeadline, JobEnd};
+use futures_util::StreamExt;
+use futures_util::stream::{self, LocalBoxStream};
+use rustix::process::Signal;
+use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+pub(super) use self::job::supervise;
+
+/// The first argument of the supervisor. The command follows it.
+pub(super) const ARGUMENT: &str = "__supervise-lock-command";
+
+/// The signals that `ctl` forwards. The command has its own process group, so those from a terminal
+/// do not reach it directly.
+const FORWARDED: [Signal; 6] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
+
+/// A message from `ctl`.
+#[derive(Serialize, Deserialize)]
+enum Order {
+    /// Times of [`monotonic_now`], so that a delayed message does not extend them.
+    Deadline {
+        terminate: Duration,
+        kill: Duration,
+    },
+    Signal(i32),
+}
+
+/// The supervisor's only message.
+#[derive(Serialize, Deserialize)]
+enum Report {
+    Exited(i32),
+    Stopped,
+    Survived(String),
+    Failed(String),
+}
+
+/// A clock that all processes of this machine share.
+pub(super) fn monotonic_now() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+}
+
+/// Starts the supervisor. `deadline` and its successors are times of [`monotonic_now`].
+pub(super) fn start(
+    command: &[String],
+    variables: &[(String, String)],
+    deadline: JobDeadline,
+) -> io::Result<Job> {
+    let (ours, theirs) = UnixStream::pair()?;
+    ours.set_nonblocking(true)?;
+    let socket = tokio::net::UnixStream::from_std(ours)?;
+    let signals = forwarded_signals()?;
+    // If the supervisor is killed, its orphans become children of this process.
+    descendants::adopt_orphans()?;
+    let mut supervisor = Command::new(own_executable()?);
+    // The program's name selects `ctl`. In its own group, it survives a signal to ours.
+    supervisor.arg0("etcdctl").arg(ARGUMENT).args(command).envs(variables.iter().cloned());
+    let mut supervisor = supervisor.stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
+    let (sender, mut deadlines) = watch::channel(deadline);
+    deadlines.mark_changed();
+    let end = async move {
+        let report = exchange(socket, deadlines, signals).await;
+        if report.is_none() {
+            _ = supervisor.kill();
+        }
+        _ = supervisor.wait();
+        match report {
+            Some(Report::Exited(code)) => JobEnd::Exited(code),
+            Some(Report::Stopped) => JobEnd::Stopped,
+            Some(Report::Survived(cause)) => JobEnd::Survived(cause),
+            Some(Report::Failed(error)) => JobEnd::Failed(error),
+            None => match descendants::kill_all().await {
+                Ok(()) => JobEnd::Failed("the command was killed with its supervisor".to_owned()),
+                Err(cause) => JobEnd::Survived(cause),
+            },
+        }
+    };
+    let set_deadline = move |deadline| _ = sender.send_replace(deadline);
+    Ok(Job { set_deadline: Box::new(set_deadline), end: Box::pin(end) })
+}
+
+/// Sends orders until the report arrives. Returns `None` if the supervisor has died.
+async fn exchange(
+    socket: tokio::net::UnixStream,
+    mut deadlines: watch::Receiver<JobDeadline>,
+    mut signals: LocalBoxStream<'static, Signal>,
+) -> Option<Report> {
+    let (reader, mut writer) = socket.into_split();
+    let mut reports = BufReader::new(reader).lines();
+    loop {
+        let order = tokio::select! {
+            biased;
+            line = reports.next_line() => return serde_json::from_str(&line.ok()??).ok(),
+            Ok(()) = deadlines.changed() => {
+                let JobDeadline { terminate, kill } = *deadlines.borrow_and_update();
+                Order::Deadline { terminate, kill }
+            }
+            Some(signal) = signals.next() => Order::Signal(signal.as_raw()),
+        };
+        let line = serde_json::to_string(&order).ok()? + "\n";
+        // If the supervisor has exited, the next read gets its report.
+        _ = writer.write_all(line.as_bytes()).await;
+    }
+}
+
+/// Catches the signals of [`FORWARDED`]. One that is ignored, as under `nohup`, stays ignored, so
+/// that the command inherits that.
+fn forwarded_signals() -> io::Result<LocalBoxStream<'static, Signal>> {
+    let mut streams = Vec::new();
+    for number in FORWARDED.into_iter().filter(|number| !is_ignored(*number)) {
+        let mut received = signal(SignalKind::from_raw(number.as_raw()))?;
+        let next = move |context: &mut std::task::Context<'_>| received.poll_recv(context);
+        streams.push(stream::poll_fn(next).map(move |()| number).boxed_local());
+    }
+    Ok(stream::select_all(streams).boxed_local())
+}
+
+fn is_ignored(signal: Signal) -> bool {
+    // SAFETY: all zeros are a valid `sigaction`, and a null action only reads the current one.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action);
+        action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// This program's file. On Linux it is found even if an upgrade has replaced it during the wait.
+fn own_executable() -> io::Result<PathBuf> {
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() { Ok(link) } else { std::env::current_exe() }
+}

@@ -1,0 +1,287 @@
+//! Tests `coracle ctl lock NAME COMMAND` as the runner of cron jobs, with the flags that etcdctl
+//! lacks. Each job passes an `flock` on to its children, which shows whether any of them is alive.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
+use coracle_tests::running::Running;
+use coracle_tests::wait::eventually;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+const LOCK_HELD: Option<i32> = Some(75);
+const LOCK_LOST: Option<i32> = Some(76);
+
+/// Children that ignore `SIGTERM`: in the job's process group, in another group, and a daemon.
+const STUBBORN: &str = r#"stubborn="trap '' TERM; touch \$0; exec sleep 600"
+    sh -c "$stubborn" plain & timeout 600 sh -c "$stubborn" group & (setsid sh -c "$stubborn" daemon &)
+    until [ -e plain ] && [ -e group ] && [ -e daemon ]; do sleep 0.01; done"#;
+
+/// A `lock` that has started its job.
+struct Job {
+    running: Running,
+    directory: TempDir,
+}
+
+impl Job {
+    /// The job runs `setup`, and then `rest` once this function may return.
+    fn start(endpoints: &str, arguments: &str, setup: &str, rest: &str) -> Result<Job> {
+        let directory = TempDir::new()?;
+        let script = format!(
+            "exec 9>alive; flock 9; echo $PPID >parent; echo $ETCD_LOCK_KEY >key\n{setup}\n\
+             touch started; {rest}"
+        );
+        let mut command = ctl(endpoints, &format!("lock {arguments} -- sh -c"))?;
+        command.arg(script).current_dir(&directory);
+        let running =
+            Running(command.stderr(File::create(directory.path().join("stderr"))?).spawn()?);
+        let job = Job { running, directory };
+        eventually("the job's start", || Ok(job.path("started").exists()))?;
+        Ok(job)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> Result<String> {
+        Ok(fs::read_to_string(self.path(name))?.trim_end().to_owned())
+    }
+
+    fn is_alive(&self) -> Result<bool> {
+        Ok(File::open(self.path("alive"))?.try_lock().is_err())
+    }
+
+    fn lease(&self) -> Result<String> {
+        Ok(self.read("key")?.rsplit('/').next().context("no key")?.to_owned())
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.running.0), signal)?)
+    }
+
+    fn exit_code(&mut self) -> Result<Option<i32>> {
+        Ok(eventually("the exit of lock", || Ok(self.running.0.try_wait()?))?.code())
+    }
+}
+
+fn ctl(endpoints: &str, line: &str) -> Result<Command> {
+    let mut command = commands::coracle_ctl()?;
+    command.args(["--endpoints", endpoints]).args(line.split(' '));
+    Ok(command)
+}
+
+fn succeeds(endpoints: &str, line: &str) -> Result<String> {
+    let output = ctl(endpoints, line)?.output()?;
+    ensure!(output.status.success(), "{line}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+#[test]
+fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    let mut holder =
+        Job::start(endpoints, "--ttl=600 job", "", "until [ -e end ]; do sleep 0.01; done")?;
+    for (flag, error) in [
+        ("--no-wait", "Error: lock \"job\" is held by another client\n"),
+        ("--wait-timeout=200ms", "Error: lock \"job\" is still held after 200ms\n"),
+    ] {
+        let output = ctl(endpoints, &format!("lock {flag} --ttl=600 job echo ran"))?.output()?;
+        assert_eq!((output.status.code(), &*output.stdout), (LOCK_HELD, &b""[..]));
+        assert_eq!(String::from_utf8(output.stderr)?, error);
+    }
+    assert_eq!(succeeds(endpoints, "get job/ --prefix --keys-only")?.trim(), holder.read("key")?);
+    fs::write(holder.path("end"), "")?;
+    assert_eq!(holder.exit_code()?, Some(0));
+    for flag in ["--no-wait", "--wait-timeout=1ns"] {
+        assert_eq!(succeeds(endpoints, &format!("lock {flag} --ttl=600 job echo ran"))?, "ran\n");
+    }
+    Ok(())
+}
+
+#[test]
+fn by_default_a_lost_lock_causes_one_warning_and_the_job_keeps_its_exit_code() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    let rest = "until [ -e end ]; do sleep 0.01; done; exit 3";
+    let mut job = Job::start(endpoints, "--ttl=600 job", "", rest)?;
+    succeeds(endpoints, &format!("lease revoke {}", job.lease()?))?;
+    eventually("the warning", || Ok(!job.read("stderr")?.is_empty()))?;
+    fs::write(job.path("end"), "")?;
+    assert_eq!(job.exit_code()?, Some(3));
+    let expected = "Warning: lock \"job\" is lost: its lease or its key is gone; the command keeps \
+                    running (--stop-on-loss would stop it)\nError: exit status 3";
+    assert_eq!(job.read("stderr")?, expected);
+    Ok(())
+}
+
+#[test]
+fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    for is_revoked in [true, false] {
+        let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", STUBBORN, "wait")?;
+        match is_revoked {
+            true => succeeds(endpoints, &format!("lease revoke {}", job.lease()?))?,
+            false => succeeds(endpoints, "del job/ --prefix")?,
+        };
+        assert_eq!(job.exit_code()?, LOCK_LOST);
+        assert!(!job.is_alive()?);
+        assert!(
+            job.read("stderr")?.ends_with("the command was stopped, because the lock was lost")
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn signals_reach_the_job_and_what_it_leaves_behind_exits_before_the_release() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    for (signal, name) in [(Signal::TERM, "TERM"), (Signal::USR1, "USR1")] {
+        let setup = format!(
+            "trap 'exit 9' {name}; timeout 600 sh -c 'touch up; exec sleep 600' &
+            until [ -e up ]; do sleep 0.01; done"
+        );
+        let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", &setup, "wait")?;
+        job.signal(signal)?;
+        assert_eq!(job.exit_code()?, Some(9));
+        assert!(!job.is_alive()?);
+        assert_eq!(succeeds(endpoints, "get job/ --prefix")?, "");
+    }
+    let output = ctl(endpoints, "lock --stop-on-loss job ./none")?.output()?;
+    assert_eq!(output.stderr, b"Error: fork/exec ./none: no such file or directory\n");
+    assert_eq!(output.status.code(), Some(1));
+    Ok(())
+}
+
+#[test]
+fn a_job_does_not_outlive_a_killed_lock_command_or_supervisor() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    let job = Job::start(endpoints, "--stop-on-loss --ttl=600 one", "sleep 600 &", "wait")?;
+    job.signal(Signal::KILL)?;
+    eventually("the job's exit", || Ok(!job.is_alive()?))?;
+
+    let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 two", STUBBORN, "wait")?;
+    kill_process(Pid::from_raw(job.read("parent")?.parse()?).context("no parent")?, Signal::KILL)?;
+    assert_eq!(job.exit_code()?, Some(1));
+    assert!(!job.is_alive()?);
+    Ok(())
+}
+
+/// These depend on leases that expire in real time.
+mod long {
+    use std::net::{TcpListener, TcpStream};
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::thread;
+    use std::time::Duration;
+
+    use coracle_tests::member::DEFAULT_ELECTIONS;
+    use coracle_tests::relay::{Direction, Links, Passage, Relay};
+
+    use super::*;
+
+    /// Drops all bytes once it is set.
+    struct Blackhole(Arc<AtomicBool>);
+
+    impl Links for Blackhole {
+        type Caller = ();
+
+        fn accept(&self, _: &TcpStream) -> Option<()> {
+            Some(())
+        }
+
+        fn handshake(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn passage(&self, (): (), _: Direction) -> Passage {
+            match self.0.load(Ordering::SeqCst) {
+                true => Passage::Lost,
+                false => Passage::Delayed(Duration::ZERO),
+            }
+        }
+    }
+
+    /// Cuts a holder off, or pauses its `lock`, at a point of the keep-alive cycle that depends on
+    /// `run`.
+    fn lose_the_lock(cluster: &Cluster, run: usize, pauses: bool) -> Result<()> {
+        let (listener, is_cut) = (TcpListener::bind("127.0.0.1:0")?, Arc::<AtomicBool>::default());
+        let endpoint = listener.local_addr()?.to_string();
+        let member = cluster.client_address(run % cluster.size()).parse()?;
+        let _relay = Relay::start(listener, member, Blackhole(is_cut.clone()))?;
+        let arguments = format!("--stop-on-loss --command-timeout=5s --ttl=5 job-{run}");
+        let mut job = Job::start(&endpoint, &arguments, STUBBORN, "wait")?;
+        thread::sleep(Duration::from_millis(37) * u32::try_from(run)?);
+        match pauses {
+            true => job.signal(Signal::STOP)?,
+            false => is_cut.store(true, Ordering::SeqCst),
+        }
+        let mut successor = ctl(&cluster.endpoints(), &format!("lock job-{run} -- flock -n"))?;
+        let output = successor.arg(job.path("alive")).arg("true").output()?;
+        ensure!(output.status.success(), "run {run}: the jobs overlap: {output:?}");
+        job.signal(Signal::CONT)?;
+        ensure!(job.exit_code()? == LOCK_LOST, "run {run}: {}", job.read("stderr")?);
+        Ok(())
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn jobs_never_overlap_in_50_runs_that_cut_off_the_holder_and_10_that_pause_it() -> Result<()> {
+        for kind in [Kind::Coracle, Kind::Etcd] {
+            let cluster = &Cluster::start(kind, 3)?;
+            for batch in Vec::from_iter(0..60).chunks(10) {
+                thread::scope(|scope| {
+                    let start = |&run| scope.spawn(move || lose_the_lock(cluster, run, run >= 50));
+                    let runs = Vec::from_iter(batch.iter().map(start));
+                    runs.into_iter().try_for_each(|run| run.join().expect("no panic"))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn a_holder_keeps_its_lock_while_any_one_member_is_frozen() -> Result<()> {
+        for kind in [Kind::Coracle, Kind::Etcd] {
+            let cluster = Cluster::start_with(kind, 3, &[DEFAULT_ELECTIONS])?;
+            let endpoints = &cluster.endpoints();
+            let job = Job::start(endpoints, "--stop-on-loss job", "", "sleep 600")?;
+            for member in 0..3 {
+                cluster.pause(member)?;
+                let contender = "lock --wait-timeout=15s job true";
+                assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), LOCK_HELD);
+                cluster.resume(member)?;
+                succeeds(&cluster.endpoint(member), "get job")?;
+            }
+            assert_eq!((job.is_alive()?, &*job.read("stderr")?), (true, ""));
+        }
+        Ok(())
+    }
+
+    #[test]
+    #[ignore = "needs --long"]
+    fn by_default_a_job_and_its_lock_outlast_quorum_loss() -> Result<()> {
+        let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+        let endpoints = &cluster.endpoints();
+        let rest = "until [ -e end ]; do sleep 0.1; done";
+        let mut job = Job::start(endpoints, "--command-timeout=5s job", "", rest)?;
+        cluster.kill(1)?;
+        cluster.kill(2)?;
+        eventually("the warning", || Ok(job.read("stderr")?.contains("may be lost")))?;
+        cluster.restart(1)?;
+        let contender = "lock --wait-timeout=25s job true";
+        assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), LOCK_HELD);
+        fs::write(job.path("end"), "")?;
+        assert_eq!((job.exit_code()?, job.read("stderr")?.lines().count()), (Some(0), 1));
+        Ok(())
+    }
+}
