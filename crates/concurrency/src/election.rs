@@ -1,13 +1,17 @@
 //! Elects one leader among many processes, as Go's `concurrency.Election` does.
 
+use std::collections::VecDeque;
+
 use etcd_client::{
-    Client, EventType, GetOptions, KeyValue, PutOptions, SortOrder, SortTarget, Txn, TxnOp,
-    WatchOptions, WatchStream,
+    Client, Compare, CompareOp, Event, EventType, KeyValue, PutOptions, Txn, TxnOp, WatchOptions,
 };
 
-use super::queue::{self, Leaving, Place};
-use super::session::while_alive;
-use crate::{Error, Result, Session};
+use super::queue::{self, Place};
+use crate::{Error, Result, Session, changes, hedge};
+
+/// How many watches an observer opens for changes that it knows of, before it skips to the current
+/// value.
+const WATCH_RETRIES: u32 = 5;
 
 /// One candidate of an election; it takes part as long as its session lives.
 pub struct Election<'a> {
@@ -54,16 +58,13 @@ impl<'a> Election<'a> {
     pub async fn campaign(&mut self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = value.as_ref();
         let joined = queue::join(self.session, &self.folder, value).await?;
-        let leaving = Leaving::new(self.session.client(), joined.place.clone());
         if joined.present.as_deref().is_some_and(|present| present != value) {
             self.replace(&joined.place, value).await?;
         }
         if !joined.is_head() {
-            let mut client = self.session.client();
-            let turn = queue::wait_for_turn(&mut client, &self.folder, &joined.place);
-            while_alive(self.session, turn).await?;
+            queue::wait_for_turn(self.session, &self.folder, &joined.place).await?;
         }
-        leaving.stay();
+        joined.claim.hold();
         self.place = Some(joined.place);
         Ok(())
     }
@@ -82,25 +83,43 @@ impl<'a> Election<'a> {
     }
 
     async fn replace(&self, place: &Place, value: &[u8]) -> Result<()> {
-        let options = PutOptions::new().with_lease(self.session.lease());
-        let txn = Txn::new().when([queue::is_held(place)]).and_then([TxnOp::put(
-            place.key.clone(),
-            value,
-            Some(options),
-        )]);
-        match self.session.client().txn(txn).await?.succeeded() {
-            true => Ok(()),
-            false => Err(Error::NotLeader),
+        let client = self.session.client();
+        let mut is_sent = false;
+        loop {
+            let current = queue::read(&client, place).await?.ok_or(Error::NotLeader)?;
+            if is_sent && current.value() == value {
+                return Ok(());
+            }
+            // The comparison keeps a delayed attempt from overwriting a later value.
+            let key = place.key.clone();
+            let unchanged =
+                Compare::mod_revision(key.clone(), CompareOp::Equal, current.mod_revision());
+            let options = PutOptions::new().with_lease(self.session.lease());
+            let txn =
+                Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, Some(options))]);
+            if hedge::txn(&client, &txn).await?.response.succeeded() {
+                return Ok(());
+            }
+            is_sent = true;
         }
+    }
+
+    /// A comparison for transactions that is true exactly while this candidate is the leader. A
+    /// leader that is paused or isolated loses the election without noticing, so guard its writes.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] before the candidate was elected.
+    pub fn is_leader(&self) -> Result<Compare> {
+        self.place.as_ref().map(queue::is_held).ok_or(Error::NotLeader)
     }
 
     /// Gives up the leadership. Does nothing if this candidate is not the leader.
     ///
     /// # Errors
-    /// The server's errors; the call can then be repeated.
+    /// The server's errors, after which the resignation continues in the background.
     pub async fn resign(&mut self) -> Result<()> {
         if let Some(place) = &self.place {
-            queue::leave(&mut self.session.client(), place).await?;
+            queue::leave(self.session, place).await?;
             self.place = None;
         }
         Ok(())
@@ -111,13 +130,14 @@ impl<'a> Election<'a> {
     /// # Errors
     /// [`Error::NoLeader`] if there is none, and the server's errors.
     pub async fn leader(&self) -> Result<Leader> {
-        let answer = self.session.client().get(self.folder.clone(), Some(head())).await?;
+        let answer = hedge::get(&self.session.client(), &self.folder, &queue::oldest()).await?;
         answer.kvs().first().map(Leader::from).ok_or(Error::NoLeader)
     }
 
     /// Returns a source of the current leader and of all later leaders and proclaimed values.
     pub fn observe(&self) -> Observer {
-        Observer { client: self.session.client(), folder: self.folder.clone(), following: None }
+        let (client, folder) = (self.session.client(), self.folder.clone());
+        Observer { client, folder, following: None, pending: VecDeque::new(), reported: 0 }
     }
 
     /// This candidate's key; `None` unless it is the leader.
@@ -132,25 +152,22 @@ impl<'a> Election<'a> {
     }
 }
 
-fn head() -> GetOptions {
-    GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend).with_limit(1)
-}
-
 /// Reports the leaders of an election one after the other.
 pub struct Observer {
     client: Client,
     folder: Vec<u8>,
+    /// `None` while the leader is unknown.
     following: Option<Following>,
+    /// What [`Observer::next`] has not yet returned.
+    pending: VecDeque<Leader>,
+    /// The `mod_revision` of the last result.
+    reported: i64,
 }
 
-/// A watch of the current leader's key, and its events that [`Observer::next`] has not yet
-/// returned.
-#[derive(Debug)]
+/// The leader's key, and the revision up to which its changes are known.
 struct Following {
-    stream: WatchStream,
-    told: std::collections::VecDeque<Leader>,
-    /// The leader's key was deleted: after the remaining events, look for the next leader.
-    over: bool,
+    key: Vec<u8>,
+    seen: i64,
 }
 
 impl Observer {
@@ -160,75 +177,48 @@ impl Observer {
     /// The server's errors; the call can then be repeated.
     pub async fn next(&mut self) -> Result<Leader> {
         loop {
-            let Some(following) = &mut self.following else {
-                let (leader, stream) = self.find().await?;
-                let told = [leader].into();
-                self.following = Some(Following { stream, told, over: false });
-                continue;
-            };
-            if let Some(leader) = following.told.pop_front() {
-                return Ok(leader);
-            }
-            if following.over {
-                self.following = None;
-                continue;
-            }
-            if let Err(error) = following.read().await {
-                self.following = None;
-                return Err(error);
-            }
-        }
-    }
-
-    /// Finds the current leader, or waits for the first one, and watches its key from then on.
-    async fn find(&mut self) -> Result<(Leader, WatchStream)> {
-        let answer = self.client.get(self.folder.clone(), Some(head())).await?;
-        let revision = answer.header().ok_or(Error::Incomplete("no header"))?.revision();
-        let (leader, seen) = match answer.kvs().first() {
-            Some(found) => (Leader::from(found), revision),
-            None => {
-                let leader = self.first_after(revision).await?;
-                let seen = leader.mod_revision;
-                (leader, seen)
-            }
-        };
-        let options = WatchOptions::new().with_start_revision(seen + 1);
-        let stream = self.client.watch(leader.key.clone(), Some(options)).await?;
-        Ok((leader, stream))
-    }
-
-    async fn first_after(&mut self, revision: i64) -> Result<Leader> {
-        let options = WatchOptions::new().with_prefix().with_start_revision(revision);
-        let mut stream = self.client.watch(self.folder.clone(), Some(options)).await?;
-        while let Some(answer) = stream.message().await? {
-            if answer.canceled() {
-                return Err(Error::WatchEnded(answer.cancel_reason().to_owned()));
-            }
-            let put = answer.events().iter().find(|event| event.event_type() == EventType::Put);
-            if let Some(found) = put.and_then(etcd_client::Event::kv) {
-                return Ok(Leader::from(found));
-            }
-        }
-        Err(Error::WatchEnded("the server closed the stream".to_owned()))
-    }
-}
-
-impl Following {
-    async fn read(&mut self) -> Result<()> {
-        let Some(answer) = self.stream.message().await? else {
-            return Err(Error::WatchEnded("the server closed the stream".to_owned()));
-        };
-        if answer.canceled() {
-            return Err(Error::WatchEnded(answer.cancel_reason().to_owned()));
-        }
-        for event in answer.events() {
-            match event.event_type() {
-                EventType::Put => self.told.extend(event.kv().map(Leader::from)),
-                EventType::Delete => {
-                    self.over = true;
-                    break;
+            match self.pending.pop_front() {
+                // The same leader is found again after a compaction.
+                Some(leader) if leader.mod_revision == self.reported => {}
+                Some(leader) => {
+                    self.reported = leader.mod_revision;
+                    return Ok(leader);
                 }
+                None if self.following.is_some() => self.follow().await?,
+                None => self.find().await?,
             }
+        }
+    }
+
+    /// Finds the current leader, or waits a while for the first one.
+    async fn find(&mut self) -> Result<()> {
+        let answer = hedge::get(&self.client, &self.folder, &queue::oldest()).await?;
+        let read = changes::revision(answer.header())?;
+        let mut leader = answer.kvs().first().map(Leader::from);
+        if leader.is_none() {
+            let options = WatchOptions::new().with_prefix();
+            let events = changes::watch_briefly(&self.client, &self.folder, options, read).await?;
+            let put = events.iter().find(|event| event.event_type() == EventType::Put);
+            leader = put.and_then(Event::kv).map(Leader::from);
+        }
+        if let Some(leader) = leader {
+            let seen = read.max(leader.mod_revision);
+            self.following = Some(Following { key: leader.key.clone(), seen });
+            self.pending.push_back(leader);
+        }
+        Ok(())
+    }
+
+    /// Waits for the leader's next values, or for the deletion of its key.
+    async fn follow(&mut self) -> Result<()> {
+        let Some(Following { key, seen }) = &mut self.following else { return Ok(()) };
+        let events = changes::of_key(&self.client, key, *seen, WATCH_RETRIES).await?;
+        let is_put = |event: &&Event| event.event_type() == EventType::Put;
+        let values = events.iter().take_while(is_put).filter_map(Event::kv);
+        self.pending.extend(values.map(Leader::from));
+        match self.pending.back() {
+            Some(last) if self.pending.len() == events.len() => *seen = last.mod_revision,
+            _ => self.following = None,
         }
         Ok(())
     }

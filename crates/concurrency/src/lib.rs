@@ -13,8 +13,16 @@
 //!   levels.
 //!
 //! A future of this crate that is dropped while it waits in a queue leaves the queue.
+//!
+//! Give the client all endpoints. Sessions, mutexes and elections then keep working while a member
+//! is down, frozen or isolated: they send a request again after half a second, and check a silent
+//! watch every two seconds. A transaction's commit is not safe to retry, so it fails after 12
+//! seconds. Bound your own requests with `ConnectOptions::with_timeout`.
 
+mod changes;
+mod cleaner;
 mod election;
+mod hedge;
 mod mutex;
 mod queue;
 mod session;

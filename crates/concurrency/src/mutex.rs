@@ -2,8 +2,7 @@
 
 use etcd_client::Compare;
 
-use super::queue::{self, Leaving, Place};
-use super::session::while_alive;
+use super::queue::{self, Place};
 use crate::{Error, Result, Session};
 
 /// A mutex for the owner of a session. Two mutexes with the same session and name count as one
@@ -31,22 +30,10 @@ impl<'a> Mutex<'a> {
     /// session then leaves the queue.
     pub async fn lock(&mut self) -> Result<()> {
         let joined = queue::join(self.session, &self.folder, b"").await?;
-        let leaving = Leaving::new(self.session.client(), joined.place.clone());
         if !joined.is_head() {
-            let mut client = self.session.client();
-            let waited = async {
-                queue::wait_for_turn(&mut client, &self.folder, &joined.place).await?;
-                // The session, and its key with it, may have ended during the wait.
-                let mine = client.get(joined.place.key.clone(), None).await?;
-                let created = mine.kvs().first().map(etcd_client::KeyValue::create_revision);
-                match created == Some(joined.place.revision) {
-                    true => Ok(()),
-                    false => Err(Error::SessionExpired),
-                }
-            };
-            while_alive(self.session, waited).await?;
+            queue::wait_for_turn(self.session, &self.folder, &joined.place).await?;
         }
-        leaving.stay();
+        joined.claim.hold();
         self.place = Some(joined.place);
         Ok(())
     }
@@ -57,12 +44,11 @@ impl<'a> Mutex<'a> {
     /// [`Error::Locked`] if it is not free, and the server's errors.
     pub async fn try_lock(&mut self) -> Result<()> {
         let joined = queue::join(self.session, &self.folder, b"").await?;
-        let leaving = Leaving::new(self.session.client(), joined.place.clone());
         if !joined.is_head() {
-            leaving.leave().await?;
+            joined.claim.leave(&joined.place).await?;
             return Err(Error::Locked);
         }
-        leaving.stay();
+        joined.claim.hold();
         self.place = Some(joined.place);
         Ok(())
     }
@@ -71,10 +57,10 @@ impl<'a> Mutex<'a> {
     ///
     /// # Errors
     /// [`Error::NotLocked`] if this session does not hold the lock, for example because it has
-    /// ended; the server's errors, after which the call can be repeated.
+    /// ended; the server's errors, after which the release continues in the background.
     pub async fn unlock(&mut self) -> Result<()> {
         let place = self.place.as_ref().ok_or(Error::NotLocked)?;
-        let held = queue::leave(&mut self.session.client(), place).await?;
+        let held = queue::leave(self.session, place).await?;
         self.place = None;
         if held { Ok(()) } else { Err(Error::NotLocked) }
     }

@@ -6,11 +6,14 @@
 //! session wakes when a key is deleted.
 
 use etcd_client::{
-    Client, Compare, CompareOp, EventType, GetOptions, KeyValue, PutOptions, SortOrder, SortTarget,
-    Txn, TxnOp, TxnOpResponse, WatchOptions,
+    Client, Compare, CompareOp, GetOptions, KeyValue, PutOptions, SortOrder, SortTarget, Txn,
+    TxnOp, TxnOpResponse,
 };
 
-use crate::{Error, Result, Session};
+use crate::changes::{self, revision};
+use crate::cleaner::Claim;
+use crate::session::while_alive;
+use crate::{Error, Result, Session, hedge};
 
 /// A session's place in the queue: its key, and the revision at which the key was created.
 #[derive(Clone, Debug)]
@@ -22,6 +25,8 @@ pub(crate) struct Place {
 /// The result of [`join`].
 pub(crate) struct Joined {
     pub(crate) place: Place,
+    /// Leaves the queue if it is dropped before [`Claim::hold`].
+    pub(crate) claim: Claim,
     /// The value of our key if it existed before; `None` if it is new.
     pub(crate) present: Option<Vec<u8>>,
     /// The key at the head of the queue.
@@ -45,7 +50,7 @@ pub(crate) fn is_held(place: &Place) -> Compare {
     Compare::create_revision(place.key.clone(), CompareOp::Equal, place.revision)
 }
 
-fn oldest() -> GetOptions {
+pub(crate) fn oldest() -> GetOptions {
     GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend).with_limit(1)
 }
 
@@ -59,8 +64,13 @@ pub(crate) async fn join(session: &Session, folder: &[u8], value: &[u8]) -> Resu
         .when([absent])
         .and_then([TxnOp::put(key.clone(), value, Some(put)), first.clone()])
         .or_else([TxnOp::get(key.clone(), None), first]);
-    let answer = session.client().txn(txn).await?;
-    let made = answer.header().ok_or(Error::Incomplete("no header"))?.revision();
+    let claim = session.cleaner.claim(&key).await;
+    let hedged = hedge::txn(&session.client(), &txn).await?;
+    if !hedged.is_repeated {
+        claim.confirm();
+    }
+    let answer = hedged.response;
+    let made = revision(answer.header())?;
     let mut parts = answer.op_responses().into_iter();
     let (Some(mine), Some(TxnOpResponse::Get(mut first))) = (parts.next(), parts.next()) else {
         return Err(Error::Incomplete("a transaction of two operations has two answers"));
@@ -71,9 +81,9 @@ pub(crate) async fn join(session: &Session, folder: &[u8], value: &[u8]) -> Resu
             let mine = found.take_kvs().into_iter().next();
             let mine = mine.ok_or(Error::Incomplete("a key that exists was not found"))?;
             let place = Place { key, revision: mine.create_revision() };
-            Joined { place, present: Some(mine.value().to_vec()), head }
+            Joined { place, claim, present: Some(mine.value().to_vec()), head }
         }
-        _ => Joined { place: Place { key, revision: made }, present: None, head },
+        _ => Joined { place: Place { key, revision: made }, claim, present: None, head },
     })
 }
 
@@ -84,75 +94,41 @@ impl Joined {
     }
 }
 
-/// Waits until `folder` contains no key older than `place`.
-pub(crate) async fn wait_for_turn(client: &mut Client, folder: &[u8], place: &Place) -> Result<()> {
+/// Waits until `place` is the head of the queue `folder`.
+pub(crate) async fn wait_for_turn(session: &Session, folder: &[u8], place: &Place) -> Result<()> {
+    let client = session.client();
     let newest_before_us = GetOptions::new()
         .with_prefix()
         .with_sort(SortTarget::Create, SortOrder::Descend)
         .with_limit(1)
         .with_max_create_revision(place.revision - 1);
-    loop {
-        let answer = client.get(folder, Some(newest_before_us.clone())).await?;
-        let Some(before_us) = answer.kvs().first() else { return Ok(()) };
-        let seen = answer.header().ok_or(Error::Incomplete("no header"))?.revision();
-        wait_for_delete(client, before_us.key(), seen).await?;
-    }
-}
-
-/// Waits for the first deletion of `key` at `revision` or later.
-async fn wait_for_delete(client: &mut Client, key: &[u8], revision: i64) -> Result<()> {
-    let options = WatchOptions::new().with_start_revision(revision);
-    let mut stream = client.watch(key, Some(options)).await?;
-    while let Some(answer) = stream.message().await? {
-        if answer.canceled() {
-            return Err(Error::WatchEnded(answer.cancel_reason().to_owned()));
+    while_alive(session, || async {
+        loop {
+            let answer = hedge::get(&client, folder, &newest_before_us).await?;
+            let Some(before_us) = answer.kvs().first() else { break };
+            changes::of_key(&client, before_us.key(), revision(answer.header())?, 0).await?;
         }
-        if answer.events().iter().any(|event| event.event_type() == EventType::Delete) {
-            return Ok(());
-        }
-    }
-    Err(Error::WatchEnded("the server closed the stream".to_owned()))
+        // The lease, and our key with it, may have expired during the wait.
+        read(&client, place).await?.map(drop).ok_or(Error::SessionExpired)
+    })
+    .await
 }
 
-/// Leaves the queue when it is dropped, so that a caller that stops waiting does not block the
-/// others.
-pub(crate) struct Leaving {
-    client: Client,
-    place: Option<Place>,
+/// Our key, unless it was deleted.
+pub(crate) async fn read(client: &Client, place: &Place) -> Result<Option<KeyValue>> {
+    let mut found = hedge::get(client, &place.key, &GetOptions::new()).await?;
+    Ok(found.take_kvs().pop().filter(|found| found.create_revision() == place.revision))
 }
 
-impl Leaving {
-    pub(crate) fn new(client: Client, place: Place) -> Self {
-        Self { client, place: Some(place) }
-    }
-
-    /// Keeps the place.
-    pub(crate) fn stay(mut self) {
-        self.place = None;
-    }
-
-    /// Leaves the queue now.
-    pub(crate) async fn leave(mut self) -> Result<()> {
-        match self.place.take() {
-            Some(place) => leave(&mut self.client, &place).await.map(drop),
-            None => Ok(()),
-        }
-    }
+/// Gives up a place at the head. If that fails or is cancelled, it continues in the background.
+/// Returns false if the key is known to have been gone before.
+pub(crate) async fn leave(session: &Session, place: &Place) -> Result<bool> {
+    session.cleaner.reclaim(&place.key).leave(place).await
 }
 
-impl Drop for Leaving {
-    fn drop(&mut self) {
-        let Some(place) = self.place.take() else { return };
-        let mut client = self.client.clone();
-        // Without a runtime there is no connection either; the place then ends with its lease.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move { leave(&mut client, &place).await });
-        }
-    }
-}
-
-/// Deletes our key unless it was created again since. Returns whether it existed.
-pub(crate) async fn leave(client: &mut Client, place: &Place) -> Result<bool> {
+/// Deletes our key unless it was created again since. Returns what [`leave`] does.
+pub(crate) async fn delete(client: &Client, place: &Place) -> Result<bool> {
     let txn = Txn::new().when([is_held(place)]).and_then([TxnOp::delete(place.key.clone(), None)]);
-    Ok(client.txn(txn).await?.succeeded())
+    let hedged = hedge::txn(client, &txn).await?;
+    Ok(hedged.response.succeeded() || hedged.is_repeated)
 }

@@ -1,22 +1,23 @@
 //! A lease that is renewed as long as its owner lives, as Go's `concurrency.Session`.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Client, LeaseKeepAliveStream, LeaseKeeper};
+use etcd_client::Client;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use crate::cleaner::Cleaner;
+use crate::hedge::{HEDGE_DELAY, RETRY_PAUSE, hedge, is_lease_gone, is_transient};
 use crate::{Error, Result};
 
 /// The default lifetime of a session's lease, as in Go.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(60);
 
-/// The pause before a broken keep-alive stream is opened again.
-const RETRY: Duration = Duration::from_millis(500);
-
-/// The text of `etcd-client`'s error when a lease to be renewed does not exist.
-const GONE: &str = "lease not found";
+/// The longest time between two checks for keys that the session has abandoned.
+const PATROL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Owns a lease and renews it three times per lifetime until the session is closed, orphaned or
 /// dropped.
@@ -27,6 +28,7 @@ pub struct Session {
     lease: i64,
     ended: watch::Receiver<bool>,
     renewal: JoinHandle<()>,
+    pub(crate) cleaner: Arc<Cleaner>,
 }
 
 impl Session {
@@ -36,8 +38,9 @@ impl Session {
     /// Fails if the lease cannot be granted.
     pub async fn new(client: &Client, ttl: Duration) -> Result<Self> {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
-        let granted = client.clone().lease_grant(seconds, None).await?;
-        Self::of_lease(client, granted.id()).await
+        let grant = |mut client: Client| async move { client.lease_grant(seconds, None).await };
+        let granted = hedge(client, HEDGE_DELAY, grant).await?;
+        Ok(Self::start(client, granted.response.id(), granted.response.ttl(), granted.sent))
     }
 
     /// Takes over an existing lease.
@@ -45,19 +48,28 @@ impl Session {
     /// # Errors
     /// Fails if the lease cannot be renewed.
     pub async fn of_lease(client: &Client, lease: i64) -> Result<Self> {
-        let mut client = client.clone();
-        // This first renewal fails if the lease does not exist.
-        let opened = client.lease_keep_alive(lease).await?;
-        let ttl = client.lease_time_to_live(lease, None).await?.granted_ttl();
-        let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0).max(1));
+        let ask = |mut client: Client| async move { client.lease_time_to_live(lease, None).await };
+        let seconds = hedge(client, HEDGE_DELAY, ask).await?.response.granted_ttl();
+        // This fails if the lease does not exist.
+        let renewed = keep_alive(client, lease, HEDGE_DELAY).await?;
+        Ok(Self::start(client, lease, seconds, renewed))
+    }
+
+    /// `renewed` is when the request was sent that has last given the lease its whole TTL.
+    fn start(client: &Client, lease: i64, seconds: i64, renewed: Instant) -> Self {
+        let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or(0).max(1));
         let (ending, ended) = watch::channel(false);
-        let renewing = client.clone();
+        let cleaner = Cleaner::new(client.clone(), lease, ended.clone());
+        let (renewing, cleaning) = (client.clone(), cleaner.clone());
         let renewal = tokio::spawn(async move {
-            renew(renewing, lease, ttl, opened).await;
+            tokio::select! {
+                () = renew(&renewing, lease, ttl, renewed) => {}
+                () = cleaning.patrol((ttl / 3).min(PATROL_INTERVAL)) => {}
+            }
             // The session may already have been dropped; then there is no receiver.
             ending.send_replace(true);
         });
-        Ok(Self { client, lease, ended, renewal })
+        Self { client: client.clone(), lease, ended, renewal, cleaner }
     }
 
     /// The client that the session was made with.
@@ -92,8 +104,16 @@ impl Session {
     /// Fails if the lease cannot be revoked; it then ends after its TTL.
     pub async fn close(self) -> Result<()> {
         self.renewal.abort();
-        self.client.clone().lease_revoke(self.lease).await?;
-        Ok(())
+        let (lease, attempts) = (self.lease, AtomicUsize::new(0));
+        let revoke = |mut client: Client| {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            async move { client.lease_revoke(lease).await }
+        };
+        match hedge(&self.client, HEDGE_DELAY, revoke).await {
+            // An earlier attempt may have revoked it.
+            Err(error) if is_lease_gone(&error) && attempts.into_inner() > 1 => Ok(()),
+            outcome => outcome.map(drop),
+        }
     }
 }
 
@@ -103,59 +123,44 @@ impl Drop for Session {
     }
 }
 
-/// Renews the lease after each third of its lifetime until it no longer exists. Opens a new stream
-/// when the old one breaks.
-async fn renew(
-    mut client: Client,
-    lease: i64,
-    mut ttl: Duration,
-    opened: (LeaseKeeper, LeaseKeepAliveStream),
-) {
-    let mut stream = Some(opened);
-    let mut deadline = Instant::now() + ttl;
+/// Returns when the successful request was sent. The lease's TTL counts from some time after that.
+/// Each keep-alive has its own stream, so that it can reach another member.
+async fn keep_alive(client: &Client, lease: i64, delay: Duration) -> Result<Instant> {
+    let send = |mut client: Client| async move { client.lease_keep_alive(lease).await.map(drop) };
+    Ok(hedge(client, delay, send).await?.sent)
+}
+
+/// Renews the lease after each third of its TTL, until it no longer exists or may have expired.
+async fn renew(client: &Client, lease: i64, ttl: Duration, mut renewed: Instant) {
     loop {
-        let Some((keeper, answers)) = &mut stream else {
-            if Instant::now() >= deadline {
-                return;
+        sleep_until(renewed + ttl / 3).await;
+        match timeout_at(renewed + ttl, keep_alive(client, lease, HEDGE_DELAY.min(ttl / 20))).await
+        {
+            Ok(Ok(sent)) => renewed = sent,
+            Ok(Err(error)) if !is_lease_gone(&error) && renewed.elapsed() < ttl => {
+                sleep(HEDGE_DELAY).await;
             }
-            match timeout_at(deadline, client.lease_keep_alive(lease)).await {
-                Ok(Ok(opened)) => {
-                    stream = Some(opened);
-                    deadline = Instant::now() + ttl;
-                }
-                Ok(Err(etcd_client::Error::LeaseKeepAliveError(why))) if why == GONE => return,
-                Ok(Err(_)) => sleep(RETRY).await,
-                Err(_) => return,
-            }
-            continue;
-        };
-        sleep_until(deadline - ttl + ttl / 3).await;
-        let renewed = timeout_at(deadline, async {
-            keeper.keep_alive().await?;
-            answers.message().await
-        });
-        match renewed.await {
-            Ok(Ok(Some(answer))) => match u64::try_from(answer.ttl()) {
-                Ok(seconds) if seconds > 0 => {
-                    ttl = Duration::from_secs(seconds);
-                    deadline = Instant::now() + ttl;
-                }
-                // The server reports a TTL of 0 for a lease that no longer exists.
-                _ => return,
-            },
-            Ok(Ok(None) | Err(_)) => stream = None,
-            Err(_) => return,
+            _ => return,
         }
     }
 }
 
-/// Runs `work` while the session lives; returns [`Error::SessionExpired`] if it ends first.
-pub(crate) async fn while_alive<T>(
+/// Retries `work` through outages while the session lives; returns [`Error::SessionExpired`] if it
+/// ends first.
+pub(crate) async fn while_alive<T, F: Future<Output = Result<T>>>(
     session: &Session,
-    work: impl Future<Output = Result<T>>,
+    work: impl Fn() -> F,
 ) -> Result<T> {
+    let retries = async {
+        loop {
+            match work().await {
+                Err(error) if is_transient(&error) => sleep(RETRY_PAUSE).await,
+                outcome => return outcome,
+            }
+        }
+    };
     tokio::select! {
-        done = work => done,
+        done = retries => done,
         () = session.ended() => Err(Error::SessionExpired),
     }
 }

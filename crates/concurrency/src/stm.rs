@@ -6,13 +6,19 @@
 //! with the new values.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io::ErrorKind;
+use std::time::Duration;
 
 use etcd_client::{
     Client, Compare, CompareOp, GetOptions, GetResponse, KeyValue, PutOptions, Txn, TxnOp,
     TxnOpResponse,
 };
+use tokio::time::timeout;
 
-use crate::{Error, Result};
+use crate::{Error, Result, hedge};
+
+/// How long a commit may take. A member that works gives up after 7 seconds by default.
+const COMMIT_LIMIT: Duration = Duration::from_secs(12);
 
 /// How far a transaction is isolated from concurrent writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -182,7 +188,7 @@ impl Stm {
         if !missing.is_empty() {
             let gets: Vec<TxnOp> =
                 missing.iter().map(|&key| TxnOp::get(key, Some(self.options()))).collect();
-            let answer = self.client.txn(Txn::new().and_then(gets)).await?;
+            let answer = hedge::txn(&self.client, &Txn::new().and_then(gets)).await?.response;
             self.note(missing.into_iter().map(<[u8]>::to_vec), answer.op_responses())?;
         }
         self.fix_revision();
@@ -255,7 +261,8 @@ impl Stm {
     /// write again.
     ///
     /// # Errors
-    /// The server's errors. If the server became unreachable, it may or may not have written.
+    /// The server's errors, or a timeout after 12 seconds. If the server became unreachable, it may
+    /// or may not have written.
     pub async fn commit(&mut self) -> Result<bool> {
         let conditions = self.conditions();
         let keys: Vec<Vec<u8>> = self.reads.keys().cloned().collect();
@@ -268,7 +275,8 @@ impl Stm {
             })
             .collect();
         let txn = Txn::new().when(conditions).and_then(writes).or_else(again);
-        let answer = self.client.txn(txn).await?;
+        let timed_out = |_| etcd_client::Error::IoError(ErrorKind::TimedOut.into());
+        let answer = timeout(COMMIT_LIMIT, self.client.txn(txn)).await.map_err(timed_out)??;
         if answer.succeeded() {
             return Ok(true);
         }

@@ -5,5 +5,5 @@ mod dead_link;
 mod largest_requests;
 mod lasting_faults;
 mod network;
-mod rust_clients;
+pub(crate) mod rust_clients;
 mod slow_watcher;

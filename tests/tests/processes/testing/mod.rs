@@ -1,5 +1,6 @@
 //! Tests `coracle test` and `coracle fault`. `tests/clients` has those with etcd's Go client.
 
+mod commands_under_faults;
 mod faults;
 mod lifecycle;
 mod schedule;

@@ -1,0 +1,71 @@
+//! Waits for changes without depending on one member.
+//!
+//! A watch on a frozen or isolated member is silent, and `etcd-client` does not tell which member
+//! serves it. A silent watch is therefore checked with a read, and opened again.
+
+use std::time::Duration;
+
+use etcd_client::{Client, Event, GetOptions, ResponseHeader, WatchOptions};
+use tokio::time::{sleep, timeout};
+
+use crate::hedge::{self, RETRY_PAUSE, is_transient};
+use crate::{Error, Result};
+
+/// How long a watch may be silent.
+const SILENCE: Duration = Duration::from_secs(2);
+
+pub(crate) fn revision(header: Option<&ResponseHeader>) -> Result<i64> {
+    header.map(ResponseHeader::revision).ok_or(Error::Incomplete("no header"))
+}
+
+/// The first events of the existing `key` after the revision `seen`. The result is empty if the key
+/// has changed, but `retries` further watches have not delivered that; the caller must read again.
+pub(crate) async fn of_key(
+    client: &Client,
+    key: &[u8],
+    mut seen: i64,
+    mut retries: u32,
+) -> Result<Vec<Event>> {
+    loop {
+        let events = watch_briefly(client, key, WatchOptions::new(), seen).await?;
+        if !events.is_empty() {
+            return Ok(events);
+        }
+        let read = hedge::get(client, key, &GetOptions::new()).await?;
+        match read.kvs().first() {
+            Some(found) if found.mod_revision() <= seen => seen = revision(read.header())?,
+            _ if retries == 0 => return Ok(Vec::new()),
+            _ => retries -= 1,
+        }
+    }
+}
+
+/// The first events after the revision `seen`. The result is empty after [`SILENCE`], a compaction
+/// or a broken connection.
+pub(crate) async fn watch_briefly(
+    client: &Client,
+    key: &[u8],
+    options: WatchOptions,
+    seen: i64,
+) -> Result<Vec<Event>> {
+    let watch = async {
+        let options = options.with_start_revision(seen + 1);
+        let mut stream = client.clone().watch(key, Some(options)).await?;
+        while let Some(response) = stream.message().await? {
+            match response.canceled() {
+                true if response.compact_revision() != 0 => break,
+                true => return Err(Error::WatchEnded(response.cancel_reason().to_owned())),
+                false if response.events().is_empty() => {}
+                false => return Ok(Some(response.events().to_vec())),
+            }
+        }
+        Ok(None)
+    };
+    match timeout(SILENCE, watch).await {
+        Ok(Ok(Some(events))) => return Ok(events),
+        Ok(Err(error)) if !is_transient(&error) => return Err(error),
+        Ok(_) => sleep(RETRY_PAUSE).await,
+        Err(_) => {}
+    }
+    Ok(Vec::new())
+}

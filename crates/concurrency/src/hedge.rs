@@ -1,0 +1,120 @@
+//! Retries requests that are safe to repeat, without waiting for earlier attempts to fail.
+//!
+//! `etcd-client` sends each request to a random endpoint. A frozen member never responds and an
+//! isolated one only after its own timeout, but the next attempt probably reaches another member.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use etcd_client::{Client, GetOptions, GetResponse, Txn, TxnResponse};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{Error, Result};
+
+/// How long an attempt may take before the next one is sent.
+pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(500);
+/// Pause between a failure and the next attempt.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// After this time, the next failure is returned.
+const RETRY_LIMIT: Duration = Duration::from_secs(5);
+/// The attempts that stay open besides the first, which is kept for a cluster that is just slow.
+const OPEN_ATTEMPTS: usize = 16;
+
+/// The text of `etcd-client`'s error when a lease to be renewed does not exist.
+const LEASE_GONE: &str = "lease not found";
+
+/// The first response.
+pub(crate) struct Hedged<T> {
+    pub(crate) response: T,
+    /// When the attempt that it belongs to was sent.
+    pub(crate) sent: Instant,
+    /// Whether other attempts were sent. They may have been applied, or may be applied later.
+    pub(crate) is_repeated: bool,
+}
+
+/// Returns the first response, or the first error that a retry would not change.
+pub(crate) async fn hedge<T, F>(
+    client: &Client,
+    delay: Duration,
+    attempt: impl Fn(Client) -> F,
+) -> Result<Hedged<T>>
+where
+    T: Send + 'static,
+    F: Future<Output = std::result::Result<T, etcd_client::Error>> + Send + 'static,
+{
+    let (started, mut attempts, mut later) = (Instant::now(), JoinSet::new(), VecDeque::new());
+    let mut is_repeated = false;
+    loop {
+        let (sent, request) = (Instant::now(), attempt(client.clone()));
+        let handle = attempts.spawn(async move { (sent, request.await) });
+        if is_repeated {
+            later.push_back(handle);
+        }
+        if later.len() > OPEN_ATTEMPTS
+            && let Some(oldest) = later.pop_front()
+        {
+            oldest.abort();
+        }
+        let mut next = sent + delay;
+        while let Ok(Some(finished)) = timeout_at(next, attempts.join_next()).await {
+            let Ok((sent, outcome)) = finished else { continue };
+            match outcome.map_err(Error::Client) {
+                Ok(response) => return Ok(Hedged { response, sent, is_repeated }),
+                Err(error) if !is_transient(&error) || started.elapsed() > RETRY_LIMIT => {
+                    return Err(error);
+                }
+                Err(_) => next = next.min(Instant::now() + RETRY_PAUSE),
+            }
+        }
+        tokio::time::sleep_until(next).await;
+        is_repeated = true;
+    }
+}
+
+pub(crate) async fn get(client: &Client, key: &[u8], options: &GetOptions) -> Result<GetResponse> {
+    let attempt = |mut client: Client| {
+        let (key, options) = (key.to_vec(), options.clone());
+        async move { client.get(key, Some(options)).await }
+    };
+    Ok(hedge(client, HEDGE_DELAY, attempt).await?.response)
+}
+
+/// A transaction that does no harm if it is applied more than once.
+pub(crate) async fn txn(client: &Client, txn: &Txn) -> Result<Hedged<TxnResponse>> {
+    let attempt = |mut client: Client| {
+        let txn = txn.clone();
+        async move { client.txn(txn).await }
+    };
+    hedge(client, HEDGE_DELAY, attempt).await
+}
+
+/// Whether another member, or the same one later, may serve the request.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    use etcd_client::Error::{
+        GRpcStatus, IoError, LeaseKeepAliveError, TransportError, WatchError,
+    };
+    // Cancelled, Unknown, DeadlineExceeded, Internal and Unavailable. tonic reports a broken
+    // connection or its own timeout with any of these gRPC codes.
+    const CODES: [i32; 5] = [1, 2, 4, 13, 14];
+    match error {
+        Error::Client(GRpcStatus(status)) => {
+            CODES.contains(&status.code().into())
+                || status.message() == "etcdserver: rpc not supported for learner"
+        }
+        Error::Client(IoError(_) | TransportError(_) | WatchError(_) | LeaseKeepAliveError(_)) => {
+            !is_lease_gone(error)
+        }
+        _ => false,
+    }
+}
+
+pub(crate) fn is_lease_gone(error: &Error) -> bool {
+    match error {
+        Error::Client(etcd_client::Error::LeaseKeepAliveError(text)) => text == LEASE_GONE,
+        Error::Client(etcd_client::Error::GRpcStatus(status)) => {
+            status.message().ends_with(LEASE_GONE)
+        }
+        _ => false,
+    }
+}
