@@ -49,6 +49,12 @@ Run `coracle COMMAND --help` for details.
 ";
 
 fn main() -> ExitCode {
+    let code = dispatch();
+    logging::flush();
+    code
+}
+
+fn dispatch() -> ExitCode {
     let mut given = env::args_os();
     let program = given.next().unwrap_or_default();
     let mut given: Vec<OsString> = given.collect();
@@ -273,6 +279,7 @@ fn run(config: Config) -> Result<ExitCode> {
     if let End::Node(StopReason::Fatal(reason)) = ended {
         // The storage cannot be trusted any more, so exit without answering further requests.
         tracing::error!(target: FATAL, reason, "the member must stop");
+        logging::flush();
         std::process::exit(1);
     }
     if let End::Signal(signal) = &ended {
@@ -328,6 +335,7 @@ fn die_of(signal: SignalKind) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let number = signal.as_raw_value();
+    logging::flush();
     coracle_tools::ctl::die_of(number);
     ExitCode::from(128_u8.saturating_add(u8::try_from(number).unwrap_or(0)))
 }
@@ -355,6 +363,7 @@ fn print(text: &str) -> ExitCode {
 
 fn print_error(text: &str) {
     // If standard error fails, nothing else is left to report it to.
+    logging::flush();
     _ = writeln!(std::io::stderr(), "{text}");
 }
 

@@ -6,6 +6,10 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+/// How long to wait for a manager that does not read its socket.
+const SEND_LIMIT: Duration = Duration::from_secs(10);
 
 /// Sends `READY=1` to the socket in `NOTIFY_SOCKET`. As in etcd, both lines are logged even without
 /// such a socket, because start scripts wait for the second one.
@@ -32,13 +36,13 @@ fn send(socket: &OsStr, message: &[u8]) -> io::Result<()> {
         Some(name) => SocketAddr::from_abstract_name(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
-    UnixDatagram::unbound()?.send_to_addr(message, &address).map(drop)
+    let sender = UnixDatagram::unbound()?;
+    sender.set_write_timeout(Some(SEND_LIMIT))?;
+    sender.send_to_addr(message, &address).map(drop)
 }
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

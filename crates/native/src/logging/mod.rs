@@ -6,10 +6,12 @@
 
 pub mod lossy;
 mod output;
+mod queue;
 
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use coracle_core::hidden::visible;
 use serde_json::Value;
@@ -65,15 +67,32 @@ pub struct LogRotation {
     pub compress: bool,
 }
 
-/// Starts logging as `config` says. Does nothing if it was called before.
+static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
+
+/// Starts logging as `config` says. Does nothing if it was called before. No destination can block
+/// a caller, so lines may still be queued at an exit: call [`flush`] first.
 pub fn start(config: &LogConfig) -> io::Result<()> {
+    let outputs = Outputs::open(&config.outputs)?;
     let layer = subscriber_fmt::layer()
         .event_format(ZapFormat { json: config.json })
-        .with_writer(Outputs::open(&config.outputs)?)
+        .with_writer(outputs.clone())
         .with_filter(filter(config.level));
     // Fails only if a test or an embedding program has installed a subscriber.
-    _ = tracing_subscriber::registry().with(layer).try_init();
+    if tracing_subscriber::registry().with(layer).try_init().is_ok() {
+        OUTPUTS.get_or_init(|| outputs);
+        // A panic aborts the process, and the last lines may explain it.
+        let report_panic = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            flush();
+            report_panic(panic);
+        }));
+    }
     Ok(())
+}
+
+/// Waits until the lines so far are written, but at most two seconds.
+pub fn flush() {
+    OUTPUTS.get().into_iter().for_each(Outputs::drain);
 }
 
 /// Filters by level. openraft's messages are for its developers, and the node itself reports what

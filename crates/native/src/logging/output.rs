@@ -2,37 +2,40 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use coracle_core::sync::Mutex;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{self, FormatTime};
 
+use super::queue::{Line, Queue};
 use super::{FATAL, LogOutput, LogRotation};
 
 const JOURNAL_SOCKET: &str = "/run/systemd/journal/socket";
 /// syslog's priority for a line with the target [`FATAL`].
 const CRITICAL: u8 = 2;
+/// How long an exit waits for a stalled destination.
+const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 const MEGABYTE: u64 = 1024 * 1024;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// All destinations; each gets every line.
 #[derive(Clone)]
 pub(super) struct Outputs {
-    all: Arc<Mutex<Vec<Output>>>,
+    all: Arc<[Queue]>,
     /// syslog's priority of the lines that this writer gets.
     priority: u8,
 }
 
 enum Output {
-    Stderr,
-    Stdout,
+    /// A copy of a standard stream's descriptor, so that a blocked write does not hold its lock.
+    Stream(File),
     Journal(UnixDatagram),
     File(LogFile),
 }
@@ -40,16 +43,38 @@ enum Output {
 impl Outputs {
     /// Opens all destinations. Fails if a file cannot be opened, because lines would be lost.
     pub(super) fn open(outputs: &[LogOutput]) -> io::Result<Outputs> {
-        let all = outputs.iter().map(Output::open).collect::<io::Result<_>>()?;
-        Ok(Outputs { all: Arc::new(Mutex::new(all)), priority: priority(&Level::INFO) })
+        let all = outputs.iter().map(|it| Output::open(it)?.queued()).collect::<io::Result<_>>()?;
+        Ok(Outputs { all, priority: priority(&Level::INFO) })
+    }
+
+    /// Waits until all lines are written, or for [`FLUSH_LIMIT`].
+    pub(super) fn drain(&self) {
+        let deadline = Instant::now() + FLUSH_LIMIT;
+        self.all.iter().for_each(|queue| queue.flush(deadline));
     }
 }
 
 impl Output {
+    fn queued(mut self) -> io::Result<Queue> {
+        let mut is_failing = false;
+        let write = move |line: &Line| {
+            let written = self.write(&line.text, line.priority);
+            if let Err(error) = &written
+                && !is_failing
+            {
+                _ = writeln!(io::stderr(), "cannot write the log: {error}");
+            }
+            is_failing = written.is_err();
+        };
+        Queue::start(write, |count| {
+            tracing::warn!(count, "dropped log lines, because a destination was too slow");
+        })
+    }
+
     fn open(output: &LogOutput) -> io::Result<Output> {
         Ok(match output {
-            LogOutput::Stderr => Output::Stderr,
-            LogOutput::Stdout => Output::Stdout,
+            LogOutput::Stderr => Output::Stream(io::stderr().as_fd().try_clone_to_owned()?.into()),
+            LogOutput::Stdout => Output::Stream(io::stdout().as_fd().try_clone_to_owned()?.into()),
             LogOutput::Journal => {
                 let socket = UnixDatagram::unbound()?;
                 socket.connect(JOURNAL_SOCKET).map_err(|error| {
@@ -69,8 +94,7 @@ impl Output {
 
     fn write(&mut self, line: &[u8], priority: u8) -> io::Result<()> {
         match self {
-            Output::Stderr => io::stderr().write_all(line),
-            Output::Stdout => io::stdout().write_all(line),
+            Output::Stream(stream) => stream.write_all(line),
             Output::Journal(socket) => socket.send(&journal_message(line, priority)).map(drop),
             Output::File(file) => file.write(line),
         }
@@ -102,13 +126,10 @@ fn priority(level: &Level) -> u8 {
 /// tracing's layer writes a whole line at once.
 impl Write for Outputs {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut all = self.all.lock();
-        let mut failed = None;
-        for output in all.iter_mut() {
-            // If one destination fails, for example because its disk is full, the others continue.
-            failed = output.write(line, self.priority).err().or(failed);
+        for queue in self.all.iter() {
+            queue.push(Line { text: line.to_vec(), priority: self.priority });
         }
-        failed.map_or(Ok(line.len()), Err)
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -273,6 +294,7 @@ mod tests {
         let mut outputs = Outputs::open(&outputs).unwrap();
         outputs.write_all(b"one\n").unwrap();
         outputs.write_all(b"two\n").unwrap();
+        outputs.all.iter().for_each(|queue| queue.flush(Instant::now() + DAY));
         for file in files {
             assert_eq!(fs::read_to_string(file).unwrap(), "one\ntwo\n");
         }
