@@ -1,7 +1,10 @@
 //! The audit log of real members.
 
+mod deletions;
+
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -15,7 +18,7 @@ use coracle_tests::grpc::{KvClient, LeaseClient, LockClient};
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
 use coracle_tests::running::free_address;
-use coracle_tests::wait::{eventually, eventually_async};
+use coracle_tests::wait::{DEADLINE, eventually, eventually_async};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -70,15 +73,24 @@ impl Audited {
         parse(&texts.collect::<Result<String, _>>()?)
     }
 
-    /// The methods in the lines that the manual's query finds.
-    fn who_deleted(&self, key: &str) -> Result<Vec<Value>> {
-        let page = fs::read_to_string("../docs/operations/audit.md")?;
-        let query = page.split("```sh\n").nth(1).and_then(|it| it.split("```").next());
-        let mut bash = Command::new("bash");
-        bash.args(["-c", query.context("the query")?]).env("key", key).current_dir(&self.directory);
-        let found = parse(&crate::snapshots::run(&mut bash)?)?;
-        Ok(found.into_iter().map(|mut line| line["method"].take()).collect())
+    /// The methods in the lines that the manual's query finds, or else what it says instead.
+    fn who_deleted(&self, key: &str) -> Result<Vec<String>> {
+        let found = query(self.directory.path(), key)?.into_iter().skip(1);
+        let name = |line: Value| match line["method"].as_str() {
+            Some(method) => Some(method.to_owned()),
+            None => line.as_object()?.keys().next().cloned(),
+        };
+        Ok(found.filter_map(name).collect())
     }
+}
+
+/// The output of the manual's query for the logs in the subdirectories of `directory`.
+fn query(directory: &Path, key: &str) -> Result<Vec<Value>> {
+    let page = fs::read_to_string("../docs/operations/audit.md")?;
+    let query = page.split("```sh\n").nth(1).and_then(|it| it.split("```").next());
+    let mut bash = Command::new("bash");
+    bash.args(["-c", query.context("the query")?]).env("key", key).current_dir(directory);
+    parse(&crate::snapshots::run(&mut bash)?)
 }
 
 fn parse(text: &str) -> Result<Vec<Value>> {
@@ -171,6 +183,26 @@ async fn each_revision_has_one_line(size: usize) -> Result<()> {
 #[ignore = "needs jq"]
 async fn each_revision_has_one_line_and_the_manual_finds_deletions() -> Result<()> {
     each_revision_has_one_line(1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_continue_while_the_reader_of_both_logs_is_stalled() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let fifo = directory.path().join("pipe");
+    ensure!(Command::new("mkfifo").arg(&fifo).status()?.success());
+    let _unread = fs::File::options().read(true).write(true).open(&fifo)?;
+    let flags = ["--audit-log=stdout", "--log-level=debug"];
+    let mut member = Member::new(Kind::Coracle, directory.path(), "n1", &flags)?;
+    member.wrapper = ["sh", "-c", "exec \"$@\" >pipe 2>&1", "sh"].map(str::to_owned).into();
+    member.start()?;
+    member.wait_healthy()?;
+    // Each put adds about a kilobyte to the logs, and a pipe holds 64.
+    let body = format!(r#"{{"key":"{}"}}"#, "a2V5".repeat(150));
+    let mut json = HttpClient::new(&member.health_address);
+    for _ in 0..300 {
+        tokio::time::timeout(DEADLINE, json.post("/v3/kv/put", &body)).await??;
+    }
+    member.stop().map(drop)
 }
 
 #[tokio::test]
