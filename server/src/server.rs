@@ -165,6 +165,7 @@ struct Restart {
     journal: Arc<Journal>,
     limits: Option<Arc<LimitsFile>>,
     audit: Arc<Audit>,
+    force: forced::Flag,
 }
 
 /// A member that serves its clients and peers.
@@ -192,14 +193,14 @@ impl Server {
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
         let audit = Audit::open(config.audit_log.as_ref()).map_err(ServeError::AuditLog)?;
-        forced::limit_to_once(&mut config, &disk.member_directory())?;
+        let force = Box::pin(forced::limit_to_once(&mut config, &disk.member_directory())).await?;
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = match config.join.clone() {
             Some(join) => Box::pin(join::find_place(&mut config, &join, &disk)).await?,
             None => find_cluster_if_new(&mut config, &disk).await?,
         };
         let evidence = join::EvidenceFile::of(&disk);
-        let restart = Restart { config, disk, journal: Arc::default(), limits, audit };
+        let restart = Restart { config, disk, journal: Arc::default(), limits, audit, force };
         let server = match Server::start_or_repair(restart, is_new).await {
             Ok(server) => server,
             Err(error) => {
@@ -303,6 +304,11 @@ impl Server {
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
+        if restart.force == forced::Flag::Ignored {
+            let (reporter, patience) = (services.reporter.clone(), config.node.election_timeout);
+            node.handle
+                .spawn(forced::report_lack_of_quorum(member.clone(), reporter, patience).boxed());
+        }
         wait_until_ready(&restart, &member, &node.handle).await?;
         node.handle.spawn(own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
@@ -333,6 +339,9 @@ impl Server {
 
     /// Transfers leadership, lets current calls finish, and stops everything.
     pub async fn stop(self) {
+        let (member, files) = (self.member.clone(), self.restart.disk.member_directory());
+        let rearmed = async move { forced::rearm_if_leaderless(&member, files).await };
+        _ = timeout(SHUTDOWN_LIMIT, self.node.handle.spawn(rearmed.boxed())).await;
         self.stop_in_time().await;
     }
 
@@ -621,7 +630,7 @@ fn run_node(
 ) {
     turns::block_on(runtime, async {
         let election_timeout = config.node.election_timeout;
-        let mut node = None;
+        let (mut node, reporter) = (None, peers.reporter.clone());
         let started = async {
             let handshakes = Handshakes::start()?;
             let runtime = Handle::current();
@@ -669,6 +678,11 @@ fn run_node(
         }
         // The node still runs only if a later step of the start has failed or was abandoned.
         if let Some(member) = node.filter(|member| member.stopped().now_or_never().is_none()) {
+            // A member without quorum may never finish its start, and its operator was told to
+            // restart it.
+            if reporter.ignored_force.lock().is_some() {
+                forced::rearm_if_leaderless(&member, disk.member_directory()).await;
+            }
             _ = timeout(SHUTDOWN_LIMIT, member.shutdown()).await;
         }
     });

@@ -49,6 +49,8 @@ pub(crate) struct Reporter {
     pub(crate) backup: BackupStatus,
     /// The URLs of `--join` that lead to another cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
+    /// The next step, while the member has ignored `--force-new-cluster` and has no leader.
+    pub(crate) ignored_force: Mutex<Option<String>>,
     pub(crate) dry_runs: Arc<Mutex<DryRuns>>,
     history_share: HistoryShare,
     private_folders: Vec<String>,
@@ -75,6 +77,7 @@ impl Reporter {
             expiries,
             backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
+            ignored_force: Mutex::default(),
             dry_runs: Arc::default(),
             history_share: HistoryShare::default(),
             private_folders: crate::config::private_folders::find(config),
@@ -117,6 +120,7 @@ impl Reporter {
             refuses_clients: standing.is_refusing,
             differences: standing.differences.into_iter().map(difference).collect(),
             foreign_join_urls: self.foreign_join_urls.lock().iter().cloned().collect(),
+            ignored_force: self.ignored_force.lock().clone(),
             dry_runs: self.dry_runs.lock().clone(),
             audit_log: self.audit.status(),
             failing_clients: self.audit.failing_clients(),

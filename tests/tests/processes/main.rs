@@ -22,6 +22,7 @@ mod discovery;
 mod durability;
 mod errors;
 mod findings;
+mod forced_again;
 mod from_etcd;
 mod gateway;
 mod healing;

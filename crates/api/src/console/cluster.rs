@@ -133,6 +133,9 @@ pub struct Report {
     /// The URLs of its `--join` that lead to another cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub foreign_join_urls: Vec<String>,
+    /// The next step, while it has ignored `--force-new-cluster` and has no leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ignored_force: Option<String>,
     pub dry_runs: DryRuns,
     /// `None` without `--audit-log`.
     pub audit_log: Option<AuditLog>,

@@ -144,6 +144,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
         match &member.report {
             None => all.extend(absence(seen, member)),
             Some(report) => {
+                all.extend(ignored_force(member, report));
                 all.extend(reach::one_way(seen, member));
                 all.extend(foreign_join(member, report).or_else(|| dry_runs::of(member, report)));
                 all.extend(lag(member, trend).filter(|_| !differences::concerns(seen, member)));
@@ -181,6 +182,11 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
 pub(super) fn contact(seen: &Observation) -> Vec<&Member> {
     let led = seen.reports().filter(|(member, it)| !member.is_learner && it.leader.is_some());
     led.map(|(member, _)| member).take(1).collect()
+}
+
+fn ignored_force(member: &Member, report: &Report) -> Option<Warning> {
+    let title = format!("{} has no quorum, and has ignored --force-new-cluster", name(member));
+    Some(warning("ignored-force", title, report.ignored_force.clone()?).critical())
 }
 
 fn leadership(seen: &Observation) -> Option<Warning> {
