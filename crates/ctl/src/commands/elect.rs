@@ -5,6 +5,7 @@ use coracle_api::mvccpb::KeyValue;
 use coracle_api::mvccpb::event::EventType;
 
 use super::failover::{Cluster, attempt};
+use super::renewal::PER_TTL;
 use super::session::{DEFAULT_TTL, Ended, Session, Turn, canceled, first_of};
 use super::watches::Watches;
 use super::{Context, Exit, Failure};
@@ -37,7 +38,7 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
         }
     };
     let cluster = Cluster::wait_for(context).await?;
-    let mut session = Session::begin(&cluster, DEFAULT_TTL).await?;
+    let mut session = Session::begin(&cluster, DEFAULT_TTL, PER_TTL).await?;
     if let Some(proposal) = proposal {
         return campaign(context, &mut session, name, proposal).await;
     }

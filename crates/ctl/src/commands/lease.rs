@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 
 use super::failover::Cluster;
-use super::renewal::{Renewer, sleep_until};
+use super::renewal::{PER_TTL, Renewer, sleep_until};
 use super::{Context, Exit, Failure, hints};
 use crate::args::{Command, Flag};
 use crate::client::RpcError;
@@ -138,7 +138,7 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
     let first_limit = parsed.duration("dial-timeout") + Duration::from_secs(1);
     let mut deadline = environment.now() + first_limit.max(parsed.duration("command-timeout"));
     let mut is_renewed = false;
-    let mut renewals = renewer.renewals();
+    let mut renewals = renewer.renewals(PER_TTL);
     while let Either::Left((renewal, _)) =
         select(renewals.next(), sleep_until(environment, deadline)).await
     {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 
 use super::failover::Cluster;
-use super::renewal::Validity;
+use super::renewal::{PER_TTL, Validity};
 use super::session::{Ended, Place, Session, Turn, canceled};
 use super::{Context, Exit, Failure};
 use crate::args::{Command, Flag, Kind};
@@ -46,6 +46,8 @@ static FLAGS: [Flag; 4] = [
 /// and scheduling delays.
 const TERMINATE_AT: u32 = 70;
 const KILL_AT: u32 = 90;
+/// More keep-alives let a program outlast an outage of 60 % of the TTL, instead of 37 %.
+const PER_TTL_OF_JOB: u32 = 10;
 /// The time between `SIGTERM` and `SIGKILL` once the lock is lost, when a successor may be running.
 const GRACE_AFTER_LOSS: Duration = Duration::from_secs(1);
 
@@ -63,7 +65,8 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
         Some(_) => Cluster::connect(context).await?,
         None => Cluster::wait_for(context).await?,
     };
-    let mut session = Session::begin(&cluster, context.parsed.int64("ttl")).await?;
+    let per_ttl = if context.parsed.is_on("stop-on-loss") { PER_TTL_OF_JOB } else { PER_TTL };
+    let mut session = Session::begin(&cluster, context.parsed.int64("ttl"), per_ttl).await?;
     let place = session.queue_up(name, b"").await?;
     let failure = match session.run(place.wait(patience)).await {
         Ended::Done(Ok(Turn::Ours(owned))) if command.is_empty() => {

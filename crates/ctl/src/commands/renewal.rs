@@ -15,6 +15,8 @@ use super::failover::{Cluster, HEDGE_DELAY, is_transient};
 use crate::client::{Client, Duplex, Reply, RpcError};
 use crate::environment::Environment;
 
+/// The keep-alives in each TTL, as in etcd's client.
+pub(super) const PER_TTL: u32 = 3;
 /// Pause before a keep-alive that has failed is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -65,10 +67,10 @@ impl<'a> Renewer<'a> {
         Renewer { cluster, id, open: Rc::default(), validity }
     }
 
-    /// Renews the lease now, and then at each third of its TTL. The stream ends only when the
-    /// cluster reports that the lease is gone, and is silent during an outage.
-    pub(super) fn renewals(self) -> LocalBoxStream<'a, Renewal> {
-        let next = |(mut renewer, due): (Renewer<'a>, Option<Duration>)| async move {
+    /// Renews the lease now, and then `per_ttl` times in each TTL. The stream ends only when
+    /// the cluster reports that the lease is gone, and is silent during an outage.
+    pub(super) fn renewals(self, per_ttl: u32) -> LocalBoxStream<'a, Renewal> {
+        let next = move |(mut renewer, due): (Renewer<'a>, Option<Duration>)| async move {
             let environment = renewer.cluster.context.environment;
             if let Some(due) = due {
                 sleep_until(environment, due).await;
@@ -77,7 +79,7 @@ impl<'a> Renewer<'a> {
             let validity = renewal.validity;
             renewer.validity = Some(validity);
             // A slow response must not use up the time for the next keep-alive.
-            let due = (environment.now() + validity.ttl / 3).min(validity.at_percent(40));
+            let due = (environment.now() + validity.ttl / per_ttl).min(validity.at_percent(40));
             Some((renewal, (renewer, Some(due))))
         };
         stream::unfold((self, None), next).fuse().boxed_local()

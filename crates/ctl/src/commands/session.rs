@@ -64,7 +64,11 @@ pub(super) enum Ended<T> {
 impl<'a> Session<'a> {
     /// Grants a lease of `ttl` seconds; as in Go, the default replaces a number that is not
     /// positive. From now on the session handles interrupts.
-    pub(super) async fn begin(cluster: &'a Cluster<'a>, ttl: i64) -> Result<Session<'a>, Failure> {
+    pub(super) async fn begin(
+        cluster: &'a Cluster<'a>,
+        ttl: i64,
+        renewals_per_ttl: u32,
+    ) -> Result<Session<'a>, Failure> {
         let context = cluster.context;
         let ttl = if ttl > 0 { ttl } else { DEFAULT_TTL };
         context.handles_interrupts.set(true);
@@ -87,7 +91,7 @@ impl<'a> Session<'a> {
             Either::Left((granted, _)) => granted?,
             Either::Right(_) => return Err(canceled()),
         };
-        let renewals = Renewer::new(cluster, lease, Some(validity)).renewals();
+        let renewals = Renewer::new(cluster, lease, Some(validity)).renewals(renewals_per_ttl);
         Ok(Session { cluster, lease, validity, is_reported: false, renewals, signalled })
     }
 

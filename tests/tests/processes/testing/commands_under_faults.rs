@@ -83,7 +83,8 @@ mod long {
 
     /// Each script runs one command. `$ctl` is `coracle ctl`.
     const SCRIPTS: [&str; 6] = [
-        "$ctl put config/a 1; $ctl watch config/ --prefix",
+        "$ctl put config/a 1; read=$($ctl get config/ --prefix -w fields | grep '^\"Revision') \
+         && $ctl watch config/ --prefix --rev=$((${read##* } + 1))",
         "$ctl lock job",
         "$ctl lock --stop-on-loss job sleep 1",
         "$ctl elect scheduler copy-$CORACLE_COPY",
@@ -107,7 +108,10 @@ mod long {
     fn in_parallel<T: Sync>(cases: &[T], test: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
         thread::scope(|scope| {
             let runs = Vec::from_iter(cases.iter().map(|case| scope.spawn(|| test(case))));
-            runs.into_iter().try_for_each(|run| run.join().expect("no panic"))
+            let errors = runs.into_iter().filter_map(|run| run.join().expect("no panic").err());
+            let errors = String::from_iter(errors.map(|error| format!("{error:#}\n")));
+            ensure!(errors.is_empty(), "{errors}");
+            Ok(())
         })
     }
 
