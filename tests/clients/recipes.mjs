@@ -3,73 +3,42 @@
 //     cargo xtask test processes --long --only recipes
 //
 // By hand, it needs Go, Debian's golang-etcd-server-dev, and the variables CORACLE_BIN,
-// CORACLE_PYTHON and CORACLE_NODE_MODULES (xtask/src/check.rs).
+// CORACLE_RECIPES_PYTHON and CORACLE_NODE_MODULES (xtask/src/check.rs).
 //
-// The programs in recipes/ call one recipe each. Its callback prints a line and waits for one:
+// The programs recipes/main.* call one recipe each. Its callback prints a line and waits for one:
 //
 // | command | prints | does with the reply |
 // |---|---|---|
 // | watch PREFIX | the values, as JSON | continues |
 // | lock - | `locked` | returns it as the job's result |
 // | lead NAME | `leading` | returns, which it also does if the lease is lost |
+// | guard NAME | `leading` | writes it to `plan` with the guard, and prints `written` or `rejected` |
 // | register ADDRESS | nothing | |
 //
 // Finally they print `returned` or `failed: ERROR`.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { connect } from "../../edge/js/client/index.js";
 import { eventually, folder, HANG_MS, freePort, kill, startMember, startSingle } from "../npm/faults/processes.js";
-import { variable } from "../npm/install.mjs";
+import { build, LANGUAGES, source } from "./recipes/build.mjs";
 
-const GOPATH = "/usr/share/gocode";
-/** The TTL in the recipes. */
-const TTL_MS = 10_000;
-const PROGRAMS = {
-  go: [`${folder}/recipes`],
-  python: [variable("CORACLE_PYTHON"), "main.py"],
-  js: [process.execPath, "main.mjs"],
-};
-const LANGUAGES = Object.keys(PROGRAMS);
-
-const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
-
-/** Joins the page's blocks into one file for each language, and builds the Go program. */
-function build(port) {
-  const page = readFileSync(path("../../docs/clients.md"), "utf8").replaceAll("2379", port);
-  const blocks = [...page.matchAll(/^```(\w+)\n(.*?)^```/gms)];
-  assert.deepEqual([...new Set(blocks.map(([, language]) => language))], [...LANGUAGES, "sh"]);
-  const source = (wanted) => blocks.flatMap(([, language, text]) => (language === wanted ? text : [])).join("\n");
-  // Debian 12 has the client 3.4, whose import path is older.
-  const old = "go.etcd.io/etcd/clientv3";
-  const go = source("go");
-  const isOld = existsSync(`${GOPATH}/src/${old}`);
-  writeFileSync(`${folder}/recipes.go`, isOld ? go.replaceAll("go.etcd.io/etcd/client/v3", old) : go);
-  writeFileSync(`${folder}/recipes.py`, source("python"));
-  writeFileSync(`${folder}/recipes.mjs`, source("js"));
-  writeFileSync(`${folder}/recipes.sh`, source("sh").replace("curl -N", "exec curl -N"));
-  cpSync(path("recipes"), folder, { recursive: true });
-  // The package's client needs no build.
-  mkdirSync(`${folder}/node_modules`);
-  symlinkSync(path("../../edge/js"), `${folder}/node_modules/coracle`);
-  const options = { cwd: folder, env: { ...process.env, GOPATH, GO111MODULE: "off" }, stdio: "inherit" };
-  execFileSync("go", ["build", "-o", "recipes", "main.go", "recipes.go"], options);
-}
+/** The longest TTL in the recipes, and Python's. */
+const [TTL_MS, PYTHON_TTL_MS] = [30_000, 20_000];
+const PROGRAMS = build("main");
 
 const member = await startSingle("coracle", "http");
-build(new URL(member.url).port);
 const store = connect(member.url, { timeoutMs: HANG_MS });
 await store.get("any");
 after(() => store.close().finally(member.stop));
 
 function start(t, language, command, argument = "-") {
   const [program, ...words] = PROGRAMS[language];
-  const child = spawn(program, [...words, command, argument], { cwd: folder, stdio: ["pipe", "pipe", "inherit"] });
+  const env = { ...process.env, ETCD_ENDPOINTS: member.url };
+  const child = spawn(program, [...words, command, argument], { env, stdio: ["pipe", "pipe", "inherit"] });
   t.after(() => kill(child));
   const lines = [];
   createInterface(child.stdout).on("line", (line) => lines.push(line));
@@ -162,6 +131,19 @@ describe("the recipes", { concurrency: true }, () => {
       if (end === endings.returns) assert.equal(await store.get(leader.key), undefined);
     }
     await candidates.at(-1).prints("leading");
+    candidates.at(-1).reply();
+    await candidates.at(-1).prints("returned");
+
+    // The guard is true for the leader, and false once its lease is gone.
+    const guarded = await enqueue(t, "scheduler", "guard", [...LANGUAGES, ...LANGUAGES]);
+    for (const [turn, leader] of guarded.entries()) {
+      await leader.prints("leading");
+      const isRevoked = turn >= LANGUAGES.length;
+      if (isRevoked) await store.revoke((await store.leader("scheduler")).lease);
+      leader.reply(turn);
+      await leader.prints(isRevoked ? "rejected" : "written");
+      assert.equal((await store.get("plan")).value, `${Math.min(turn, LANGUAGES.length - 1)}`);
+    }
   });
 
   test("service discovery: live instances stay, and dead ones disappear", async (t) => {
@@ -186,7 +168,8 @@ describe("the recipes", { concurrency: true }, () => {
 });
 
 test("the JSON gateway: the watch replays the put and the swap", async (t) => {
-  const curl = spawn("sh", ["recipes.sh"], { cwd: folder, stdio: ["ignore", "pipe", "ignore"] });
+  const script = source("sh").replace("http://127.0.0.1:2379", member.url).replace("curl -N", "exec curl -N");
+  const curl = spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] });
   t.after(() => kill(curl));
   let output = "";
   curl.stdout.on("data", (data) => (output += data));
@@ -203,7 +186,7 @@ test("Python's session survives a restart of the member", async (t) => {
   const instance = start(t, "python", "register", "restart");
   const { lease } = await eventually(() => store.get("services/api/restart"));
   await member.stop();
-  await sleep(TTL_MS / 10);
+  await sleep(PYTHON_TTL_MS / 10);
   const restarted = startMember("coracle", {
     "data-dir": `${folder}/${new URL(member.url).port}`,
     "listen-client-urls": member.url,
@@ -211,7 +194,7 @@ test("Python's session survives a restart of the member", async (t) => {
     "listen-peer-urls": `http://127.0.0.1:${await freePort()}`,
   });
   t.after(() => kill(restarted));
-  await sleep(TTL_MS * 1.5);
+  await sleep(PYTHON_TTL_MS * 1.5);
   assert.equal((await store.get("services/api/restart"))?.lease, lease);
   assert.deepEqual(instance.lines, []);
 });

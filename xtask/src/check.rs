@@ -13,6 +13,7 @@
 //! | `ETCDUTL_BIN` | its etcdutl |
 //! | `ETCDCTL34_BIN`, `ETCD34_BIN` | etcdctl and etcd 3.4, unless `CORACLE_WITHOUT_ETCD34` is set |
 //! | `CORACLE_PYTHON` | a Python with the `etcd3` client |
+//! | `CORACLE_RECIPES_PYTHON` | a Python with the client of the recipes in docs/clients.md |
 //! | `CORACLE_NODE_MODULES` | a `node_modules` with the `etcd3` client and `playwright-core` |
 //! | `CORACLE_PROTOC` | Google's protobuf compiler |
 //! | `CORACLE_URL`, `CORACLE_CHROMIUM` | the address of the laboratory, and the browser |
@@ -500,16 +501,27 @@ impl Plan<'_> {
 
     /// Queues the tests with etcd's Go client: of docs/clients.md, the faults and the findings.
     fn go_clients(&mut self) -> Result<()> {
-        let mut recipes = Command::new("node");
-        recipes.arg(paths::root().join("tests/clients/recipes.mjs"));
-        let faults = Command::new(paths::root().join("tests/clients/faults/run"));
-        let findings = Command::new(paths::root().join("tests/clients/findings/run.py"));
-        let commands = [("recipes", recipes), ("faults_in_go", faults), ("findings", findings)];
+        let directory = paths::root().join("tests/clients");
+        let node = |file: &str| {
+            let mut command = Command::new("node");
+            command.arg(directory.join(file));
+            command
+        };
+        let commands = [
+            ("recipes", node("recipes.mjs")),
+            ("recipes_with_faults", node("recipes-with-faults.mjs")),
+            ("recipes_with_a_bad_member", node("recipes-with-a-bad-member.mjs")),
+            ("faults_in_go", Command::new(directory.join("faults/run"))),
+            ("findings", Command::new(directory.join("findings/run.py"))),
+        ];
         let tests = commands.map(|(name, command)| {
             let name = format!("processes::long::{name}");
             Test { name, command, load: Load::Waits, format: Format::Plain, needs_only_rust: false }
         });
-        self.queue(self.with_programs(self.selected(tests.into()))?, &[]);
+        let tests = self.with_programs(self.selected(tests.into()))?;
+        if !tests.is_empty() {
+            self.queue(tests, &[("CORACLE_RECIPES_PYTHON", setup::recipes_python()?.into())]);
+        }
         Ok(())
     }
 

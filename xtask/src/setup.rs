@@ -42,6 +42,8 @@ const PYTHON_PACKAGES: [&str; 5] = [
     "etcd3gw==2.7.0",
     "oslotest==6.1.1",
 ];
+/// The client of the Python recipes in docs/clients.md. It needs a newer protobuf than `etcd3`.
+const RECIPES_CLIENT: [&str; 2] = ["etcd-sdk-python==0.0.7", "protobuf==7.37.1"];
 /// Packs the Python wheel.
 const WHEEL: &str = "wheel==0.48.0";
 /// The wheel's plugin is tested with these.
@@ -216,6 +218,11 @@ fn python(more: &[&str]) -> Result<PathBuf> {
 /// Adds [`PYTEST`] to the Python of [`test_tools`].
 pub(crate) fn pytest() -> Result<()> {
     python(&PYTEST).map(drop)
+}
+
+/// Installs [`RECIPES_CLIENT`] into its own virtual environment; returns its interpreter.
+pub(crate) fn recipes_python() -> Result<PathBuf> {
+    pypi::install("recipes", &RECIPES_CLIENT)
 }
 
 /// Installs [`WHEEL`] into its own virtual environment; returns the command that runs it.

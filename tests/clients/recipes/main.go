@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 func main() {
@@ -30,13 +32,21 @@ func main() {
 	case "lock":
 		err = runLocked(ctx, cli, func() string { return ask("locked") })
 	case "lead":
-		err = lead(ctx, cli, argument, func(ctx context.Context) {
+		err = lead(ctx, cli, argument, func(ctx context.Context, _ clientv3.Cmp) {
 			done := make(chan string, 1)
 			go func() { done <- ask("leading") }()
 			select {
 			case <-done:
 			case <-ctx.Done():
 			}
+		})
+	case "guard":
+		err = lead(ctx, cli, argument, func(_ context.Context, guard clientv3.Cmp) {
+			resp, err := cli.Txn(ctx).If(guard).Then(clientv3.OpPut("plan", ask("leading"))).Commit()
+			if err != nil {
+				panic(err)
+			}
+			fmt.Println(map[bool]string{true: "written", false: "rejected"}[resp.Succeeded])
 		})
 	case "register":
 		err = register(ctx, cli, argument)

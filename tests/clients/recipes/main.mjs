@@ -1,7 +1,7 @@
 // Calls one JavaScript recipe of docs/clients.md. ../recipes.mjs describes the commands.
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { lead, register, runLocked, watchPrefix } from "./recipes.mjs";
+import { lead, register, runLocked, store, watchPrefix } from "./recipes.mjs";
 
 const input = createInterface(process.stdin)[Symbol.asyncIterator]();
 async function ask(line) {
@@ -17,6 +17,12 @@ const COMMANDS = {
   },
   lock: () => runLocked(() => ask("locked")),
   lead: () => lead(argument, (signal) => Promise.race([ask("leading"), once(signal, "abort")])),
+  guard: () =>
+    lead(argument, async (_, guard) => {
+      const success = [{ put: "plan", value: await ask("leading") }];
+      const { succeeded } = await store.txn({ compare: [guard], success });
+      console.log(succeeded ? "written" : "rejected");
+    }),
   register: () => register(argument),
 };
 console.log(await COMMANDS[command]().then(() => "returned", (error) => `failed: ${error.message}`));

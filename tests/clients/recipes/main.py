@@ -13,11 +13,17 @@ def ask(line):
     return sys.stdin.readline().strip()
 
 
-def work(lost):
+def work(lost, _guard):
     done = threading.Thread(target=ask, args=["leading"], daemon=True)
     done.start()
     while done.is_alive() and not lost.wait(0.05):
         pass
+
+
+def write_plan(_lost: threading.Event, guard: object) -> None:
+    write = recipes.client.transactions.put("plan", ask("leading"))
+    succeeded, _ = recipes.client.transaction([guard], [write], [])
+    print("written" if succeeded else "rejected", flush=True)
 
 
 def hang():
@@ -32,6 +38,7 @@ COMMANDS = {
     "lock": lambda: recipes.run_locked(lambda: ask("locked")),
     "hang": hang,
     "lead": lambda: recipes.lead(argument, work),
+    "guard": lambda: recipes.lead(argument, write_plan),
     "register": lambda: recipes.register(argument),
 }
 try:
