@@ -5,6 +5,7 @@ import { checked, withCountedArguments } from "./client/options.js";
 import { TestClock } from "./testing/clock.js";
 import { Link } from "./testing/link.js";
 import { TestMember } from "./testing/member.js";
+import { ApplicationTimers } from "./testing/timers.js";
 
 /** @typedef {{ user?: string, password?: string }} Login needed while authentication is enabled */
 
@@ -46,7 +47,9 @@ export class TestStore {
     for (let number = 1; number <= members; number++) {
       this.#members.push(new TestMember(clock, this.#members, { members, number }));
     }
-    if (members === 1) for (const end = clock.now() + START_MILLIS; clock.runNext(end); );
+    if (members > 1) return;
+    for (const end = clock.now() + START_MILLIS; clock.runNext(end); );
+    clock.application = new ApplicationTimers();
   }
 
   /** A store with three members, of which member 1 leads. @param {3} [members] no other number */
@@ -55,6 +58,7 @@ export class TestStore {
     const store = new TestStore(THREE);
     await store.advance(START_MILLIS);
     await store.#moveLeader(await store.leader(), 1, {});
+    store.#clock.application = new ApplicationTimers();
     return store;
   }
 
@@ -94,7 +98,13 @@ export class TestStore {
     return this.#clock.now();
   }
 
-  /** Lets time pass for the store and its clients. @param {number} millis */
+  /** Leaves the timers that the application starts from now on to real time. */
+  useRealTimers() {
+    this.#clock.application = undefined;
+  }
+
+  /** Lets time pass for the store, its clients, and the timers that the application has started
+   * since the store was created. @param {number} millis */
   advance(millis) {
     return this.#clock.advance(millis);
   }
@@ -113,10 +123,12 @@ export class TestStore {
       isSettled = true;
     });
     const end = this.now() + millis;
-    for (await this.advance(0); !isSettled; ) {
-      if (this.now() >= end) throw new Error(`the promise is still pending after ${millis} ms`);
-      await this.advance(Math.min(STEP_MILLIS, end - this.now()));
-    }
+    await this.#clock.withoutRealTime(async () => {
+      for (await this.advance(0); !isSettled; ) {
+        if (this.now() >= end) throw new Error(`the promise is still pending after ${millis} ms`);
+        await this.advance(Math.min(STEP_MILLIS, end - this.now()));
+      }
+    });
     return promise;
   }
 

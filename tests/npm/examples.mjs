@@ -28,8 +28,9 @@ async function buildWorker(folder, app) {
 async function runTests(folder) {
   const example = await block("javascript.md", "## Testing with Vitest or node:test", "js");
   await writeFile(join(folder, "example.js"), example);
-  await copyFile(new URL("store.js", import.meta.url), join(folder, "store.js"));
-  for (const name of ["example.js", "store.js"]) {
+  const tests = ["store.js", "store-timers.js"];
+  for (const name of tests) await copyFile(new URL(name, import.meta.url), join(folder, name));
+  for (const name of ["example.js", ...tests]) {
     await execute(process.execPath, [name], { cwd: folder, timeout: 600_000 });
   }
 }

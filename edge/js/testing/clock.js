@@ -25,6 +25,8 @@ export class TestClock {
   #pending = 0;
   /** The end of the advances so far, which run one after the other. */
   #advanced = Promise.resolve();
+  /** @type {import("./timers.js").ApplicationTimers | undefined} Also fired by this clock. */
+  application;
 
   /** @param {number} now */
   constructor(now) {
@@ -62,6 +64,11 @@ export class TestClock {
   /** Moves on to the next timer and runs it, or moves on to `end` and returns false.
    * @param {number} end */
   runNext(end) {
+    // Time moves only here, so these started at the current time. Each runs in its own turn of the
+    // event loop, where an exception is uncaught, as that of a real timer is.
+    for (const { millis, fire } of this.application?.takeNew() ?? []) {
+      this.setTimeout(() => this.setTimeout(fire, 0), millis);
+    }
     const [next] = [...this.#timers].filter(({ at }) => at <= end).sort((a, b) => a.at - b.at);
     this.#now = Math.max(this.#now, next?.at ?? end);
     if (next === undefined) return false;
@@ -81,6 +88,18 @@ export class TestClock {
       do await this.settle();
       while (this.runNext(end));
     });
-    await this.#advanced;
+    await this.withoutRealTime(() => this.#advanced);
+  }
+
+  /** Runs `work`, during which only this clock fires the application's timers.
+   * @template T @param {() => Promise<T>} work */
+  async withoutRealTime(work) {
+    const { application } = this;
+    application?.hold();
+    try {
+      return await work();
+    } finally {
+      for (const { elapse } of application?.release() ?? []) this.setTimeout(elapse, 0);
+    }
   }
 }
