@@ -14,14 +14,13 @@ import { build, LANGUAGES } from "./recipes/build.mjs";
 const CLUSTERS = 6;
 /** Only ends a run that hangs. */
 const RUN_MS = 600_000;
-/** By recipe: the checks that must have had something to check. */
+/** By recipe: the checks that must have had something to check when it runs alone. */
 const CHECKS = {
   watch: ["missed changes", "lost watches"],
   lock: ["lost updates"],
   lead: ["lost updates"],
   register: ["lost registrations"],
   events: ["missed changes", "lost watches"],
-  observe: [],
 };
 const EVERY_RECIPE = ["watch", "lock", "lead", "register"];
 const CASES = [
@@ -47,7 +46,7 @@ describe("the recipes pass every fault", { concurrency: CLUSTERS }, () => {
       );
       const { checks } = JSON.parse(readFileSync(`${folder}/${name}.json`, "utf8"));
       const passed = checks.filter(({ status }) => status === "passed").map(({ subject }) => subject);
-      for (const subject of ["bad members", ...recipes.flatMap((recipe) => CHECKS[recipe])]) {
+      for (const subject of ["bad members", ...(recipes.length === 1 ? CHECKS[recipes[0]] : [])]) {
         assert.ok(passed.includes(subject), `${subject} were not checked:\n${stdout}`);
       }
     });

@@ -183,8 +183,9 @@ test("Python's session reports the loss while a keep-alive hangs", async (t) => 
 });
 
 test("Python's session survives a restart of the member", async (t) => {
-  const instance = start(t, "python", "register", "restart");
-  const { lease } = await eventually(() => store.get("services/api/restart"));
+  const instance = start(t, "python", "hold");
+  await instance.prints("held");
+  const { lease } = await store.get("held");
   await member.stop();
   await sleep(PYTHON_TTL_MS / 10);
   const restarted = startMember("coracle", {
@@ -195,6 +196,6 @@ test("Python's session survives a restart of the member", async (t) => {
   });
   t.after(() => kill(restarted));
   await sleep(PYTHON_TTL_MS * 1.5);
-  assert.equal((await store.get("services/api/restart"))?.lease, lease);
+  assert.equal((await store.get("held"))?.lease, lease);
   assert.deepEqual(instance.lines, []);
 });

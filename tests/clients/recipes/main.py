@@ -26,6 +26,13 @@ def write_plan(_lost: threading.Event, guard: object) -> None:
     print("written" if succeeded else "rejected", flush=True)
 
 
+def hold() -> None:
+    with recipes.session(ttl=20) as (lease, lost):
+        recipes.client.put("held", "", lease)
+        print("held", flush=True)
+        lost.wait()
+
+
 def hang():
     with recipes.session(ttl=3) as (lease, lost):
         lease.refresh = threading.Event().wait
@@ -37,6 +44,7 @@ COMMANDS = {
     "watch": lambda: recipes.watch_prefix(argument, lambda values: ask(json.dumps(values))),
     "lock": lambda: recipes.run_locked(lambda: ask("locked")),
     "hang": hang,
+    "hold": hold,
     "lead": lambda: recipes.lead(argument, work),
     "guard": lambda: recipes.lead(argument, write_plan),
     "register": lambda: recipes.register(argument),
