@@ -34,8 +34,7 @@ async function startCluster(t) {
   /** @param {string[]} words */
   async function fault(...words) {
     const options = { env: { ...process.env, ...env } };
-    const { stdout } = await execute(variable("CORACLE_BIN"), ["fault", "--json", ...words], options);
-    return JSON.parse(stdout);
+    await execute(variable("CORACLE_BIN"), ["fault", ...words], options);
   }
   return { endpoints, direct, fault };
 }
@@ -50,7 +49,8 @@ function startService(t, language, endpoints, copy) {
   const rotated = [...endpoints.slice(copy), ...endpoints.slice(0, copy)];
   const env = { ...process.env, ETCD_ENDPOINTS: rotated.join(), CORACLE_COPY: `${copy}` };
   const recipes = ["watch", "register", ...EXCLUSIVE];
-  const child = spawn(program, [...words, ...recipes], { env, stdio: ["ignore", "pipe", "inherit"] });
+  const stdio = ["ignore", "pipe", "inherit"];
+  const child = spawn(program, [...words, ...recipes], { env, stdio });
   t.after(() => kill(child));
   /** @type {Event[]} */
   const events = [];
@@ -71,7 +71,8 @@ async function allProgress(services, store, colour) {
   const wanted = [`watch ${colour}`, ...EXCLUSIVE.map((recipe) => `${recipe} begin`)];
   const missing = () =>
     services.flatMap(({ name, events }) => {
-      const seen = events.filter(({ micros }) => micros >= since).map((it) => `${it.recipe} ${it.event}`);
+      const recent = events.filter(({ micros }) => micros >= since);
+      const seen = recent.map(({ recipe, event }) => `${recipe} ${event}`);
       return wanted.filter((it) => !seen.includes(it)).map((it) => `${name}: ${it}`);
     });
   await eventually(() => missing().length === 0).catch(() => assert.deepEqual(missing(), []));
@@ -83,7 +84,8 @@ async function allProgress(services, store, colour) {
  */
 function checkExclusion(services, recipe) {
   const events = services
-    .flatMap(({ name, events }) => events.filter((it) => it.recipe === recipe).map((it) => ({ name, ...it })))
+    .flatMap(({ name, events }) => events.map((event) => ({ name, ...event })))
+    .filter((event) => event.recipe === recipe)
     .sort((one, other) => one.micros - other.micros);
   let [turns, longestPause] = [0, 0];
   for (const [index, begin] of events.entries()) {
@@ -126,6 +128,8 @@ async function survives(t, verb, role) {
 
 describe("locks and elections change hands, and watches deliver", { concurrency: 2 }, () => {
   for (const verb of ["freeze", "isolate"]) {
-    for (const role of ["leader", "follower"]) test(`${verb} ${role}`, (t) => survives(t, verb, role));
+    for (const role of ["leader", "follower"]) {
+      test(`${verb} ${role}`, (t) => survives(t, verb, role));
+    }
   }
 });

@@ -26,7 +26,7 @@ const EVERY_RECIPE = ["watch", "lock", "lead", "register"];
 const CASES = [
   // The recipes of one process share a client.
   ...LANGUAGES.map((language) => ({ language, recipes: EVERY_RECIPE })),
-  ...LANGUAGES.flatMap((language) => EVERY_RECIPE.map((recipe) => ({ language, recipes: [recipe] }))),
+  ...LANGUAGES.flatMap((language) => EVERY_RECIPE.map((it) => ({ language, recipes: [it] }))),
   { language: "js", recipes: ["events"] },
   { language: "js", recipes: ["observe", "lead"] },
 ];
@@ -45,7 +45,7 @@ describe("the recipes pass every fault", { concurrency: CLUSTERS }, () => {
         (error) => assert.fail(`${error.message}\n${error.stdout}`),
       );
       const { checks } = JSON.parse(readFileSync(`${folder}/${name}.json`, "utf8"));
-      const passed = checks.filter(({ status }) => status === "passed").map(({ subject }) => subject);
+      const passed = checks.filter((it) => it.status === "passed").map((it) => it.subject);
       for (const subject of ["bad members", ...(recipes.length === 1 ? CHECKS[recipes[0]] : [])]) {
         assert.ok(passed.includes(subject), `${subject} were not checked:\n${stdout}`);
       }

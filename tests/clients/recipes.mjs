@@ -12,7 +12,7 @@
 // | watch PREFIX | the values, as JSON | continues |
 // | lock - | `locked` | returns it as the job's result |
 // | lead NAME | `leading` | returns, which it also does if the lease is lost |
-// | guard NAME | `leading` | writes it to `plan` with the guard, and prints `written` or `rejected` |
+// | guard NAME | `leading` | writes it to `plan` if guarded; prints `written` or `rejected` |
 // | register ADDRESS | nothing | |
 //
 // Finally they print `returned` or `failed: ERROR`.
@@ -38,7 +38,8 @@ after(() => store.close().finally(member.stop));
 function start(t, language, command, argument = "-") {
   const [program, ...words] = PROGRAMS[language];
   const env = { ...process.env, ETCD_ENDPOINTS: member.url };
-  const child = spawn(program, [...words, command, argument], { env, stdio: ["pipe", "pipe", "inherit"] });
+  const stdio = ["pipe", "pipe", "inherit"];
+  const child = spawn(program, [...words, command, argument], { env, stdio });
   t.after(() => kill(child));
   const lines = [];
   createInterface(child.stdout).on("line", (line) => lines.push(line));
@@ -168,8 +169,9 @@ describe("the recipes", { concurrency: true }, () => {
 });
 
 test("the JSON gateway: the watch replays the put and the swap", async (t) => {
-  const script = source("sh").replace("http://127.0.0.1:2379", member.url).replace("curl -N", "exec curl -N");
-  const curl = spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] });
+  const script = source("sh").replace("http://127.0.0.1:2379", member.url);
+  const words = ["-c", script.replace("curl -N", "exec curl -N")];
+  const curl = spawn("sh", words, { stdio: ["ignore", "pipe", "ignore"] });
   t.after(() => kill(curl));
   let output = "";
   curl.stdout.on("data", (data) => (output += data));

@@ -49,12 +49,14 @@ export function build(name) {
   writeFileSync(`${folder}/recipes.py`, `import os\n${python}`);
 
   const urls = 'process.env.ETCD_ENDPOINTS.split(",")';
-  writeFileSync(`${folder}/recipes.mjs`, withEndpoints(source("js"), '["http://127.0.0.1:2379"]', urls));
+  const js = withEndpoints(source("js"), '["http://127.0.0.1:2379"]', urls);
+  writeFileSync(`${folder}/recipes.mjs`, js);
   // The package's client needs no build.
   mkdirSync(`${folder}/node_modules`);
   symlinkSync(path("../../../edge/js"), `${folder}/node_modules/coracle`);
 
-  const options = { cwd: folder, env: { ...process.env, GOPATH, GO111MODULE: "off" }, stdio: "inherit" };
+  const env = { ...process.env, GOPATH, GO111MODULE: "off" };
+  const options = { cwd: folder, env, stdio: "inherit" };
   execFileSync("go", ["build", "-o", name, `${name}.go`, "endpoints.go", "recipes.go"], options);
   return {
     go: [`${folder}/${name}`],

@@ -45,7 +45,8 @@ async function count(signal, guard) {
 /** @type {Record<string, () => Promise<unknown>>} */
 const RECIPES = {
   async watch() {
-    const mirror = await watchPrefix("config/", (values) => report("watch", values.get("config/colour")));
+    const onChange = (values) => report("watch", values.get("config/colour"));
+    const mirror = await watchPrefix("config/", onChange);
     await once(mirror.signal, "abort");
   },
   lock: () => runLocked(job),
