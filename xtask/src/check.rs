@@ -745,6 +745,8 @@ impl Plan<'_> {
             let is_heavy = (Part::Conformance1..=Part::Conformance4).contains(&self.part);
             // Beside other tests, its 60 members get too little CPU time to keep their leaders.
             let is_heavy = is_heavy || test.name.contains("::twenty_parallel_runs_");
+            // These run several clusters, and clients that lose their leases if they are starved.
+            let is_heavy = is_heavy || test.name.contains("::recipes_with_");
             test.load = if measures || is_heavy { Load::Alone } else { Load::Waits };
         }
         Ok(tests)
