@@ -29,7 +29,8 @@ async function startCluster(t) {
   const child = spawn(variable("CORACLE_BIN"), ["test"], { stdio: ["pipe", "pipe", "inherit"] });
   const exited = once(child, "exit");
   t.after(() => child.stdin.end() && exited);
-  const [line] = await once(createInterface(child.stdout), "line");
+  const { value: line } = await createInterface(child.stdout)[Symbol.asyncIterator]().next();
+  assert.ok(line, "coracle test has exited");
   const { endpoints, direct_endpoints: direct, env } = JSON.parse(line);
   /** @param {string[]} words */
   async function fault(...words) {

@@ -14,40 +14,52 @@ import { build, LANGUAGES } from "./recipes/build.mjs";
 const CLUSTERS = 6;
 /** Only ends a run that hangs. */
 const RUN_MS = 600_000;
-/** By recipe: the checks that must have had something to check when it runs alone. */
-const CHECKS = {
-  watch: ["missed changes", "lost watches"],
-  lock: ["lost updates"],
-  lead: ["lost updates"],
-  register: ["lost registrations"],
-  events: ["missed changes", "lost watches"],
-};
-const EVERY_RECIPE = ["watch", "lock", "lead", "register"];
-const CASES = [
+const WATCHES = ["missed changes", "lost watches", "bad members"];
+
+/**
+ * @typedef {object} Case
+ * @property {string[]} recipes arguments of recipes/service.*
+ * @property {string[]} checks those that must have had something to check
+ * @property {string} [fault] the only one to inject
+ */
+
+/** @type {Case[]} */
+const IN_EVERY_LANGUAGE = [
   // The recipes of one process share a client.
-  ...LANGUAGES.map((language) => ({ language, recipes: EVERY_RECIPE })),
-  ...LANGUAGES.flatMap((language) => EVERY_RECIPE.map((it) => ({ language, recipes: [it] }))),
-  { language: "js", recipes: ["events"] },
-  { language: "js", recipes: ["observe", "lead"] },
+  { recipes: ["watch", "lock", "lead", "register"], checks: ["bad members"] },
+  { recipes: ["watch"], checks: WATCHES },
+  { recipes: ["lock"], checks: ["bad members"] },
+  { recipes: ["lead"], checks: ["bad members"] },
+  { recipes: ["register"], checks: ["lost registrations", "bad members"] },
+  // After the preceding fault, the lock can wait for a lease to expire, and nobody writes.
+  { recipes: ["lock"], checks: ["lost updates"], fault: "pause-holder" },
+  { recipes: ["lead"], checks: ["lost updates"], fault: "pause-holder" },
+];
+/** @type {(Case & { language: string })[]} */
+const CASES = [
+  { language: "js", recipes: ["events"], checks: WATCHES },
+  { language: "js", recipes: ["observe", "lead"], checks: ["bad members"] },
+  ...IN_EVERY_LANGUAGE.flatMap((it) => LANGUAGES.map((language) => ({ language, ...it }))),
 ];
 
 const programs = build("service");
 const selection = process.argv.slice(2);
 
 describe("the recipes pass every fault", { concurrency: CLUSTERS }, () => {
-  for (const { language, recipes } of CASES) {
-    const name = [language, ...recipes].join("-");
+  for (const { language, recipes, checks, fault } of CASES) {
+    const name = [language, ...recipes, fault].filter(Boolean).join("-");
     if (selection.length > 0 && !selection.some((part) => name.includes(part))) continue;
     test(name, async () => {
-      const flags = ["--faults", "--strict", "--copies=3", `--report=${folder}/${name}`];
+      const faults = fault ? `--faults=${fault}` : "--faults";
+      const flags = [faults, "--strict", "--copies=3", `--report=${folder}/${name}`];
       const words = ["test", ...flags, "--", ...programs[language], ...recipes];
       const { stdout } = await execute(variable("CORACLE_BIN"), words, { timeout: RUN_MS }).catch(
         (error) => assert.fail(`${error.message}\n${error.stdout}`),
       );
-      const { checks } = JSON.parse(readFileSync(`${folder}/${name}.json`, "utf8"));
-      const passed = checks.filter((it) => it.status === "passed").map((it) => it.subject);
-      for (const subject of ["bad members", ...(recipes.length === 1 ? CHECKS[recipes[0]] : [])]) {
-        assert.ok(passed.includes(subject), `${subject} were not checked:\n${stdout}`);
+      const report = JSON.parse(readFileSync(`${folder}/${name}.json`, "utf8"));
+      for (const subject of checks) {
+        const { status } = report.checks.find((it) => it.subject === subject);
+        assert.equal(status, "passed", `${subject} were not checked:\n${stdout}`);
       }
     });
   }

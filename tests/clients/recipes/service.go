@@ -68,7 +68,8 @@ func main() {
 		},
 		"register": func() error { return register(ctx, cli, name) },
 	}
-	if _, err := cli.Put(ctx, "config/colour", "green"); err != nil {
+	seed := func(ctx context.Context) (any, error) { return cli.Put(ctx, "config/colour", "green") }
+	if _, err := withRetries(ctx, seed); err != nil {
 		log.Fatal(err)
 	}
 	for _, word := range os.Args[1:] {
