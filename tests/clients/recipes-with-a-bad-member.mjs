@@ -127,7 +127,8 @@ async function survives(t, verb, role) {
   for (const recipe of EXCLUSIVE) t.diagnostic(checkExclusion(services, recipe));
 }
 
-describe("locks and elections change hands, and watches deliver", { concurrency: 2 }, () => {
+// One at a time: nine services and an unoptimised cluster need much of a core.
+describe("locks and elections change hands, and watches deliver", () => {
   for (const verb of ["freeze", "isolate"]) {
     for (const role of ["leader", "follower"]) {
       test(`${verb} ${role}`, (t) => survives(t, verb, role));
