@@ -98,13 +98,18 @@ export class TestStore {
     return this.#clock.now();
   }
 
+  /** Lets this store fire all timers that have started since it was created. */
+  useFakeTimers() {
+    this.#clock.application?.adoptAll();
+  }
+
   /** Leaves the timers that the application starts from now on to real time. */
   useRealTimers() {
     this.#clock.application = undefined;
   }
 
-  /** Lets time pass for the store, its clients, and the timers that the application has started
-   * since the store was created. @param {number} millis */
+  /** Lets time pass for the store, its clients, timeout signals, and the timers that start while it
+   * advances. @param {number} millis */
   advance(millis) {
     return this.#clock.advance(millis);
   }
@@ -122,9 +127,13 @@ export class TestStore {
     void Promise.allSettled([promise]).then(() => {
       isSettled = true;
     });
-    const end = this.now() + millis;
+    let [end, isExtended] = [this.now() + millis, false];
     await this.#clock.withoutRealTime(async () => {
       for (await this.advance(0); !isSettled; ) {
+        // The promise may depend on a timer that has started before this call.
+        if (this.now() >= end && !isExtended && this.#clock.application?.adoptPending()) {
+          [end, isExtended] = [this.now() + millis, true];
+        }
         if (this.now() >= end) throw new Error(`the promise is still pending after ${millis} ms`);
         await this.advance(Math.min(STEP_MILLIS, end - this.now()));
       }

@@ -10,6 +10,12 @@ import { TestStore } from "coracle/testing";
 // No test waits for an hour of real time, so only a store can fire such a timer.
 const [SECOND, HOUR] = [1_000, 3_600_000];
 
+function storeWithFakeTimers() {
+  const store = new TestStore();
+  store.useFakeTimers();
+  return store;
+}
+
 /** @type {Record<string, (millis: number) => Promise<unknown>>} */
 const PAUSES = {
   "the global setTimeout": (millis) => new Promise((resolve) => setTimeout(resolve, millis)),
@@ -39,7 +45,7 @@ for (const [name, pause] of Object.entries(PAUSES)) {
   });
 
   test(`${name} fires at the exact time of the store`, async () => {
-    const store = new TestStore();
+    const store = storeWithFakeTimers();
     await store.advance(5 * SECOND);
     const start = store.now();
     const fired = pause(HOUR).then(() => store.now());
@@ -71,7 +77,7 @@ test("a deadline and a lease expire in the order of the store's time", async () 
 });
 
 test("real time waits while a store advances, and catches up afterwards", async () => {
-  const store = new TestStore();
+  const store = storeWithFakeTimers();
   const start = store.now();
   const fired = Object.values(PAUSES).map((pause) => pause(20).then(() => store.now() - start));
   const afterwards = sleep(30).then(() => store.now() - start);
@@ -82,7 +88,7 @@ test("real time waits while a store advances, and catches up afterwards", async 
 });
 
 test("a timer fires once, with its arguments and its asynchronous context", async () => {
-  const [store, context, calls] = [new TestStore(), new AsyncLocalStorage(), []];
+  const [store, context, calls] = [storeWithFakeTimers(), new AsyncLocalStorage(), []];
   const record = (...given) => calls.push([context.getStore(), ...given]);
   context.run("request", () => setTimeout(record, 20, "a", "b"));
   await store.advance(SECOND);
@@ -92,7 +98,7 @@ test("a timer fires once, with its arguments and its asynchronous context", asyn
 });
 
 test("a cancelled timer does not fire", async () => {
-  const store = new TestStore();
+  const store = storeWithFakeTimers();
   const cancels = [clearTimeout, clearInterval, (it) => it.close(), (it) => clearTimeout(+it)];
   const fired = [];
   const timers = cancels.map((_, index) => setTimeout(() => fired.push(index), HOUR));
@@ -107,7 +113,7 @@ test("a cancelled timer does not fire", async () => {
 });
 
 test("an interval repeats, and a refreshed timeout starts again", async () => {
-  const store = new TestStore();
+  const store = storeWithFakeTimers();
   const [start, ticks, timeouts] = [store.now(), [], []];
   const hours = () => (store.now() - start) / HOUR;
   const interval = setInterval(() => ticks.push(hours()) === 3 && clearInterval(interval), HOUR);
@@ -121,7 +127,7 @@ test("an interval repeats, and a refreshed timeout starts again", async () => {
 });
 
 test("a timeout that the store has fired can be refreshed in real time", async () => {
-  const store = new TestStore();
+  const store = storeWithFakeTimers();
   let fired = () => {};
   const timeout = setTimeout(() => fired(), 20);
   await store.advance(SECOND);
@@ -129,6 +135,16 @@ test("a timeout that the store has fired can be refreshed in real time", async (
     fired = resolve;
     timeout.refresh();
   });
+});
+
+test("a watchdog keeps real time, unless until depends on it", async () => {
+  const [store, fired] = [new TestStore(), []];
+  const watchdog = setTimeout(() => fired.push("watchdog"), HOUR);
+  await store.advance(2 * HOUR);
+  clearTimeout(watchdog);
+  assert.deepEqual(fired, []);
+  await store.until(sleep(50 * SECOND));
+  await assert.rejects(store.until(new Promise(() => {})), /still pending after 60000 ms/);
 });
 
 test("older timers, and those after useRealTimers, keep real time", async () => {
@@ -160,7 +176,7 @@ test("the test's own timeout keeps real time", { timeout: HOUR }, async (t) => {
 
 test("a mock may call back at once", async (t) => {
   t.mock.method(globalThis, "setTimeout", (callback) => callback());
-  const [store, callback] = [new TestStore(), t.mock.fn()];
+  const [store, callback] = [storeWithFakeTimers(), t.mock.fn()];
   setTimeout(callback, HOUR);
   await store.advance(2 * HOUR);
   assert.equal(callback.mock.callCount(), 1);

@@ -6,6 +6,9 @@
 // Real time waits while a store advances, so that the order of events does not depend on the
 // machine's speed. Test frameworks copy the timer functions when they load, so their own timeouts
 // stay real.
+//
+// A timer that the test itself has started, such as a watchdog, must not fire early. By default a
+// store therefore takes only timeout signals, and the timers that start while it advances.
 import { AsyncResource } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import promises from "node:timers/promises";
@@ -31,6 +34,10 @@ class Timer {
   serial = ++lastSerial;
   /** Whether its real time has passed. */
   hasElapsed = false;
+  /** Whether it belongs to `AbortSignal.timeout`. */
+  isSignal = false;
+  /** The stores that were advancing when it started. */
+  startedDuring = [...advancing];
   #work;
 
   /** @param {unknown} delay @param {() => void} work */
@@ -94,7 +101,7 @@ function startTimer(start, [callback, delay, ...rest], repeats) {
 
   function offer() {
     cancellers.set(handle, cancel);
-    return new Timer(delay, fire);
+    return Object.assign(new Timer(delay, fire), { startedDuring: timer.startedDuring });
   }
   function cancel() {
     timer.withdraw();
@@ -162,14 +169,18 @@ function sleep(original, [delay, value, options]) {
 function timeoutSignal(original, given) {
   const [real, controller] = [bypassing(() => original(...given)), new AbortController()];
   const abort = () => controller.abort(new DOMException(TIMED_OUT, "TimeoutError"));
-  real.addEventListener("abort", new Timer(given[0], abort).elapse);
+  const timer = Object.assign(new Timer(given[0], abort), { isSignal: true });
+  real.addEventListener("abort", timer.elapse);
   return controller.signal;
 }
 
 /** The timers that the application starts from now on. */
 export class ApplicationTimers {
   #before = lastSerial;
-  #taken = lastSerial;
+  /** @type {WeakSet<Timer>} */
+  #taken = new WeakSet();
+  /** All timers up to this serial number count, whenever they have started. */
+  #adopted = 0;
   #advances = 0;
 
   /** Wraps the functions each time, because fake timers may have replaced or restored them. */
@@ -187,14 +198,26 @@ export class ApplicationTimers {
 
   /** @param {Timer} timer */
   includes(timer) {
-    return timer.serial > this.#before;
+    const counts = timer.isSignal || timer.startedDuring.includes(this);
+    return timer.serial > this.#before && (counts || timer.serial <= this.#adopted);
   }
 
-  /** Returns the pending timers that have started since the last call. */
+  /** Includes the other pending timers too, and returns whether there are any. */
+  adoptPending() {
+    const others = [...pending].filter((it) => it.serial > this.#before && !this.includes(it));
+    this.#adopted = Math.max(this.#adopted, lastSerial);
+    return others.length > 0;
+  }
+
+  adoptAll() {
+    this.#adopted = Infinity;
+  }
+
+  /** Returns the pending timers that no earlier call has returned. */
   takeNew() {
-    const taken = this.#taken;
-    this.#taken = lastSerial;
-    return taken === lastSerial ? [] : [...pending].filter(({ serial }) => serial > taken);
+    const timers = [...pending].filter((it) => this.includes(it) && !this.#taken.has(it));
+    for (const timer of timers) this.#taken.add(timer);
+    return timers;
   }
 
   /** Keeps real time from firing these timers. */
