@@ -171,7 +171,7 @@ fn coverage(history: &History, tenures: &[Tenure<'_>]) -> Coverage {
     let raced = history.holds.iter().filter_map(|hold| {
         let (write, released) = (history.protected_write(hold.call)?, hold.released?);
         let is_heartbeat = |it: &Tenure<'_>| history.is_heartbeat(tenures, &it.lock, &write.key);
-        tenures.first().filter(|tenure| !is_heartbeat(tenure))?;
+        tenures.iter().find(|tenure| !is_heartbeat(tenure))?;
         Some(history.overtaking(&write, released).map(|latest| latest.value != write.value))
     });
     let idle = |reason: &str| Coverage::Idle(reason.to_owned());
