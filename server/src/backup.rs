@@ -85,6 +85,7 @@ pub(crate) async fn stop(threads: Threads) {
     while !threads.stop() && began.elapsed() < STOP_LIMIT {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    threads.abandon();
 }
 
 impl BackupStatus {
@@ -169,6 +170,10 @@ impl Source for MemberSource {
 
     fn has_peers(&self) -> bool {
         !self.member.others().is_empty()
+    }
+
+    fn may_have_diverged(&self) -> bool {
+        self.member.refusal().is_some()
     }
 
     fn monotonic(&self) -> Duration {

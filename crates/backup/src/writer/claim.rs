@@ -11,7 +11,7 @@ use super::schedule::{Accord, accord, continued_encoding, layers_of};
 use super::turn::Turn;
 use super::{Writer, retention};
 use crate::catalog::{Catalog, Ends, histories};
-use crate::encoding::Layers;
+use crate::encoding::{Encoding, Layers};
 use crate::format::{End, FORKED, History, Position};
 use crate::succession::{Earlier, Relation, relate};
 
@@ -195,6 +195,19 @@ impl Claimant {
         Ok(Some(Turn::new(history, end, markers)))
     }
 
+    /// The markers of `history`, which this member is to continue with `encoding`.
+    pub(super) fn read_ends(&mut self, history: History, encoding: &Encoding) -> Result<Ends> {
+        let (destination, mut ends) = (&*self.writer.destination, Ends::default());
+        self.place.check(destination, history, || {
+            ends = Ends::read(destination, history)?;
+            Ok(!ends.names.is_empty())
+        })?;
+        if let Some(other) = ends.intact.iter().find(|end| end.encoding != *encoding) {
+            bail!(self.refusal(history, other.encoding.layers()));
+        }
+        Ok(ends)
+    }
+
     /// Continues the history of the mark `seen` where its files end.
     fn resume(&mut self, seen: BackupMark) -> Result<Option<Turn>> {
         let writer = self.writer.clone();
@@ -205,15 +218,8 @@ impl Claimant {
         }
         // The markers are read before the claim, so that afterwards this member has applied every
         // entry that a marker of its own cluster names.
-        let mut ends = Ends::default();
-        self.place.check(&*writer.destination, history, || {
-            ends = Ends::read(&*writer.destination, history)?;
-            Ok(!ends.names.is_empty())
-        })?;
         let encoding = continued_encoding(seen, &writer.encoding).expect("the flags accord");
-        if let Some(other) = ends.intact.iter().find(|end| end.encoding != *encoding) {
-            bail!(self.refusal(history, other.encoding.layers()));
-        }
+        let ends = self.read_ends(history, encoding)?;
         let mut end = End { encoding: encoding.clone(), ..merge(&ends.intact) };
         // A server that listed no files for a while has them again.
         let is_back = |last: &mut Position| {
@@ -267,7 +273,7 @@ fn predecessor<'a>(others: &'a [Catalog], notes: &[Earlier]) -> Option<&'a Catal
 
 /// The last of the sorted `markers`, with the later snapshots of the others. Those may follow a
 /// gap that only their own marker knows.
-fn merge(markers: &[End]) -> End {
+pub(super) fn merge(markers: &[End]) -> End {
     let Some((last, others)) = markers.split_last() else { return End::default() };
     let mut end = last.clone();
     let first = end.snapshots.first().map_or(0, |snapshot| snapshot.position.index);

@@ -13,10 +13,11 @@
 //! `schedule` has these rules, and `tests` runs the writers of a cluster in virtual time.
 //!
 //! The mark only avoids double work. Two writers upload only applied commands, so their files
-//! agree wherever they overlap.
+//! agree wherever they overlap. A stopping member therefore [uploads](flush) without a claim.
 
 mod claim;
 mod files;
+mod flush;
 mod lag;
 mod onlooker;
 mod others;
@@ -35,7 +36,7 @@ use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::BackupMark;
@@ -68,6 +69,8 @@ pub trait Source: Send + Sync {
     fn member_id(&self) -> u64;
     fn is_leader(&self) -> bool;
     fn has_peers(&self) -> bool;
+    /// Whether it rejects clients, because no majority agrees with its data.
+    fn may_have_diverged(&self) -> bool;
     fn monotonic(&self) -> Duration;
     /// Milliseconds since 1970; `None` for some minutes after the clock has jumped.
     fn trusted_time(&self) -> Option<u64>;
@@ -140,6 +143,10 @@ struct State {
     /// When an upload last began or advanced. `None` until then, and while the member gives way.
     progressed: Option<Duration>,
     warned: Option<Duration>,
+    /// Where the final flush has found the end of the backup.
+    flushed_revision: i64,
+    /// Whether the outcome of the final flush is settled, and logged if it has failed.
+    is_flush_over: bool,
 }
 
 /// Why the last attempt of each kind has failed. The success of another kind does not clear it.
@@ -192,6 +199,11 @@ impl Threads {
     pub fn stop(&self) -> bool {
         self.writer.is_stopping.store(true, Ordering::Relaxed);
         self.handles.iter().all(JoinHandle::is_finished)
+    }
+
+    /// Leaves the threads behind, and logs what they have not uploaded.
+    pub fn abandon(self) {
+        self.writer.end_flush(Err(anyhow!("the destination did not respond in time")));
     }
 }
 
@@ -289,6 +301,14 @@ impl Writer {
 
     fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Only the first call counts.
+    fn end_flush(&self, result: Result<()>) {
+        let was_over = std::mem::replace(&mut self.state().is_flush_over, true);
+        if let (Err(error), false) = (result, was_over) {
+            flush::warn_of_missing(self, &format!("{error:#}"));
+        }
     }
 
     /// Whether this member has applied commands after `index`, but no longer has the first one.

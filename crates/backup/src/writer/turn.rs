@@ -15,7 +15,7 @@ const UPLOADS_PER_NAME: u32 = 50;
 
 /// The name of this process's end marker. It is random, because a copied disk has the same IDs.
 pub(super) struct MarkerName {
-    name: String,
+    pub(super) name: String,
     /// Failed uploads count too, because they may have taken effect.
     uploads: u32,
 }

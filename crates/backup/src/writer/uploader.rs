@@ -8,6 +8,7 @@ use anyhow::Result;
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::claim::Claimant;
+use super::flush::flush;
 use super::others::{Others, Reported};
 use super::schedule::{self, Accord, Attempts, Role, Step, accord, layers_of};
 use super::turn::{MarkerName, Turn};
@@ -49,12 +50,13 @@ impl Uploader {
             self.tick();
             thread::sleep(TICK);
         }
-        if self.turn.is_some()
-            && let Err(error) = self.upload()
-        {
-            tracing::warn!(error = format!("{error:#}"), "could not back up the last writes");
-        }
+        let flushed = self.flush();
+        self.writer.end_flush(flushed);
         self.upkeep.join();
+    }
+
+    pub(super) fn flush(&mut self) -> Result<()> {
+        flush(&self.writer, &mut self.claimant, &self.marker_name.name)
     }
 
     pub(super) fn tick(&mut self) {

@@ -40,6 +40,7 @@ pub(super) struct Machine {
     /// The member's log lacks the entries up to this one.
     pub(super) purged: u64,
     pub(super) clock_ahead: Duration,
+    pub(super) has_diverged: bool,
     /// What the member tells the others; `None` while it is down.
     pub(super) retention: Option<OtherRetention>,
 }
@@ -60,7 +61,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    fn write(&mut self) {
+    pub(super) fn write(&mut self) {
         self.lacks_position = false;
         let index = self.log.len() as u64 + 1;
         let request = Some(Request::Put(Default::default()));
@@ -106,6 +107,10 @@ impl Source for Node {
 
     fn has_peers(&self) -> bool {
         self.shared.lock().machines.len() > 1
+    }
+
+    fn may_have_diverged(&self) -> bool {
+        self.shared.lock().machines[self.number].has_diverged
     }
 
     fn monotonic(&self) -> Duration {
@@ -248,6 +253,16 @@ impl Cluster {
     pub(super) fn kill(&mut self, number: usize) {
         self.members[number].process = None;
         self.shared().machines[number].retention = None;
+    }
+
+    /// Stops a member cleanly, which can no longer propose. Returns the result of its last upload.
+    pub(super) fn stop(&mut self, number: usize) -> Result<()> {
+        let applied = self.shared().applied;
+        self.shared().machines[number].stale.get_or_insert(applied);
+        let flushed = self.members[number].process.as_mut().unwrap().uploader.flush();
+        self.shared().machines[number].stale = None;
+        self.kill(number);
+        flushed
     }
 
     pub(super) fn mark(&self) -> BackupMark {

@@ -7,6 +7,7 @@ mod losses;
 mod markers;
 mod others;
 mod retentions;
+mod stops;
 
 use std::fs;
 use std::path::Path;
