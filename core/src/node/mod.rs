@@ -314,8 +314,8 @@ impl Node {
         self.publisher.published().await;
     }
 
-    /// Stops this member once another cluster answers in place of a majority of the voters. Hosts
-    /// whose members are restored one by one run this as a task.
+    /// Stops this member, or rejects its clients, once another cluster answers in place of the
+    /// voters. Hosts whose members are restored one by one run this as a task.
     pub async fn stop_if_superseded(&self) {
         self.cluster_id_monitor.stop_if_superseded().await;
     }

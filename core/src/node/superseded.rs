@@ -1,13 +1,17 @@
-//! Stops a member whose cluster was restored from a snapshot without it.
+//! Keeps a member from serving after its cluster was restored without it, or to another point.
 //!
-//! The restored cluster has another ID, so its members refuse this one. It could never find a
-//! leader, but would answer serializable reads with the data from before the restore.
+//! The restored cluster has another ID, so its members reject this one. It could never find a
+//! leader, but would answer serializable reads and watches with the wrong data. A member that has
+//! had a leader exits. One that was just restored may be the first, so it only rejects clients.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
 use super::NodeConfig;
+use super::comparison::Comparison;
 use super::handles::Handles;
 use super::healing::Healing;
 use super::leader::LeaderTracker;
@@ -21,6 +25,7 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::platform::{Mismatch, Runtime, TransportError};
 use crate::raft::storage::snapshot::load_applied;
+use crate::watch::Hub;
 
 /// What an operator can do about members with different cluster IDs.
 pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, restore the same snapshot or \
@@ -40,6 +45,8 @@ pub(super) struct ClusterIdMonitor {
     runtime: Runtime,
     stop: Arc<StopSignal>,
     healing: Arc<Healing>,
+    comparison: Arc<Comparison>,
+    hub: Arc<Hub>,
 }
 
 impl ClusterIdMonitor {
@@ -54,6 +61,8 @@ impl ClusterIdMonitor {
             runtime: handles.runtime,
             stop: handles.stop.clone(),
             healing: handles.healing.clone(),
+            comparison: handles.comparison.clone(),
+            hub: handles.state.hub.clone(),
         })
     }
 
@@ -61,15 +70,28 @@ impl ClusterIdMonitor {
     pub(super) async fn stop_if_superseded(&self) {
         // After a start, Raft still names the leader from before it.
         let mut has_leader = false;
+        // The voters whose last response was from another cluster. Silence changes nothing.
+        let mut foreign = BTreeSet::new();
         while self.stop.reason().is_none() {
-            if !has_leader && self.has_had_leader() && self.is_superseded().await {
+            let voters = self.members.voter_ids();
+            // An exit needs current evidence.
+            let has_had_leader = has_leader || self.has_had_leader();
+            foreign.retain(|id| !has_had_leader && voters.contains(id));
+            if !has_leader {
+                self.ask(voters.iter().copied(), &mut foreign).await;
+            }
+            if has_had_leader && foreign.len() > voters.len() / 2 {
                 return self.healing.fail(Fatal::Incomplete(format!(
                     "cluster ID mismatch: this member's data is of cluster {:x}, and most of its \
                      peers now belong to another one; {OTHER_CLUSTER_REMEDY}",
                     self.identity.cluster_id
                 )));
             }
-            self.runtime.sleep(self.config.election_timeout).await;
+            // Half of the voters are enough to prevent a quorum.
+            let rejects = !has_had_leader && foreign.len() >= voters.len().div_ceil(2).max(1);
+            self.reject_clients(rejects);
+            let timeout = self.config.election_timeout;
+            self.runtime.sleep(if rejects { timeout / 4 } else { timeout }).await;
             has_leader = self.leader.has_leader();
         }
     }
@@ -80,17 +102,37 @@ impl ClusterIdMonitor {
         matches!(applied, Ok((Some(entry), _)) if entry.leader_id.term > 0)
     }
 
-    async fn is_superseded(&self) -> bool {
-        let mut voters = self.members.list();
-        voters.retain(|member| !member.is_learner);
-        let others = voters.iter().filter(|voter| voter.id != self.identity.member_id);
-        let answers = join_all(others.map(|voter| self.is_in_other_cluster(voter.id))).await;
-        answers.into_iter().filter(|is_other| *is_other).count() > voters.len() / 2
+    fn reject_clients(&self, rejects: bool) {
+        match (self.comparison.is_superseded.swap(rejects, Ordering::AcqRel), rejects) {
+            (false, true) => {
+                self.hub.wake_streams();
+                crate::log!(
+                    error,
+                    remedy = OTHER_CLUSTER_REMEDY,
+                    "cluster ID mismatch: this member rejects clients while its peers belong to \
+                     another cluster"
+                );
+            }
+            (true, false) => crate::log!(info, "this member serves clients again"),
+            _ => {}
+        }
     }
 
-    async fn is_in_other_cluster(&self, id: u64) -> bool {
-        let question = Request::Members(pb::Members {});
-        let answer = self.peers.call_peer(id, question, self.config.election_timeout).await;
-        matches!(answer, Err(TransportError::Refused(Mismatch::Cluster { .. })))
+    async fn ask(&self, voters: impl Iterator<Item = u64>, foreign: &mut BTreeSet<u64>) {
+        let others = Vec::from_iter(voters.filter(|id| *id != self.identity.member_id));
+        let call = |id: &u64| {
+            self.peers.call_peer(
+                *id,
+                Request::Members(pb::Members {}),
+                self.config.election_timeout,
+            )
+        };
+        for (id, response) in others.iter().zip(join_all(others.iter().map(call)).await) {
+            match response {
+                Ok(_) => _ = foreign.remove(id),
+                Err(TransportError::Refused(Mismatch::Cluster { .. })) => _ = foreign.insert(*id),
+                Err(_) => {}
+            }
+        }
     }
 }

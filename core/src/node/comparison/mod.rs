@@ -69,6 +69,8 @@ pub(super) struct Comparison {
     lost: BTreeSet<u64>,
     state: Mutex<State>,
     is_refusing: AtomicBool,
+    /// Set while too many voters belong to another cluster; see `superseded.rs`.
+    pub(super) is_superseded: AtomicBool,
     /// Set while another check compares the stored data, so that its result does not depend on
     /// which of the two is faster.
     pub(super) postpones_marks: AtomicBool,
@@ -190,6 +192,7 @@ impl Comparison {
             lost,
             state: Mutex::new(state),
             is_refusing,
+            is_superseded: AtomicBool::new(false),
             postpones_marks: AtomicBool::new(false),
             changed: Notify::default(),
         }
@@ -201,20 +204,21 @@ impl Comparison {
     }
 
     /// Whether it [refuses](Comparison::is_refusing), and the others have had the time to answer.
-    pub(super) fn has_stopped_serving(&self) -> bool {
+    fn has_diverged(&self) -> bool {
         self.is_refusing() && self.clock.now() >= self.state.lock().waits_until
+    }
+
+    pub(super) fn has_stopped_serving(&self) -> bool {
+        self.is_superseded.load(Ordering::Acquire) || self.has_diverged()
     }
 
     /// Fails if this member refuses clients. Just after a difference was found, it first waits for
     /// the other members' answers, so that the majority's clients notice nothing.
     pub(super) async fn admit(&self) -> Result<(), Error> {
-        while self.is_refusing() {
-            if self.has_stopped_serving() {
-                return Err(refusal());
-            }
+        while self.is_refusing() && !self.has_stopped_serving() {
             self.runtime.sleep(VERDICT_POLL).await;
         }
-        Ok(())
+        self.refusal().map_or(Ok(()), Err)
     }
 
     /// The error for all reads and writes, while this member may have the wrong data.
@@ -223,7 +227,7 @@ impl Comparison {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        let is_refusing = self.has_stopped_serving();
+        let is_refusing = self.has_diverged();
         Standing { is_refusing, differences: self.state.lock().ledger.differences.clone() }
     }
 
