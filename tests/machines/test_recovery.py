@@ -26,6 +26,9 @@ class RecoveryTest(ClusterTest):
         check = f"coracle restore /mnt/backups --rev={revision} --dry-run"
         eventually("backup", lambda: self.n1.run(check))
 
+    def revision(self) -> int:
+        return json.loads(self.operate("coracle ctl get greeting -w json"))["header"]["revision"]
+
     def await_status(self, machine: Machine, text: str) -> None:
         eventually(text, lambda: text in machine.property("coracle", "StatusText"))
 
@@ -65,6 +68,35 @@ class RecoveryTest(ClusterTest):
         compare = "coracle utl diff --values /srv/data/old-* restored.db {}; [ $? = 1 ]"
         self.assertIn("wrong", self.n1.run(compare.format("")))
         self.assertIn("wrong", self.n3.run(compare.format("--first-wal-dir /srv/wal/old-*")))
+
+        # The way back, from the member whose WAL is on another disk.
+        seen = self.revision()
+        (undo,) = manual.blocks(RESTORE, "Undo a restore")
+        copy, dry_run = undo.text.replace("/var/lib/coracle", "/srv/data").split("&&\n")
+        self.n3.run(copy)
+        self.fails(self.n3, dry_run, "has no WAL")
+        self.n3.run("cp -r /srv/wal/old-* before.data/member/wal")
+        self.restore_all(dry_run)
+        self.assertEqual(self.value("greeting"), "wrong")
+        self.assertGreater(self.revision(), seen)
+
+    def restore_all(self, dry_run: str) -> None:
+        _, stop, restore, start = manual.blocks("backups.md", "Point-in-time recovery")
+        restore.text = "# On n1:\n" + dry_run.replace(" --dry-run", "")
+        for block in stop, restore, start:
+            self.paste(block)
+        self.await_health()
+
+    def test_a_restore_is_undone(self) -> None:
+        self.form_cluster()
+        self.operate("coracle ctl --endpoints=https://10.0.0.1:2379 snapshot save early.db")
+        self.operate("coracle ctl put greeting later")
+        self.restore_all("coracle restore early.db")
+        self.assertEqual(self.value("greeting"), "hello")
+        (undo,) = manual.blocks(RESTORE, "Undo a restore")
+        self.assertIn("nothing was changed", self.paste(undo))
+        self.restore_all(undo.text.splitlines()[-1])
+        self.assertEqual(self.value("greeting"), "later")
 
     def test_a_loaded_cluster_does_not_notice_a_rehearsal(self) -> None:
         self.form_cluster(BACKUP)

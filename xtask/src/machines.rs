@@ -15,7 +15,7 @@ use crate::setup::Need;
 use crate::{paths, setup};
 
 /// The tests under systemd, and their names for `unittest`.
-const UNDER_SYSTEMD: [(&str, &str); 11] = [
+const UNDER_SYSTEMD: [(&str, &str); 12] = [
     ("machines::manual", "test_manual"),
     ("machines::service", "test_service"),
     ("machines::move_from_debians_etcd", "test_move.DebianTest"),
@@ -25,6 +25,7 @@ const UNDER_SYSTEMD: [(&str, &str); 11] = [
     ("machines::long::way_back", "test_switch.WayBackTest"),
     ("machines::long::reboots", "test_reboots"),
     ("machines::long::recovery", "test_recovery"),
+    ("machines::long::units", "test_units"),
     ("machines::long::certificates_and_addresses", "test_maintenance"),
     (UPGRADE, "test_upgrade"),
 ];

@@ -74,6 +74,12 @@ impl Replay {
         Ok(hash)
     }
 
+    /// The cluster's ID after [`Replay::finish`] with these arguments.
+    pub fn cluster_id(&self, origin: u64, revision: Option<i64>) -> u64 {
+        let origin = origin.wrapping_add_signed(revision.unwrap_or(0).rotate_left(32));
+        restored_cluster_id(&self.state.members.list(), origin)
+    }
+
     /// Makes the state that of a new cluster without alarms, which begins at `revision` if one is
     /// given, and in `term` or later. The cluster's ID depends on `origin`, which must identify the
     /// restored moment: members that were restored to different moments then refuse each other.
@@ -83,7 +89,8 @@ impl Replay {
         revision: Option<i64>,
         term: u64,
     ) -> Result<Arc<Backend>, Fatal> {
-        let Applier { backend, members, timeline, .. } = self.state;
+        let cluster_id = self.cluster_id(origin, revision);
+        let Applier { backend, timeline, .. } = self.state;
         timeline.write();
         for (key, _) in backend.all(Bucket::Alarm)? {
             backend.delete(Bucket::Alarm, key);
@@ -97,9 +104,7 @@ impl Replay {
             }
         }
         if let Some(own) = MemberIdentity::load(&backend)? {
-            let origin = origin.wrapping_add_signed(revision.unwrap_or(0).rotate_left(32));
-            MemberIdentity { cluster_id: restored_cluster_id(&members.list(), origin), ..own }
-                .store(&backend);
+            MemberIdentity { cluster_id, ..own }.store(&backend);
         }
         let (key, record) = first_term_record(term.max(load_first_term(&backend)?));
         backend.put(Bucket::Meta, key, record);

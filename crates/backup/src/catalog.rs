@@ -82,6 +82,29 @@ pub(crate) fn histories(destination: &dyn Destination) -> Result<Vec<History>> {
     Ok(destination.list("")?.iter().filter_map(|(name, _)| History::parse(name)).collect())
 }
 
+/// How far a cluster has written a generation.
+pub struct Reach {
+    /// 0 if the end marker is lost.
+    pub cluster_id: u64,
+    pub revision: i64,
+}
+
+/// One for each generation with data. Lists the many logs only of a generation without a marker.
+pub fn reaches(destination: &dyn Destination) -> Result<Vec<Result<Reach>>> {
+    let read = |history| -> Result<Option<Reach>> {
+        let end = Ends::read(destination, history)?.intact.pop().filter(|it| it.position.index > 0);
+        Ok(match end {
+            Some(end) => {
+                Some(Reach { cluster_id: end.cluster_id, revision: end.position.revision })
+            }
+            None => (Catalog::read(destination, history)?.newest())
+                .filter(|newest| newest.index > 0)
+                .map(|newest| Reach { cluster_id: 0, revision: newest.revision }),
+        })
+    };
+    Ok(histories(destination)?.into_iter().filter_map(|it| read(it).transpose()).collect())
+}
+
 impl Catalog {
     /// All histories that have files, the one that has changed last at the end.
     pub fn all(destination: &dyn Destination) -> Result<Vec<Catalog>> {

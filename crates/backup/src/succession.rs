@@ -18,6 +18,12 @@ pub fn raised_revision(highest: i64) -> i64 {
     (highest / MARGIN + 2).saturating_mul(MARGIN)
 }
 
+/// The revision at which a restore has started a cluster that is now at `revision`, unless it has
+/// advanced by more than the margin.
+pub fn restored_revision(revision: i64) -> i64 {
+    revision / MARGIN * MARGIN
+}
+
 /// A history that was in the destination when another one began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Earlier {

@@ -149,6 +149,14 @@ impl Fields {
                     false => self.set_date(year, second, first),
                 }
             }
+            // As in the name of a file.
+            [year, month, day, _, _, ..] if year.len() == 4 => bail!(
+                "write the time of day with colons, as in {year}-{month}-{day} {}",
+                parts[3..].join(":")
+            ),
+            [_, _] | [_, _, _] if self.day.is_some() && self.month.is_some() => {
+                bail!("write the time of day with colons, as in {}", parts.join(":"))
+            }
             [_, _, _] => bail!("write the year with four digits, as in 2027-01-31"),
             _ => None,
         })

@@ -59,6 +59,13 @@ impl DataDir {
         }
     }
 
+    /// The data in `path`, if that is a data directory or a renamed directory `member`.
+    pub(super) fn kept_in(path: &Path) -> Option<DataDir> {
+        let member = [path.join("member"), path.to_owned()];
+        let member = member.into_iter().find(|member| member.join("snap").is_dir())?;
+        Some(DataDir { root: path.to_owned(), snap: member.join("snap"), wal: member.join("wal") })
+    }
+
     /// Where etcd expects its database.
     pub(super) fn database(&self) -> PathBuf {
         self.snap.join("db")

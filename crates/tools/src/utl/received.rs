@@ -98,6 +98,7 @@ fn store(dir: &DataDir) -> Result<String> {
         io::copy(&mut io::stdin().lock(), &mut file).context("cannot store the snapshot")?;
     ensure!(bytes > 0, "standard input is empty; kubectl exec needs -i");
     let path = file.path().to_string_lossy();
+    snapshot_file::check_unpacked(&path, "standard input")?;
     let checked = snapshot_file::check_hash(&path).and_then(|()| snapshot_file::open(&path));
     checked.map_err(anyhow::Error::from).with_context(|| {
         format!("these {bytes} bytes are not a complete file from `coracle ctl snapshot save`")

@@ -71,6 +71,27 @@ fn unreadable(error: ReadError) -> Failure {
     }
 }
 
+/// Fails if the file is compressed, archived or encrypted. A database begins with zeros.
+pub(super) fn check_unpacked(path: &str, name: &str) -> anyhow::Result<()> {
+    const FORMATS: [(usize, &[u8], &str, &str); 8] = [
+        (0, b"\x1f\x8b", "compressed with gzip", "gzip -d"),
+        (0, b"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -d"),
+        (0, b"\xfd7zXZ", "compressed with xz", "xz -d"),
+        (0, b"BZh", "compressed with bzip2", "bzip2 -d"),
+        (0, b"\x04\x22\x4d\x18", "compressed with lz4", "lz4 -d"),
+        (0, b"PK\x03\x04", "a compressed ZIP archive", "unzip"),
+        (257, b"ustar", "a tar archive", "tar -xf"),
+        (0, b"age-encryption.org/", "encrypted with age", "age -d"),
+    ];
+    let mut start = Vec::new();
+    open_file(path)?.take(SECTOR_BYTES).read_to_end(&mut start)?;
+    for (offset, magic, format, program) in FORMATS {
+        let is_packed = start.get(offset..).is_some_and(|rest| rest.starts_with(magic));
+        anyhow::ensure!(!is_packed, "{name} is {format}; unpack it first with `{program}`");
+    }
+    Ok(())
+}
+
 /// Whether the file is a saved snapshot, and not a copy of etcd's database.
 pub(super) fn has_hash(path: &str) -> Result<bool, Failure> {
     Ok(open_file(path)?.metadata()?.len() % SECTOR_BYTES == HASH_BYTES as u64)

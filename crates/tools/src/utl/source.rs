@@ -150,6 +150,20 @@ pub(super) fn overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
     Ok(disk)
 }
 
+/// The revision in the database of `dir`, which may be etcd's. It needs no log, and so may be lower
+/// than the one that the member has served.
+pub(super) fn stored_revision(dir: &DataDir) -> Option<i64> {
+    if !dir.has_etcds_database() {
+        let disk = overlay(dir).ok().filter(|_| dir.has_own_database().unwrap_or(false))?;
+        return Some(open_state(Arc::new(disk)).ok()?.store.current_revision());
+    }
+    let database = snapshot_file::open(dir.database().to_str()?).ok()?;
+    let keys = database.buckets().iter().find(|bucket| bucket.name() == b"key")?;
+    let mut entries = database.entries(keys).ok()?;
+    let last = std::iter::from_fn(|| entries.next().ok()?).last()?;
+    Some(i64::from_be_bytes(*last.key.first_chunk()?)).filter(|it| (1..i64::MAX / 4).contains(it))
+}
+
 /// Fails unless Coracle's files are there, and are the current ones.
 fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     let root = dir.root.display();

@@ -9,7 +9,9 @@ mod histories;
 mod long;
 mod s3;
 mod slips;
+mod stops;
 mod undo;
+mod units;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -197,6 +197,12 @@ pub(super) struct Admin {
 }
 
 impl Admin {
+    /// A client of one member, with only a certificate. A login would be retried for long.
+    pub(super) fn without_password(self, member: &Member) -> Admin {
+        let flags = self.flags.replace(" --user=root:secret", "");
+        Admin { flags, endpoints: member.client_url.clone() }
+    }
+
     pub(super) fn command(&self, line: &str) -> Result<Command> {
         let mut command = commands::coracle_ctl()?;
         command.args(["--endpoints", &self.endpoints]).args(self.flags.split(' '));

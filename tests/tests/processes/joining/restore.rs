@@ -76,3 +76,67 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
     refused(restore(&own), "specify the member's --wal-dir")?;
     Ok(())
 }
+
+/// The standard error of a `coracle restore` that succeeds, and its standard output.
+fn warnings_and_output(arguments: &str) -> Result<String> {
+    let mut command = commands::isolated(programs::coracle()?);
+    let output = command.env("PATH", "").arg("restore").args(arguments.split(' ')).output()?;
+    let text = String::from_utf8([output.stderr, output.stdout].concat())?;
+    ensure!(output.status.success(), text);
+    Ok(text)
+}
+
+#[test]
+fn errors_about_the_source_name_their_cause() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("saved.db").display().to_string();
+    for (start, cause) in [(&b"\x1f\x8b\x08"[..], "gzip -d"), (b"\x28\xb5\x2f\xfd", "zstd -d")] {
+        fs::write(&file, start)?;
+        refused(restore(&format!("{file} --dry-run")), cause)?;
+    }
+    for time in ["2027-01-31 14:05", "10 minutes ago"] {
+        refused(restore(&format!("{file} --dry-run --time {time}")), "quote a time")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_restore_starts_above_all_that_the_member_knows_or_warns() -> Result<()> {
+    const WARNING: &str = "only the source shows";
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    ctl(&cluster, "put a 1; snapshot save saved.db")?;
+    cluster.stop(0)?;
+    let (data_dir, backup) = (cluster.data_dir(0), cluster.folder().join("backup"));
+    let own = format!(
+        "{} --data-dir={} --name=n1 --initial-cluster={}",
+        cluster.folder().join("saved.db").display(),
+        data_dir.display(),
+        cluster.initial_cluster()
+    );
+    let expect = |flags: &str, revision: &str, warning: &str| {
+        let text = warnings_and_output(&format!("{own} --dry-run{flags}"))?;
+        ensure!(text.contains(&format!("bumped to {revision};")), "{text}");
+        ensure!(text.contains(warning) && text.contains("Warning") != warning.is_empty(), "{text}");
+        Ok(())
+    };
+    let to = format!(" --backup-to={}", backup.display());
+    restore(&format!("{own} --restore-id=first"))?;
+    cluster.add_flags(&[to.trim()]);
+    cluster.restart(0)?;
+    cluster.wait_healthy()?;
+    crate::backup::backed_up(&cluster, 0)?;
+    cluster.stop(0)?;
+
+    expect("", "4000000000", "")?;
+    fs::remove_dir_all(data_dir.join("member/wal"))?;
+    expect(&format!(" --wal-dir={}/member/wal", data_dir.display()), "4000000000", "")?;
+    fs::rename(data_dir.join("member"), data_dir.join("old-1"))?;
+    expect("", "4000000000", "")?;
+    fs::remove_dir_all(&data_dir)?;
+    expect("", "2000000000", WARNING)?;
+    expect(&to, "4000000000", "")?;
+    expect(&format!("{to} --new-revision=77"), "77", "revisions will repeat")?;
+    // As for a member that is restored after the others have started.
+    expect(&format!("{to} --restore-id=first"), "2000000000", "has already reached")?;
+    expect(" --backup-to=/dev/null/lost", "2000000000", "unless you set --new-revision")
+}

@@ -26,7 +26,7 @@ pub(super) use self::former_members::FormerMembers;
 pub(super) use self::list::list;
 pub(crate) use self::progress::Progress;
 use self::progress::Terminal;
-pub(super) use self::progress::catch_signals;
+pub(super) use self::progress::{catch_signals, warn};
 pub(crate) use self::restoration::Restoration;
 pub(super) use self::restoration::Restorer;
 pub(super) use self::restore::{restore, write_snapshot};
@@ -82,6 +82,10 @@ impl Backup {
             kept.push(earlier);
         }
         self.selected = Vec::from_iter(kept.iter().map(|catalog| catalog.history));
+    }
+
+    pub(super) fn unreadable(&self) -> impl Iterator<Item = History> {
+        self.selected().filter(|catalog| catalog.unreadable.is_some()).map(|it| it.history)
     }
 
     pub(super) fn highest_revision(&self) -> i64 {
@@ -141,6 +145,9 @@ impl Backup {
                     newest.revision
                 )
             }
+            _ if last.unreadable.is_some() => {
+                bail!("cannot restore {target}: {}. The backup has:\n{listed}", last.problems()[0])
+            }
             _ => bail!(
                 "cannot restore {target}: generation {} does not cover it. The backup \
                  has:\n{listed}",
@@ -155,12 +162,12 @@ impl Backup {
             let (history, end) = (other.history, other.newest().unwrap_or_default());
             let is_continued = self.catalogs.iter().any(|later| continues(later, other));
             if continues(other, chosen) {
-                progress::warn(&format!(
+                warn(&format!(
                     "the later generation {history} continues {}, up to {end}",
                     chosen.history
                 ));
             } else if let Some(cause) = other.unreadable.as_ref().filter(|_| !is_continued) {
-                progress::warn(&format!(
+                warn(&format!(
                     "the generation {history} may have newer writes and higher revisions, but \
                      cannot be read: {cause}"
                 ));

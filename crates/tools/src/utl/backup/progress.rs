@@ -23,7 +23,7 @@ fn is_member() -> bool {
     IS_MEMBER.load(Ordering::Relaxed)
 }
 
-pub(super) fn warn(text: &str) {
+pub(in crate::utl) fn warn(text: &str) {
     if is_member() { tracing::warn!("{text}") } else { print_error(&format!("Warning: {text}")) }
 }
 

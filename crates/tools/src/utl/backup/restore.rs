@@ -20,6 +20,7 @@ use crate::utl::source::count_keys;
 use crate::utl::{DataDir, Failure};
 
 pub(in crate::utl) fn restore(parsed: &Parsed) -> Result<String, Failure> {
+    Target::check_quotes(parsed).map_err(Failure::arguments)?;
     let target = Target::of(parsed).map_err(Failure::arguments)?;
     if parsed.is_on("keep-revisions") && parsed.is_set("new-revision") {
         return Err(Failure::arguments("specify only one of --keep-revisions and --new-revision"));

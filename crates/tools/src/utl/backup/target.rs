@@ -39,6 +39,15 @@ impl Target {
         })
     }
 
+    /// For a command with one argument: fails if further ones may be the rest of `--time`.
+    pub(in crate::utl) fn check_quotes(parsed: &Parsed) -> Result<()> {
+        ensure!(
+            parsed.arguments.len() <= 1 || !parsed.is_set("time"),
+            "specify one source, and quote a time that has spaces, as in --time='2027-01-31 14:05'"
+        );
+        Ok(())
+    }
+
     /// The period that contains this moment.
     pub(super) fn period(self, catalog: &Catalog) -> Option<Span> {
         catalog.periods().into_iter().find(|Span { from, to }| match self.resolve(catalog) {

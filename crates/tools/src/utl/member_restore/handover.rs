@@ -7,6 +7,7 @@ use anyhow::{Result, bail, ensure};
 use coracle_backup::destination::Address;
 use coracle_ctl::args::Parsed;
 
+use super::revisions::{Evidence, kept_revision};
 use super::state::Source;
 use super::{Owner, say};
 use crate::utl::backup::write_snapshot;
@@ -34,7 +35,9 @@ pub fn hand_over(parsed: &Parsed, dir: &DataDir, receiver: &Receiver) -> Result<
     let backup_to = receiver.backup_to.as_deref().map(Address::parse).transpose()?;
     source.check_destination(&state, &receiver.peer_urls, backup_to.as_ref())?;
     // The member draws the cluster's ID when it restores.
-    let finished = source.finish(state, "", 0)?;
+    let (served, backup) = (kept_revision(dir), backup_to.as_ref());
+    let evidence = Evidence { served, unused: 0, backup_to: backup, is_complete: true };
+    let finished = source.finish(state, "", &evidence)?;
     say(&finished.describe_revision());
     if is_dry_run {
         say("Dry run: nothing was changed.");

@@ -1,11 +1,13 @@
-//! `coracle restore`: gives one member the state of a backup or a snapshot.
+//! `coracle restore`: gives one member the state of a backup, a snapshot or a data directory.
 //!
 //! A stopped member gets its data [replaced](replace). A member that waits for a state gets a
 //! [handover](handover). The caller finds the member's settings.
 
+mod directory;
 mod handover;
 mod owner;
 mod replace;
+mod revisions;
 mod state;
 
 use std::io::Write;
@@ -17,6 +19,7 @@ use coracle_ctl::args::{Flag, Kind, Parsed};
 pub use self::handover::hand_over;
 pub use self::owner::Owner;
 pub use self::replace::restore_member;
+use self::revisions::Evidence;
 use self::state::Source;
 use super::DataDir;
 use super::restore::any_cluster;
@@ -32,7 +35,12 @@ pub static RESTORE_FLAGS: [Flag; 11] = [
     Flag::switch("keep-revisions", "Do not bump the revision or compact"),
     Flag::new("restore-id", Kind::Text, "", "Unique ID of this restore; must match on all members"),
     Flag::switch("skip-hash-check", "Accept a copy of etcd's database, which has no checksum"),
-    Flag::new("unit", Kind::Text, "coracle", "systemd unit to read the member's settings from"),
+    Flag::new(
+        "unit",
+        Kind::Text,
+        "coracle",
+        "systemd unit with the member's settings; empty for none",
+    ),
     Flag::switch("dry-run", "Restore into $TMPDIR without changing anything"),
 ];
 
@@ -41,6 +49,8 @@ pub struct MemberSettings {
     /// Where the settings are from, such as `coracle.service`.
     pub origin: String,
     pub dir: DataDir,
+    /// Whether the other members will find their settings in a systemd unit too.
+    pub is_from_unit: bool,
     /// False if a separate `--wal-dir` may have been forgotten.
     pub knows_wal_dir: bool,
     pub name: String,
@@ -59,7 +69,7 @@ pub struct MemberSettings {
 pub fn check_source(parsed: &Parsed) -> Result<()> {
     let scratch = std::env::temp_dir();
     let source = Source::open(parsed, "", &scratch)?;
-    source.finish(source.read(&any_cluster()?, &scratch)?, "", 0)?;
+    source.finish(source.read(&any_cluster()?, &scratch)?, "", &Evidence::default())?;
     say("Dry run: nothing was changed. No member's settings were found, so none were checked.");
     Ok(())
 }

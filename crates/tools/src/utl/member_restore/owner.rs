@@ -13,7 +13,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    pub(super) fn of(path: &Path) -> Option<Owner> {
+    pub fn of(path: &Path) -> Option<Owner> {
         fs::metadata(path).ok().map(|it| Owner { user: it.uid(), group: it.gid() })
     }
 

@@ -6,17 +6,17 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail, ensure};
-use coracle_backup::succession::raised_revision;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
 use coracle_ctl::args::Parsed;
 use coracle_native::disk::{NativeDisk, belongs_to_log};
 
+use super::revisions::{Evidence, kept_revision};
 use super::state::{Finished, Source};
 use super::{MemberSettings, Owner, say};
 use crate::utl::data_dir::{files, restore_folder};
-use crate::utl::source::{StoppedMember, count_keys, overlay};
+use crate::utl::source::{StoppedMember, count_keys, overlay, stored_revision};
 use crate::utl::staging::{STAGING, Staged, finish_restore, staging_folder};
 use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
 
@@ -25,12 +25,14 @@ use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
 struct OldData {
     description: String,
     cluster_id: Option<u64>,
-    /// Its revision, if clients may have seen it.
+    has_started: bool,
+    /// Its revision, if a cluster has run on it.
     served_revision: Option<i64>,
     /// A member has run on it, but its log is not in the log's directory.
     lacks_log: bool,
-    /// The lowest revision that is safely above all that its clients have seen.
-    revision_floor: i64,
+    /// Its revision, if it is a restored state that has never had a leader.
+    unused_revision: i64,
+    is_running: bool,
     members: Vec<Member>,
 }
 
@@ -44,7 +46,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     settings.owner.map_or(Ok(()), Owner::check_permitted)?;
     let old = match OldData::read(dir) {
         Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => {
-            OldData::described("the data of a running member")
+            OldData { is_running: true, ..OldData::described("the data of a running member") }
         }
         read => read.map_err(|error| unusable(dir, error))?,
     };
@@ -66,7 +68,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
         given => given.to_owned(),
     };
     let mut arguments = state.arguments.clone();
-    let finished = source.finish(state, &restore_id, old.revision_floor)?;
+    let finished = source.finish(state, &restore_id, &old.evidence(settings))?;
     old.check_superseded(&finished)?;
     say(&finished.describe_revision());
     let Finished { backend, new_revision, folder } = finished;
@@ -96,7 +98,7 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
     if is_printed_command {
         say("Start the members once all of them have been restored.");
     } else {
-        print_next_steps(settings, &others, source.is_file(), &arguments);
+        print_next_steps(settings, &others, source.copied(), &arguments);
     }
     Ok(())
 }
@@ -104,16 +106,16 @@ pub fn restore_member(parsed: &Parsed, settings: &MemberSettings) -> Result<()> 
 fn print_next_steps(
     settings: &MemberSettings,
     others: &[&str],
-    is_file: bool,
+    copied: Option<&str>,
     arguments: &[String],
 ) {
     if others.is_empty() {
         return say("Now start the member.");
     }
-    let copy = if is_file { " copy the file to the same path, and" } else { "" };
-    let own = match settings.owner {
-        Some(_) => "",
-        None => " with that member's --name, --data-dir and any --wal-dir",
+    let copy = copied.map(|it| format!(" copy the {it} to the same path, and")).unwrap_or_default();
+    let own = match settings.is_from_unit {
+        true => "",
+        false => " with that member's --name, --data-dir and any --wal-dir",
     };
     say(&format!("On {},{copy} run this{own}:", others.join(", ")));
     let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
@@ -163,6 +165,10 @@ impl MemberSettings {
             "the source is in {}, which the restore replaces; copy it elsewhere first",
             snap.display()
         );
+        ensure!(
+            !source.has_database_in(snap),
+            "the source is the data that the restore replaces; copy it elsewhere first"
+        );
         Ok(())
     }
 
@@ -202,7 +208,8 @@ impl OldData {
             // A running etcd holds this lock.
             database.try_lock_shared()?;
             let lacks_log = !dir.wal.exists();
-            return Ok(OldData { lacks_log, ..OldData::described("etcd data") });
+            let served_revision = stored_revision(dir);
+            return Ok(OldData { lacks_log, served_revision, ..OldData::described("etcd data") });
         }
         if !has_log && dir.own_files()?.is_empty() {
             return Ok(OldData::described("nothing"));
@@ -210,8 +217,10 @@ impl OldData {
         // Corrupt data is a common reason for a restore.
         let Ok(StoppedMember { own, replayed, .. }) = StoppedMember::read(dir, disk) else {
             let unreadable = OldData::described("unreadable data");
-            return Ok(OldData { lacks_log: !has_log, ..unreadable });
+            let served_revision = stored_revision(dir);
+            return Ok(OldData { lacks_log: !has_log, served_revision, ..unreadable });
         };
+        let has_had_leader = replayed.last_term() > 0;
         let store = &replayed.applier.store;
         let (revision, keys) = (store.current_revision(), count_keys(store));
         Ok(OldData {
@@ -220,12 +229,22 @@ impl OldData {
                 own.cluster_id
             ),
             cluster_id: Some(own.cluster_id),
-            // Without a log, it is a restored state that no client has seen.
-            served_revision: has_log.then_some(revision),
+            served_revision: has_had_leader.then_some(revision),
+            has_started: has_log,
             lacks_log: false,
-            revision_floor: if has_log { raised_revision(revision) } else { revision },
+            unused_revision: if has_had_leader { 0 } else { revision },
+            is_running: false,
             members: replayed.raft.members.clone(),
         })
+    }
+
+    fn evidence<'a>(&self, settings: &'a MemberSettings) -> Evidence<'a> {
+        Evidence {
+            served: self.served_revision.max(kept_revision(&settings.dir)),
+            unused: self.unused_revision,
+            backup_to: settings.backup_to.as_ref(),
+            is_complete: !self.is_running,
+        }
     }
 
     /// Fails if a printed command is used again after the cluster has run. With the same cluster
@@ -233,12 +252,12 @@ impl OldData {
     fn check_superseded(&self, new: &Finished) -> Result<()> {
         const FIX: &str = "run the command here without --restore-id and --new-revision, and then \
                            the one that it prints on all other members";
-        let Some(served) = self.served_revision else { return Ok(()) };
         let cluster_id = MemberIdentity::load(&new.backend)?.map(|own| own.cluster_id);
         ensure!(
-            cluster_id != self.cluster_id,
+            !self.has_started || cluster_id != self.cluster_id,
             "this member has run since it was restored by this command; to restore again, {FIX}"
         );
+        let Some(served) = self.served_revision else { return Ok(()) };
         ensure!(
             new.new_revision.is_none_or(|revision| revision > served),
             "--new-revision is not above {served}, which this member has served; {FIX}"

@@ -1,6 +1,8 @@
-//! Reads one point in time of a backup or a snapshot into a temporary data directory.
+//! Reads one point in time of the source into a temporary data directory.
 
-use std::io::{self, IsTerminal};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, IsTerminal};
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::Address;
-use coracle_backup::succession::raised_revision;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::backend::Backend;
 use coracle_core::snapshot::{NewCluster, Replay, Sha256};
@@ -20,11 +21,12 @@ use futures_util::future::join_all;
 use tempfile::{NamedTempFile, TempDir};
 use tokio::time::timeout;
 
-use super::say;
+use super::revisions::Evidence;
+use super::{directory, say};
 use crate::utl::backup::{Backup, FormerMembers, Progress, Restorer, Target, catch_signals};
 use crate::utl::data_dir::restore_folder;
 use crate::utl::source::count_keys;
-use crate::utl::{restore, snapshot_file};
+use crate::utl::{DataDir, restore, snapshot_file};
 
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
@@ -33,10 +35,15 @@ pub(super) struct Source<'a> {
     parsed: &'a Parsed,
     address: Address,
     target: Target,
-    /// `None` for a snapshot file.
-    backup: Option<Backup>,
+    kind: Kind,
     /// The copy of standard input, if that is the source.
     input: Option<NamedTempFile>,
+}
+
+enum Kind {
+    Snapshot,
+    Directory(DataDir),
+    Backup(Backup),
 }
 
 /// A state that has no cluster ID yet.
@@ -69,9 +76,10 @@ impl<'a> Source<'a> {
         own_identity: &str,
         scratch: &Path,
     ) -> Result<Source<'a>> {
+        Target::check_quotes(parsed)?;
         let [argument] = &parsed.arguments[..] else {
             bail!(
-                "specify one source: a snapshot file or -, a backup directory, or \
+                "specify one source: a snapshot file or -, a backup or data directory, or \
                  s3://BUCKET/PREFIX"
             );
         };
@@ -85,16 +93,15 @@ impl<'a> Source<'a> {
             None => Address::parse(&String::from_utf8_lossy(argument))?,
         };
         let target = Target::of(parsed)?;
-        let backup = match &address {
-            Address::Folder(path) if !path.is_dir() => {
-                snapshot_file::open_file(&path.to_string_lossy())?;
+        let kind = match Kind::unless_backup(&address)? {
+            Some(kind) => {
                 let is_given = |flag: &&str| parsed.is_set(flag);
                 if let Some(flag) = ["time", "index", "history"].into_iter().find(is_given) {
-                    bail!("--{flag} needs a backup; a snapshot file has only one point in time");
+                    bail!("--{flag} needs a backup; this source has only one point in time");
                 }
-                None
+                kind
             }
-            _ => {
+            None => {
                 let identity = match parsed.text("identity") {
                     "" if Path::new(own_identity).is_file() => own_identity,
                     given => given,
@@ -104,14 +111,24 @@ impl<'a> Source<'a> {
                 if history.is_empty() {
                     backup.keep_last_cluster();
                 }
-                Some(backup)
+                Kind::Backup(backup)
             }
         };
-        Ok(Source { parsed, address, target, backup, input })
+        Ok(Source { parsed, address, target, kind, input })
     }
 
-    pub(super) fn is_file(&self) -> bool {
-        self.backup.is_none()
+    /// What the other members need a copy of.
+    pub(super) fn copied(&self) -> Option<&'static str> {
+        match self.kind {
+            Kind::Snapshot => Some("file"),
+            Kind::Directory(_) => Some("directory"),
+            Kind::Backup(_) => None,
+        }
+    }
+
+    pub(super) fn has_database_in(&self, snap: &Path) -> bool {
+        let Kind::Directory(dir) = &self.kind else { return false };
+        snap.canonicalize().is_ok_and(|snap| dir.snap.canonicalize().is_ok_and(|it| it == snap))
     }
 
     pub(super) fn is_within(&self, directory: &Path) -> bool {
@@ -123,9 +140,15 @@ impl<'a> Source<'a> {
     /// Restores into a new directory within `scratch`, and prints what it has read.
     pub(super) fn read(&self, cluster: &NewCluster, scratch: &Path) -> Result<State> {
         catch_signals();
-        let mut state = match &self.backup {
-            Some(backup) => self.read_backup(backup, cluster, scratch)?,
-            None => self.read_snapshot(cluster, scratch)?,
+        let mut state = match &self.kind {
+            Kind::Snapshot => self.read_snapshot(&self.address.to_string(), cluster, scratch)?,
+            Kind::Directory(dir) => {
+                let folder = restore_folder(scratch)?;
+                let file = folder.path().join("snapshot.db");
+                directory::export(dir, &file)?;
+                self.read_snapshot(&file.to_string_lossy(), cluster, scratch)?
+            }
+            Kind::Backup(backup) => self.read_backup(backup, cluster, scratch)?,
         };
         let source = match &self.address {
             _ if self.input.is_some() => "-".to_owned(),
@@ -137,7 +160,14 @@ impl<'a> Source<'a> {
     }
 
     fn read_backup(&self, backup: &Backup, cluster: &NewCluster, scratch: &Path) -> Result<State> {
-        let catalog = backup.choose(self.target)?;
+        let catalog = backup.choose(self.target).or_else(|error| {
+            // Only their owner can read the generations, whatever the mode of their parent.
+            if let Address::Folder(parent) = &self.address {
+                let mut unreadable = backup.unreadable();
+                unreadable.try_for_each(|it| check_permission(&parent.join(it.to_string())))?;
+            }
+            Err(error)
+        })?;
         let restored = Restorer::new(backup, catalog, cluster, scratch).restore(self.target)?;
         let (history, position) = (catalog.history, restored.position);
         let keys = count_keys(restored.replay.store());
@@ -159,15 +189,16 @@ impl<'a> Source<'a> {
         })
     }
 
-    fn read_snapshot(&self, cluster: &NewCluster, scratch: &Path) -> Result<State> {
-        let path = self.address.to_string();
+    fn read_snapshot(&self, path: &str, cluster: &NewCluster, scratch: &Path) -> Result<State> {
+        let given = self.address.to_string();
         let skips_hash = self.parsed.is_on("skip-hash-check");
-        let name = if self.input.is_some() { "standard input" } else { &path };
+        let name = if self.input.is_some() { "standard input" } else { &given };
+        snapshot_file::check_unpacked(path, name)?;
         let unreadable = || format!("{name} is not an intact snapshot");
         let database =
-            snapshot_file::open(&path).map_err(anyhow::Error::from).with_context(unreadable)?;
+            snapshot_file::open(path).map_err(anyhow::Error::from).with_context(unreadable)?;
         if !skips_hash {
-            snapshot_file::check_hash(&path)
+            snapshot_file::check_hash(path)
                 .map_err(anyhow::Error::from)
                 .with_context(unreadable)?;
         }
@@ -185,7 +216,7 @@ impl<'a> Source<'a> {
         // With `--rev`, the other members notice a different file of the same name.
         ensure!(
             self.target == Target::End || self.target == Target::Revision(revision),
-            "{name} is a snapshot of revision {revision}, not of {}; use the same file on all \
+            "{name} is a snapshot of revision {revision}, not of {}; use the same source on all \
              members, or a backup for other revisions",
             self.target
         );
@@ -232,23 +263,63 @@ impl<'a> Source<'a> {
         Ok(())
     }
 
-    /// Gives `state` its cluster ID and revision. Clients may have seen revisions below `floor`.
-    pub(super) fn finish(&self, state: State, restore_id: &str, floor: i64) -> Result<Finished> {
+    /// Gives `state` its cluster ID and revision.
+    pub(super) fn finish(
+        &self,
+        state: State,
+        restore_id: &str,
+        seen: &Evidence,
+    ) -> Result<Finished> {
         let restored = state.replay.store().current_revision();
-        let new_revision = match self.parsed.int64("new-revision") {
-            _ if self.parsed.is_on("keep-revisions") => None,
-            0 => Some(raised_revision(state.highest_revision).max(floor)),
-            given if (restored + 1..i64::MAX / 2).contains(&given) => Some(given),
-            _ => bail!("--new-revision must be above {restored} and below 2^62"),
-        };
+        let given = Some(self.parsed.int64("new-revision")).filter(|given| *given != 0);
+        ensure!(
+            given.is_none_or(|given| (restored + 1..i64::MAX / 2).contains(&given)),
+            "--new-revision must be above {restored} and below 2^62"
+        );
         // Every release must compute the same, because members may be restored by different ones.
         let mut hash = Sha256::default();
         hash.update(&state.fingerprint.to_be_bytes());
         hash.update(restore_id.as_bytes());
         let origin = u64::from_be_bytes(hash.finish()[..8].try_into()?);
+        let cluster_id = |revision| state.replay.cluster_id(origin, Some(revision));
+        let new_revision = (!self.parsed.is_on("keep-revisions"))
+            .then(|| seen.choose(given, state.highest_revision, cluster_id));
         let backend = state.replay.finish(origin, new_revision, state.term)?;
         Ok(Finished { backend, new_revision, folder: state.folder })
     }
+}
+
+impl Kind {
+    fn unless_backup(address: &Address) -> Result<Option<Kind>> {
+        let Address::Folder(path) = address else { return Ok(None) };
+        check_permission(path)?;
+        if !path.is_dir() {
+            snapshot_file::open_file(&path.to_string_lossy())?;
+            return Ok(Some(Kind::Snapshot));
+        }
+        // `--backup-to` may be the data directory.
+        match DataDir::kept_in(path) {
+            Some(dir) if Catalog::every(&*address.open(&[])?)?.is_empty() => {
+                Ok(Some(Kind::Directory(dir)))
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Fails with the remedy if this user may not read `path`.
+fn check_permission(path: &Path) -> Result<()> {
+    if !File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        return Ok(());
+    }
+    let owner = path.ancestors().find_map(|it| fs::metadata(it).ok()).map_or(0, |it| it.uid());
+    let is_root = rustix::process::geteuid().is_root();
+    bail!(
+        "cannot read {}: permission denied{}; run this command as its owner (user ID {owner}), or \
+         restore from a copy",
+        path.display(),
+        if is_root { " even for root, as on NFS with root_squash" } else { "" }
+    )
 }
 
 impl Finished {

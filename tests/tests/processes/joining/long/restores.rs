@@ -2,13 +2,14 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
-use coracle_tests::cluster::initial_cluster;
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{copy_folder, initial_cluster};
 
 use crate::backup::refused;
 use crate::joining::from_backup::{BACKUP, histories, mount, put_and_back_up};
-use crate::joining::machines::Machines;
+use crate::joining::machines::{Machines, SERVES};
 use crate::joining::restore::{printed_arguments, restore};
+use crate::snapshots::run;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
@@ -149,5 +150,86 @@ fn an_incomplete_restore_is_not_called_a_lost_majority() -> Result<()> {
     machines.start(&[1, 2])?;
     machines.expect_voters(&ALL)?;
     ensure!(machines.ctl("get a c")? == "a\n1\n");
+    Ok(())
+}
+
+#[test]
+fn a_second_handover_starts_above_the_members_backup() -> Result<()> {
+    let (mut machines, _) = production(1)?;
+    let file = machines.path("saved.db").display().to_string();
+    machines.ctl(&format!("snapshot save {file}"))?;
+    machines.members[0].flags.retain(|flag| flag != "--start-from-backup");
+    machines.members[0].flags.push("--start-from-snapshot".to_owned());
+    for expected in [2e9, 4e9] {
+        machines.destroy(&[0])?;
+        fs::remove_dir_all(machines.path("log"))?;
+        machines.start(&[0])?;
+        machines.follow(0, "needs a snapshot", &[("SOURCE", &file)])?;
+        machines.expect_voters(&[0])?;
+        ensure!(put_and_back_up(&machines, "c")? == expected + 1.0);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_member_with_another_recovery_point_serves_nothing() -> Result<()> {
+    for size in [2, 3] {
+        let (mut machines, revision) = production(size)?;
+        machines.members.iter_mut().try_for_each(|member| member.stop().map(drop))?;
+        let (backup, list) = (machines.path("backup"), initial_cluster(&machines.members));
+        let latest = format!("{} --initial-cluster={list}", backup.display());
+        let output = restore(&format!("{latest} --rev={revision} {}", own_flags(&machines, 0)))?;
+        for index in 1..size {
+            restore(&format!("{latest} {}", own_flags(&machines, index)))?;
+        }
+        let alone = machines.admin().without_password(&machines.members[0]);
+        machines.start(&ALL[..size])?;
+        machines.wait_for_any(0, &["rejects clients while its peers belong to another"])?;
+        machines.wait_for_any(0, &[SERVES])?;
+        refused(run(&mut alone.command("get a --consistency=s")?), "no majority agrees")?;
+        machines.members[1..].iter_mut().for_each(|member| member.kill());
+        refused(run(&mut alone.command("get a --consistency=s")?), "no majority agrees")?;
+
+        // It was the first, and keeps running until the others follow.
+        for index in 1..size {
+            // Two of three have had a leader, and so reject the printed revision.
+            if size == 3 {
+                machines.destroy(&[index])?;
+            }
+            restore(&format!("{} {}", printed_arguments(&output)?, own_flags(&machines, index)))?;
+        }
+        machines.start(&ALL[1..size])?;
+        machines.expect_voters(&ALL[..size])?;
+        ensure!(machines.ctl("get a c")? == "a\n1\n");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_restore_is_undone_from_the_old_data_of_one_member() -> Result<()> {
+    let (mut machines, revision) = production(3)?;
+    let (backup, list) = (machines.path("backup"), initial_cluster(&machines.members));
+    let restore_all = |machines: &mut Machines, source: String| {
+        machines.members.iter_mut().for_each(|member| member.kill());
+        let first = format!("{source} --initial-cluster={list} {}", own_flags(machines, 0));
+        let output = restore(&first)?;
+        for index in [1, 2] {
+            restore(&format!("{} {}", printed_arguments(&output)?, own_flags(machines, index)))?;
+        }
+        machines.start(&ALL)?;
+        machines.expect_voters(&ALL)
+    };
+    restore_all(&mut machines, format!("{} --rev={revision}", backup.display()))?;
+    let seen = put_and_back_up(&machines, "c")?;
+
+    let kept = fs::read_dir(&machines.members[0].data_dir)?.flatten().map(|entry| entry.path());
+    let (kept, copy) = (kept.max().context("old data")?, machines.path("before"));
+    copy_folder(&kept, &copy)?;
+    fs::rename(copy.join("member/wal"), machines.path("elsewhere"))?;
+    refused(restore(&format!("{} --dry-run", copy.display())), "has no WAL")?;
+    fs::rename(machines.path("elsewhere"), copy.join("member/wal"))?;
+    restore_all(&mut machines, copy.display().to_string())?;
+    ensure!(machines.ctl("get a d")? == "a\n1\nb\n1\n");
+    ensure!(put_and_back_up(&machines, "d")? > seen);
     Ok(())
 }

@@ -1,0 +1,158 @@
+//! `coracle restore` with the settings of a unit. A script prints what `systemctl` would;
+//! `tests/machines` has real systemd.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use coracle_core::sync::Mutex;
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::{commands, programs};
+use tempfile::TempDir;
+
+use super::bucket::{Bucket, Verdict};
+use super::{ctl, refused, run};
+
+const SYSTEMCTL: &str = "#!/bin/sh
+case $1 in
+--version) echo systemd 257 ;;
+show-environment) echo \"OF_MANAGER=\\$'$HOME/a b'\" ;;
+show) cat \"$HOME/properties\" ;;
+esac";
+
+struct Host(TempDir);
+
+impl Host {
+    fn new() -> Result<Host> {
+        let host = Host(TempDir::new()?);
+        let script = host.0.path().join("systemctl");
+        fs::write(&script, SYSTEMCTL)?;
+        fs::set_permissions(script, fs::Permissions::from_mode(0o755)).map(|()| Ok(host))?
+    }
+
+    /// Replaces `@` by the host's directory.
+    fn fill(&self, text: &str) -> String {
+        text.replace('@', &self.0.path().to_string_lossy())
+    }
+
+    /// `|` separates the `properties`. Earlier ones count.
+    fn set_unit(&self, command: &str, properties: &str) -> Result<()> {
+        let unit = format!(
+            "{properties}|Id=coracle.service|LoadState=loaded|ActiveState=inactive|\
+             ExecStart={{ path=/bin/x ; argv[]={command} ; ignore_errors=no ; pid=0 }}"
+        );
+        Ok(fs::write(self.fill("@/properties"), self.fill(&unit).replace('|', "\n"))?)
+    }
+
+    fn restore(&self, arguments: &str, shell: &str) -> Result<String> {
+        let mut command = commands::isolated(programs::coracle()?);
+        command.env_clear().env("PATH", self.fill("@:/usr/bin:/bin")).env("HOME", self.fill("@"));
+        command.envs(shell.split(' ').filter_map(|variable| variable.split_once('=')));
+        run(command.current_dir(self.0.path()).arg("restore").args(self.fill(arguments).split(' ')))
+    }
+
+    /// With a snapshot in `saved.db`.
+    fn with_snapshot() -> Result<Host> {
+        let (host, cluster) = (Host::new()?, Cluster::start(Kind::Coracle, 1)?);
+        ctl(&cluster, &host.fill("snapshot save @/saved.db")).map(|_| host)
+    }
+}
+
+const DRY_RUN: &str = "saved.db --initial-cluster=default=http://localhost:2380 --dry-run";
+
+#[test]
+fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
+    let host = Host::with_snapshot()?;
+    fs::write(host.fill("@/a b.env"), host.fill("ETCD_DATA_DIR=@/file\nFLAGS='--name default'\n"))?;
+    let files = "Environment=ETCD_DATA_DIR=/unit \"WAL=@/a b\" ETCD_NAME=gone|\
+                 EnvironmentFiles=/missing (ignore_errors=yes)|\
+                 EnvironmentFiles=@/a b.env (ignore_errors=no)|UnsetEnvironment=ETCD_NAME";
+    for (command, properties, directory) in [
+        ("/bin/coracle serve $FLAGS $NONE --wal-dir=${WAL}/log", files, "@/file"),
+        ("coracle serve --data-dir=${WAL}/data${NONE}", "Environment=\"WAL=@/a b\"", "@/a b/data"),
+        ("coracle serve --data-dir=${OF_MANAGER}", "", "@/a b"),
+        ("coracle serve --data-dir=${OF_MANAGER}", "Environment=OF_MANAGER=@/own", "@/own"),
+        ("etcd --data-dir=${STATE_DIRECTORY}/d", "StateDirectory=no-such", "/var/lib/no-such/d"),
+        ("coracle serve --data-dir=@/d --audit-log=${LOGS_DIRECTORY}/a", "LogsDirectory=x", "@/d"),
+        ("coracle serve --data-dir=@/a$${b}", "", "@/a${b}"),
+        ("/bin/ionice -c2 -n 0 nice /bin/coracle serve --data-dir=d", "WorkingDirectory=@", "@/d"),
+        ("coracle serve --data-dir=@/d", "WorkingDirectory=~", "@/d"),
+        ("coracle serve --data-dir=@/d", "DynamicUser=yes|User=no-such-user", "@/d"),
+    ] {
+        host.set_unit(command, properties)?;
+        let output = host.restore(DRY_RUN, "")?;
+        ensure!(output.contains(&host.fill(&format!(" in {directory}\n"))), "{command}: {output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Result<()> {
+    let host = Host::with_snapshot()?;
+    let serve = "coracle serve --data-dir=@/d";
+    for (command, properties, named) in [
+        (serve, "NeedDaemonReload=yes", "daemon-reload"),
+        (serve, "EnvironmentFiles=/missing (ignore_errors=no)", "EnvironmentFile=/missing"),
+        (serve, "EnvironmentFiles=/etc/*.env (ignore_errors=yes)", "/etc/*.env is a pattern"),
+        (serve, "EnvironmentFiles=/run/no-such (ignore_errors=yes)", "/run/no-such"),
+        (serve, "RootDirectory=/srv", "RootDirectory="),
+        (serve, "WorkingDirectory=/missing", "WorkingDirectory="),
+        ("coracle serve --data-dir=/tmp/d", "PrivateTmp=yes", "PrivateTmp="),
+        ("coracle serve", "PassEnvironment=ETCD_DATA_DIR", "${ETCD_DATA_DIR?}"),
+        ("coracle serve --data-dir=${STATE_DIRECTORY}", "StateDirectory=a b", "STATE_DIRECTORY"),
+        ("coracle serve --data-dir $RUNTIME_DIRECTORY", "", "--data-dir is known only"),
+        ("coracle serve --data-dir=@/d --wal-dir=${HOME}/log", "", "--wal-dir is known only"),
+        ("/bin/sh -c coracle serve", "", "ExecStart="),
+        ("nice env ETCD_DATA_DIR=/d coracle serve", "", "ExecStart="),
+    ] {
+        host.set_unit(command, properties)?;
+        let error = refused(host.restore("saved.db", ""), named)?;
+        ensure!(error.contains("\n  coracle restore saved.db --data-dir=DIR "), "{error}");
+    }
+    ensure!(!fs::exists(host.fill("@/d"))?);
+    host.set_unit(serve, "LoadState=masked")?;
+    refused(host.restore("saved.db --unit=coracle", ""), "no startable unit")?;
+
+    // The flags do not make the command forget the unit.
+    let flags = "saved.db --data-dir=@/d --initial-cluster=default=http://localhost:2380";
+    host.set_unit("/bin/start", "ActiveState=activating")?;
+    refused(host.restore(flags, ""), "systemctl stop coracle.service")?;
+    host.set_unit("/bin/start", "User=no-such-user")?;
+    refused(host.restore(flags, ""), "User=no-such-user")?;
+    ensure!(host.restore(&format!("{flags} --unit="), "")?.contains("Restored."));
+    Ok(())
+}
+
+#[test]
+fn the_source_is_read_with_the_keys_of_the_service_unless_the_shell_has_its_own() -> Result<()> {
+    let (host, (bucket, backup)) = (Host::new()?, Bucket::start()?);
+    let head = Arc::new(Mutex::new(String::new()));
+    let last = head.clone();
+    bucket.set_rule(move |request| {
+        last.lock().clone_from(&request.head);
+        Verdict::Serve
+    });
+    let is_address = |it: &&String| it.contains("=http://") || it.starts_with("NO_PROXY");
+    let addresses = Vec::from_iter(backup.variables.iter().filter(is_address).cloned()).join(" ");
+    fs::create_dir_all(host.fill("@/service/.aws"))?;
+    let profile = "[default]\naws_access_key_id=profile\naws_secret_access_key=x\n";
+    fs::write(host.fill("@/service/.aws/credentials"), profile)?;
+    let keys = "AWS_ACCESS_KEY_ID=service AWS_SECRET_ACCESS_KEY=x";
+    let session = &*format!("{keys} AWS_SESSION_TOKEN=t");
+    for (command, service, shell, key, has_token) in [
+        ("coracle serve", session, "AWS_PAGER=less", "service", true),
+        ("coracle serve", keys, "AWS_SESSION_TOKEN=stale", "service", false),
+        ("coracle serve", session, "AWS_ACCESS_KEY_ID=own AWS_SECRET_ACCESS_KEY=y", "own", false),
+        ("coracle serve", "HOME=@/service", "", "profile", false),
+        ("/bin/start", keys, "", "service", false),
+    ] {
+        host.set_unit(command, &format!("Environment=ETCD_DATA_DIR=@/d {addresses} {service}"))?;
+        let arguments = format!("{} --data-dir=@/d --dry-run", backup.address);
+        refused(host.restore(&arguments, &format!("{addresses} {shell}")), "there is no backup")?;
+        let head = std::mem::take(&mut *head.lock());
+        ensure!(head.contains(&format!("credential={key}/")), "{service}, {shell}: {head}");
+        ensure!(head.contains("\nx-amz-security-token") == has_token, "{service}, {shell}");
+    }
+    Ok(())
+}
