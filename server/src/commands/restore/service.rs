@@ -68,11 +68,14 @@ impl Service {
         }
         let version = output("systemctl", &["--version"]).unwrap_or_default();
         let systemd = version.split_whitespace().find_map(|it| it.parse().ok()).unwrap_or(u32::MAX);
+        // Another command of the next start may create a file in /run.
+        let mut needed = self.all("Requires").chain(self.all("Wants"));
+        let is_prepared =
+            needed.any(|it| it.contains(".service")) || self.property("ExecStartPre").is_some();
         for line in self.all("EnvironmentFiles") {
             let (path, option) = line.rsplit_once(" (ignore_errors=").unwrap_or((line, ""));
             ensure!(!path.contains(['*', '?', '[']), "EnvironmentFile={path} is a pattern");
-            // The next start may create a file in /run.
-            let is_optional = option == "yes)" && !path.starts_with("/run/");
+            let is_optional = option == "yes)" && !(path.starts_with("/run/") && is_prepared);
             match fs::read_to_string(path) {
                 Ok(text) => variables.extend(environment_file::parse(&text, systemd)),
                 Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}

@@ -78,6 +78,7 @@ fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
         ("coracle serve --data-dir=@/a$${b}", "", "@/a${b}"),
         ("/bin/ionice -c2 -n 0 nice /bin/coracle serve --data-dir=d", "WorkingDirectory=@", "@/d"),
         ("coracle serve --data-dir=@/d", "WorkingDirectory=~", "@/d"),
+        ("coracle serve --data-dir=@/d", "EnvironmentFiles=/run/none (ignore_errors=yes)", "@/d"),
         ("coracle serve --data-dir=@/d", "DynamicUser=yes|User=no-such-user", "@/d"),
     ] {
         host.set_unit(command, properties)?;
@@ -95,7 +96,7 @@ fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Resu
         (serve, "NeedDaemonReload=yes", "daemon-reload"),
         (serve, "EnvironmentFiles=/missing (ignore_errors=no)", "EnvironmentFile=/missing"),
         (serve, "EnvironmentFiles=/etc/*.env (ignore_errors=yes)", "/etc/*.env is a pattern"),
-        (serve, "EnvironmentFiles=/run/no-such (ignore_errors=yes)", "/run/no-such"),
+        (serve, "Wants=a.service|EnvironmentFiles=/run/none (ignore_errors=yes)", "/run/none"),
         (serve, "RootDirectory=/srv", "RootDirectory="),
         (serve, "WorkingDirectory=/missing", "WorkingDirectory="),
         ("coracle serve --data-dir=/tmp/d", "PrivateTmp=yes", "PrivateTmp="),
