@@ -143,7 +143,7 @@ fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Res
 fn signals_reach_the_job_and_what_it_leaves_behind_exits_before_the_release() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
-    for (signal, name) in [(Signal::TERM, "TERM"), (Signal::USR1, "USR1")] {
+    for (signal, name) in [(Signal::TERM, "TERM"), (Signal::QUIT, "QUIT")] {
         let setup = format!(
             "trap 'exit 9' {name}; timeout 600 sh -c 'touch up; exec sleep 600' &
             until [ -e up ]; do sleep 0.01; done"
@@ -157,6 +157,37 @@ fn signals_reach_the_job_and_what_it_leaves_behind_exits_before_the_release() ->
     let output = ctl(endpoints, "lock --stop-on-loss job ./none")?.output()?;
     assert_eq!(output.stderr, b"Error: fork/exec ./none: no such file or directory\n");
     assert_eq!(output.status.code(), Some(1));
+    Ok(())
+}
+
+#[test]
+fn children_may_finish_after_the_job_and_a_suspended_job_gets_signals() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    let child = "(while [ -e /proc/$$ ]; do sleep 0.01; done; sleep 0.2; echo whole >output) &";
+    let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", child, "exit 0")?;
+    assert_eq!((job.exit_code()?, &*job.read("output")?), (Some(0), "whole"));
+
+    let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", "", "kill -TTIN $$")?;
+    eventually("the warning", || Ok(job.read("stderr")?.contains("is suspended")))?;
+    job.signal(Signal::TERM)?;
+    assert_eq!(job.exit_code()?, Some(255));
+    Ok(())
+}
+
+#[test]
+fn the_wait_for_a_lock_is_limited_during_an_outage_too() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    succeeds(endpoints, "put job/holder x")?;
+    let line = "lock --wait-timeout=3s --command-timeout=3s --ttl=600 job true";
+    let mut waiter = Running(ctl(endpoints, line)?.spawn()?);
+    eventually("the waiter", || {
+        let is_queued = succeeds(endpoints, "get job/ --prefix")?.matches("job/").count() == 2;
+        Ok(is_queued || waiter.0.try_wait()?.is_some())
+    })?;
+    cluster.kill(0)?;
+    assert!(!eventually("its exit", || Ok(waiter.0.try_wait()?))?.success());
     Ok(())
 }
 
@@ -254,7 +285,10 @@ mod long {
         for kind in [Kind::Coracle, Kind::Etcd] {
             let cluster = Cluster::start_with(kind, 3, &[DEFAULT_ELECTIONS])?;
             let endpoints = &cluster.endpoints();
-            let job = Job::start(endpoints, "--stop-on-loss job", "", "sleep 600")?;
+            // Their keep-alives meet the election at different moments.
+            let start =
+                |name| Job::start(endpoints, &format!("--stop-on-loss {name}"), "", "sleep 600");
+            let jobs = ["job", "a", "b", "c", "d", "e", "f", "g"].map(start);
             for member in 0..3 {
                 cluster.pause(member)?;
                 let contender = "lock --wait-timeout=15s job true";
@@ -262,7 +296,10 @@ mod long {
                 cluster.resume(member)?;
                 succeeds(&cluster.endpoint(member), "get job")?;
             }
-            assert_eq!((job.is_alive()?, &*job.read("stderr")?), (true, ""));
+            for job in jobs {
+                let job = job?;
+                assert_eq!((job.is_alive()?, &*job.read("stderr")?), (true, ""));
+            }
         }
         Ok(())
     }

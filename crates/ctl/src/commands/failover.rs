@@ -23,8 +23,6 @@ use crate::environment::Connection;
 pub(super) const HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// The longest pause before an endpoint that has failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The new connections to a sole endpoint. A load balancer may choose another member for each.
-const CONNECTIONS_TO_SOLE_ENDPOINT: u32 = 3;
 
 /// Sends a request to one member.
 pub(super) type Attempt<'a, 'r, T> = &'a dyn Fn(Rc<dyn Client>) -> Reply<'r, T>;
@@ -163,48 +161,45 @@ impl<'a> Cluster<'a> {
         attempt: Attempt<'_, '_, T>,
     ) -> Result<Served<T>, RpcError> {
         let endpoints = &self.connection.endpoints;
-        let rounds = if endpoints.len() == 1 { CONNECTIONS_TO_SOLE_ENDPOINT } else { 1 };
-        let mut attempts = FuturesUnordered::new();
-        for round in 0..rounds {
-            attempts.extend(endpoints.iter().map(|endpoint| async move {
-                if round > 0 {
-                    self.context.environment.sleep(delay * round).await;
-                }
-                self.ask(endpoint, delay.min(RETRY_PAUSE), attempt).await
-            }));
-        }
-        let mut usable = endpoints.len();
+        let attempts = endpoints.iter().map(|endpoint| async move {
+            let timeout = self.context.parsed.duration("command-timeout");
+            let patient = self.ask(endpoint, Pace { delay, limit: timeout }, attempt);
+            // A request can hang although the next one would succeed: etcd's follower keeps waiting
+            // for a frozen leader, and a load balancer may have chosen a frozen member.
+            let impatient = async {
+                self.context.environment.sleep(delay).await;
+                self.ask(endpoint, Pace { delay, limit: delay }, attempt).await
+            };
+            select(pin!(patient), pin!(impatient)).await.factor_first().0
+        });
+        let mut attempts = FuturesUnordered::from_iter(attempts);
         while let Some(outcome) = attempts.next().await {
             match outcome {
                 Asked::Finished(outcome) => return outcome,
-                Asked::Unusable(error) if usable == 1 => return Err(error),
-                Asked::Unusable(_) => usable -= 1,
+                Asked::Unusable(error) if attempts.is_empty() => return Err(error),
+                Asked::Unusable(_) => {}
             }
         }
         Err(self.failure())
     }
 
     /// Retries the request at one endpoint.
-    async fn ask<T>(
-        &self,
-        endpoint: &str,
-        pause: Duration,
-        attempt: Attempt<'_, '_, T>,
-    ) -> Asked<T> {
+    async fn ask<T>(&self, endpoint: &str, pace: Pace, attempt: Attempt<'_, '_, T>) -> Asked<T> {
         let context = self.context;
         let mut connected: Option<Rc<dyn Client>> = None;
         loop {
+            let began = context.environment.now();
             let client = match connected.take() {
                 Some(client) => Ok(client),
                 None => {
                     let connecting = context.environment.connect(self.connection.to(endpoint));
-                    context.within_timeout(connecting).await.map(Rc::from)
+                    context.within(pace.limit.saturating_mul(2), connecting).await.map(Rc::from)
                 }
             };
             let error = match client {
                 Err(error) if is_transient(&error) => error,
                 Err(error) => return Asked::Unusable(error),
-                Ok(client) => match context.within_timeout(attempt(client.clone())).await {
+                Ok(client) => match context.within(pace.limit, attempt(client.clone())).await {
                     Ok(response) => return Asked::Finished(Ok(Served { client, response })),
                     Err(error) if is_transient(&error) => {
                         // A member's own error shows that the connection works.
@@ -216,9 +211,19 @@ impl<'a> Cluster<'a> {
                 },
             };
             self.note_failure(&error);
-            context.environment.sleep(pause).await;
+            let elapsed = context.environment.now() - began;
+            context.environment.sleep(pace.delay.min(RETRY_PAUSE).saturating_sub(elapsed)).await;
         }
     }
+}
+
+/// The timing of [`Cluster::ask`].
+#[derive(Clone, Copy)]
+struct Pace {
+    /// The hedge delay, which also limits the pause between attempts.
+    delay: Duration,
+    /// How long one attempt may take.
+    limit: Duration,
 }
 
 /// The outcome of [`Cluster::ask`].

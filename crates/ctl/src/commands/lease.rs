@@ -135,8 +135,11 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
         return context.show(&Output::LeaseKeepAlive(renewal.response));
     }
     let (environment, parsed) = (context.environment, &context.parsed);
-    let first_limit = parsed.duration("dial-timeout") + Duration::from_secs(1);
-    let mut deadline = environment.now() + first_limit.max(parsed.duration("command-timeout"));
+    let mut first_limit = parsed.duration("dial-timeout") + Duration::from_secs(1);
+    if cluster.hedges() {
+        first_limit = first_limit.max(parsed.duration("command-timeout"));
+    }
+    let mut deadline = environment.now() + first_limit;
     let mut is_renewed = false;
     let mut renewals = renewer.renewals(PER_TTL);
     while let Either::Left((renewal, _)) =

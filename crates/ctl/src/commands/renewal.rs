@@ -116,6 +116,8 @@ impl<'a> Renewer<'a> {
                 }
             }
             kept.set(Some(open));
+            // Saved experiments replay with etcdctl's timing, which counts from the response.
+            let since = if cluster.hedges() { since } else { cluster.context.environment.now() };
             let renewal = |response: LeaseKeepAliveResponse| Renewal {
                 validity: Validity::new(since, response.ttl),
                 response,

@@ -209,9 +209,18 @@ pub(super) enum Turn {
 }
 
 impl Place<'_> {
-    /// Waits until the key is the first in the queue. `patience` limits the wait for other keys, and
-    /// not the requests that find them.
+    /// Waits until the key is the first in the queue. `patience` limits the wait for other
+    /// keys; the requests that find them may take `--command-timeout` longer.
     pub(super) async fn wait(&self, patience: Option<Duration>) -> Result<Turn, Failure> {
+        let (context, waiting) = (self.cluster.context, Box::pin(self.wait_in_queue(patience)));
+        let timeout = context.parsed.duration("command-timeout");
+        Ok(match patience {
+            Some(patience) => context.within(patience.saturating_add(timeout), waiting).await?,
+            None => waiting.await?,
+        })
+    }
+
+    async fn wait_in_queue(&self, patience: Option<Duration>) -> Result<Turn, RpcError> {
         let environment = self.cluster.context.environment;
         let deadline = patience.map(|patience| environment.now().saturating_add(patience));
         let (key, range_end) = prefix_range(&self.name);

@@ -335,7 +335,7 @@ fn a_lease_is_kept_alive_through_errors_for_as_long_as_it_lives() {
     assert_eq!(ran.took, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
     let refused = (0..1000).map(|_| failed(7, "etcdserver: permission denied"));
     let ran = keeping_alive("lease keep-alive 1f", refused.collect());
-    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(5)), "the command timeout");
+    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(3)), "the dial timeout and a second");
     let expected = "Error: cannot renew lease 000000000000001f: etcdserver: permission denied\n";
     assert_eq!((&*ran.stdout, &*ran.stderr), ("", expected));
 }
@@ -395,7 +395,7 @@ fn renewing_ends_when_a_lease_cannot_be_renewed_in_time() {
     assert!(ran.stderr.starts_with("Warning: giving up on lease 000000000000001f"), "{ran:?}");
     assert_eq!(ran.took, Duration::from_secs(60));
     let ran = keeping_alive("lease keep-alive 1f", vec![]);
-    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(5)), "the command timeout");
+    assert_eq!((ran.code, ran.took), (2, Duration::from_secs(3)), "the dial timeout and a second");
 }
 
 #[test]

@@ -32,16 +32,20 @@ pub(super) struct Family {
     code: Option<i32>,
     /// Once the group is empty, the kernel may reuse its ID.
     has_group: bool,
+    /// Set when a child was suspended for using the terminal from the background.
+    pub(super) wants_terminal: bool,
 }
 
 impl Family {
     pub(super) fn new(leader: Pid) -> Family {
-        Family { leader, code: None, has_group: true }
+        Family { leader, code: None, has_group: true, wants_terminal: false }
     }
 
     /// Reaps all children that have exited. Returns the leader's code if it is among them.
     pub(super) fn reap(&mut self) -> Option<i32> {
-        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            self.wants_terminal |=
+                matches!(status.stopping_signal(), Some(libc::SIGTTIN | libc::SIGTTOU));
             if pid == self.leader && self.code.is_none() {
                 self.code = status.exit_status().or(status.terminating_signal().map(|it| -it));
             }
@@ -87,7 +91,7 @@ impl Family {
 
 /// Kills all descendants of this process.
 pub(super) async fn kill_all() -> Result<(), String> {
-    Family { leader: Pid::INIT, code: None, has_group: false }.kill(Scope::All).await
+    Family { has_group: false, ..Family::new(Pid::INIT) }.kill(Scope::All).await
 }
 
 struct Process {

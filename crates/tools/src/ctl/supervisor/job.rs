@@ -1,6 +1,6 @@
 //! The supervisor's process: it starts the command, and stops it at its deadline.
 
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -18,6 +18,8 @@ use crate::ctl::process;
 
 /// How often processes that were told to stop are counted.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
+/// How long the command's children may outlive it, for example to compress its output.
+const LINGER: Duration = Duration::from_secs(10);
 
 /// Runs `command`, with the socket to `ctl` as standard input.
 pub(in crate::ctl) async fn supervise(command: Vec<String>) -> io::Result<()> {
@@ -44,12 +46,14 @@ struct Orders {
     lines: Option<Lines<BufReader<OwnedReadHalf>>>,
     terminate: Duration,
     kill: Duration,
+    /// Whether a signal has asked the command to exit.
+    is_interrupted: bool,
 }
 
 impl Orders {
     fn new(reader: OwnedReadHalf) -> Orders {
         let lines = Some(BufReader::new(reader).lines());
-        Orders { lines, terminate: Duration::ZERO, kill: Duration::ZERO }
+        Orders { lines, terminate: Duration::ZERO, kill: Duration::ZERO, is_interrupted: false }
     }
 
     /// Returns `None` once, when `ctl` has exited; the command must then stop. It is cancel safe.
@@ -61,7 +65,9 @@ impl Orders {
             Some(Order::Deadline { terminate, kill }) => {
                 (self.terminate, self.kill) = (terminate, kill);
             }
-            Some(Order::Signal(_)) => {}
+            Some(Order::Signal(number)) => {
+                self.is_interrupted |= ![libc::SIGUSR1, libc::SIGUSR2].contains(&number);
+            }
             None => {
                 self.lines = None;
                 self.terminate = self.terminate.min(monotonic_now());
@@ -83,19 +89,33 @@ async fn run(command: &[String], orders: &mut Orders) -> Result<Report, String> 
         command.process_group(0);
         descendants::die_with_parent(command);
     })?;
+    // With `stty tostop`, a warning would otherwise suspend this process.
+    // SAFETY: the call takes plain numbers, and nothing else here handles this signal.
+    unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
     let mut family = Family::new(Pid::from_child(&child));
+    let mut linger_end = None;
     let code = loop {
         // After a pause of the whole machine, an exit may have happened without the lock.
         if orders.is_due() {
             break None;
         }
+        let mut pause = orders.terminate.saturating_sub(monotonic_now());
         if let Some(code) = family.reap() {
-            break Some(code);
+            if orders.is_interrupted || !family.is_running(Scope::ExceptDaemons) {
+                break Some(code);
+            }
+            if monotonic_now() >= *linger_end.get_or_insert(monotonic_now() + LINGER) {
+                warn("stopping the processes that the command has left behind");
+                break Some(code);
+            }
+            pause = pause.min(POLL_PAUSE * 10);
         }
-        let left = orders.terminate.saturating_sub(monotonic_now());
+        if std::mem::take(&mut family.wants_terminal) {
+            warn("the command is suspended, because --stop-on-loss keeps it from the terminal");
+        }
         tokio::select! {
             _ = exits.recv() => {}
-            () = sleep(left) => {}
+            () = sleep(pause) => {}
             order = orders.next() => forward(order, family.leader),
         }
     };
@@ -113,7 +133,14 @@ fn forward(order: Option<Order>, group: Pid) {
         && let Some(signal) = Signal::from_named_raw(number)
     {
         _ = kill_process_group(group, signal);
+        // A suspended process handles no signal.
+        _ = kill_process_group(group, Signal::CONT);
     }
+}
+
+/// Standard error may block, and the deadline must not wait for it. Only the exit does.
+fn warn(text: &'static str) {
+    tokio::task::spawn_blocking(move || writeln!(io::stderr(), "Warning: {text}"));
 }
 
 /// Sends `SIGTERM`, and `SIGKILL` to the processes that have not exited in time.
@@ -122,6 +149,7 @@ async fn stop(family: &mut Family, scope: Scope, orders: &mut Orders) -> Result<
     // Later keep-alives do not extend this.
     let limit = orders.kill.min(monotonic_now().saturating_add(grace));
     family.signal(scope, Signal::TERM);
+    family.signal(scope, Signal::CONT);
     while monotonic_now() < limit.min(orders.kill) && family.is_running(scope) {
         tokio::select! {
             () = sleep(POLL_PAUSE) => {}
