@@ -8,8 +8,8 @@ use std::time::Duration;
 use etcd_client::{Client, Event, GetOptions, ResponseHeader, WatchOptions};
 use tokio::time::{sleep, timeout};
 
-use crate::hedge::{self, RETRY_PAUSE, is_transient};
-use crate::{Error, Result};
+use super::hedge::{self, RETRY_PAUSE, is_transient};
+use super::{Error, Result};
 
 /// How long a watch may be silent.
 const SILENCE: Duration = Duration::from_secs(2);

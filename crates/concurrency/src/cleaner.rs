@@ -11,9 +11,9 @@ use etcd_client::{Client, GetOptions, LeaseTimeToLiveOptions};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::Result;
-use crate::hedge::{self, HEDGE_DELAY, RETRY_PAUSE, hedge, is_transient};
-use crate::queue::{self, Place};
+use super::Result;
+use super::hedge::{self, HEDGE_DELAY, RETRY_PAUSE, hedge, is_transient};
+use super::queue::{self, Place};
 
 /// The most keys that are remembered only because an old request might create them again.
 const MAX_DOUBTFUL: usize = 100_000;
@@ -31,6 +31,8 @@ struct Entry {
     usage: Use,
     /// The requests to create the key that have had no response, or were sent more than once.
     doubts: usize,
+    /// Whether a request to delete the key may still be applied.
+    is_doomed: bool,
 }
 
 pub(crate) struct Cleaner {
@@ -52,15 +54,19 @@ impl Cleaner {
     }
 
     /// Announces a request to create `key`. A key that is held already stays so.
-    pub(crate) async fn claim(self: &Arc<Self>, key: &[u8]) -> Claim {
+    pub(crate) async fn claim(self: &Arc<Self>, key: &[u8]) -> Result<Claim> {
         let _deleting = self.deleting.lock().await;
+        // Joining would adopt the key, and the delayed deletion would then take the lock away.
+        if self.entries().get(key).is_some_and(|entry| entry.is_doomed) {
+            self.delete(key).await?;
+        }
         let mut entries = self.entries();
         let entry = entries.entry(key.to_vec()).or_default();
         entry.doubts += 1;
         if entry.usage == Use::Unwanted {
             entry.usage = Use::Waiting;
         }
-        Claim { cleaner: self.clone(), key: key.to_vec() }
+        Ok(Claim { cleaner: self.clone(), key: key.to_vec() })
     }
 
     /// Takes over a key that is held, in order to give it up.
@@ -99,12 +105,18 @@ impl Cleaner {
         }
     }
 
+    fn set_doomed(&self, key: &[u8], is_doomed: bool) {
+        self.entries().entry(key.to_vec()).and_modify(|entry| entry.is_doomed = is_doomed);
+    }
+
     async fn delete(&self, key: &[u8]) -> Result<()> {
+        self.set_doomed(key, true);
         if let Some(found) = hedge::get(&self.client, key, &GetOptions::new()).await?.kvs().first()
         {
             let place = Place { key: key.to_vec(), revision: found.create_revision() };
             queue::delete(&self.client, &place).await?;
         }
+        self.set_doomed(key, false);
         Ok(())
     }
 
@@ -139,8 +151,9 @@ impl Claim {
 
     /// Deletes the key now. Returns false if it is known to have been gone before.
     pub(crate) async fn leave(self, place: &Place) -> Result<bool> {
+        self.update(|entry| entry.is_doomed = true);
         let existed = queue::delete(&self.cleaner.client, place).await?;
-        self.update(|entry| entry.usage = Use::Unwanted);
+        self.update(|entry| (entry.usage, entry.is_doomed) = (Use::Unwanted, false));
         self.cleaner.forget_if_settled(&self.key);
         Ok(existed)
     }

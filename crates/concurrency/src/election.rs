@@ -7,7 +7,7 @@ use etcd_client::{
 };
 
 use super::queue::{self, Place};
-use crate::{Error, Result, Session, changes, hedge};
+use super::{Error, Result, Session, changes, hedge};
 
 /// How many watches an observer opens for changes that it knows of, before it skips to the current
 /// value.

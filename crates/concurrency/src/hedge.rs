@@ -10,7 +10,7 @@ use etcd_client::{Client, GetOptions, GetResponse, Txn, TxnResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Error, Result};
+use super::{Error, Result};
 
 /// How long an attempt may take before the next one is sent.
 pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 use etcd_client::Compare;
 
 use super::queue::{self, Place};
-use crate::{Error, Result, Session};
+use super::{Error, Result, Session};
 
 /// A mutex for the owner of a session. Two mutexes with the same session and name count as one
 /// waiting process, so use one session for each.

@@ -10,10 +10,10 @@ use etcd_client::{
     TxnOp, TxnOpResponse,
 };
 
-use crate::changes::{self, revision};
-use crate::cleaner::Claim;
-use crate::session::while_alive;
-use crate::{Error, Result, Session, hedge};
+use super::changes::{self, revision};
+use super::cleaner::Claim;
+use super::session::while_alive;
+use super::{Error, Result, Session, hedge};
 
 /// A session's place in the queue: its key, and the revision at which the key was created.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ pub(crate) async fn join(session: &Session, folder: &[u8], value: &[u8]) -> Resu
         .when([absent])
         .and_then([TxnOp::put(key.clone(), value, Some(put)), first.clone()])
         .or_else([TxnOp::get(key.clone(), None), first]);
-    let claim = session.cleaner.claim(&key).await;
+    let claim = session.cleaner.claim(&key).await?;
     let hedged = hedge::txn(&session.client(), &txn).await?;
     if !hedged.is_repeated {
         claim.confirm();

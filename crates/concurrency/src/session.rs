@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::cleaner::Cleaner;
-use crate::hedge::{HEDGE_DELAY, RETRY_PAUSE, hedge, is_lease_gone, is_transient};
-use crate::{Error, Result};
+use super::cleaner::Cleaner;
+use super::hedge::{HEDGE_DELAY, RETRY_PAUSE, hedge, is_lease_gone, is_transient};
+use super::{Error, Result};
 
 /// The default lifetime of a session's lease, as in Go.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(60);

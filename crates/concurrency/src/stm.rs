@@ -15,7 +15,7 @@ use etcd_client::{
 };
 use tokio::time::timeout;
 
-use crate::{Error, Result, hedge};
+use super::{Error, Result, hedge};
 
 /// How long a commit may take. A member that works gives up after 7 seconds by default.
 const COMMIT_LIMIT: Duration = Duration::from_secs(12);

@@ -176,6 +176,22 @@ async fn cc_02_a_session_that_ends_while_waiting_does_not_get_the_lock() -> Resu
 }
 
 #[tokio::test]
+async fn cc_02_a_lock_after_a_cancelled_unlock_does_not_adopt_the_doomed_key() -> Result<()> {
+    let session = session(&client().await).await;
+    let mut mutex = Mutex::new(&session, "cc02-doomed");
+    mutex.lock().await?;
+    let first = mutex.revision();
+    tokio::select! {
+        biased;
+        _ = mutex.unlock() => panic!("a request takes longer than one poll"),
+        () = std::future::ready(()) => {}
+    }
+    mutex.lock().await?;
+    assert!(mutex.revision() > first);
+    mutex.unlock().await
+}
+
+#[tokio::test]
 async fn cc_02_etcdctl_lock_waits_in_the_same_queue() -> Result<()> {
     let client = client().await;
     let session = session(&client).await;

@@ -42,7 +42,7 @@ fn rust_concurrency() -> Result<()> {
     let output = command.output().context("cannot start cargo")?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     ensure!(
-        output.status.success() && stdout.contains("test result: ok. 10 passed"),
+        output.status.success() && stdout.contains("test result: ok. 11 passed"),
         "{}\n{stdout}\n{}\n{}",
         output.status,
         String::from_utf8_lossy(&output.stderr),
