@@ -7,6 +7,8 @@ import { Link } from "./testing/link.js";
 import { TestMember } from "./testing/member.js";
 import { ApplicationTimers } from "./testing/timers.js";
 
+const REAL_TIMERS = "; if it waits for a timer of yours, call store.useFakeTimers() first";
+
 /** @typedef {{ user?: string, password?: string }} Login needed while authentication is enabled */
 
 /** A single member elects itself within this time, which passes before the test's own. */
@@ -100,7 +102,8 @@ export class TestStore {
 
   /** Lets this store fire all timers that have started since it was created. */
   useFakeTimers() {
-    this.#clock.application?.adoptAll();
+    this.#clock.application ??= new ApplicationTimers();
+    this.#clock.application.includesAll = true;
   }
 
   /** Leaves the timers that the application starts from now on to real time. */
@@ -108,8 +111,8 @@ export class TestStore {
     this.#clock.application = undefined;
   }
 
-  /** Lets time pass for the store, its clients, timeout signals, and the timers that start while it
-   * advances. @param {number} millis */
+  /** Lets time pass for the store, its clients, timeout signals, short timers, and those that start
+   * while it advances. @param {number} millis */
   advance(millis) {
     return this.#clock.advance(millis);
   }
@@ -127,14 +130,13 @@ export class TestStore {
     void Promise.allSettled([promise]).then(() => {
       isSettled = true;
     });
-    let [end, isExtended] = [this.now() + millis, false];
+    const end = this.now() + millis;
     await this.#clock.withoutRealTime(async () => {
       for (await this.advance(0); !isSettled; ) {
-        // The promise may depend on a timer that has started before this call.
-        if (this.now() >= end && !isExtended && this.#clock.application?.adoptPending()) {
-          [end, isExtended] = [this.now() + millis, true];
+        if (this.now() >= end) {
+          const hint = this.#clock.application?.hasRealTimers() ? REAL_TIMERS : "";
+          throw new Error(`the promise is still pending after ${millis} ms${hint}`);
         }
-        if (this.now() >= end) throw new Error(`the promise is still pending after ${millis} ms`);
         await this.advance(Math.min(STEP_MILLIS, end - this.now()));
       }
     });

@@ -137,14 +137,20 @@ test("a timeout that the store has fired can be refreshed in real time", async (
   });
 });
 
-test("a watchdog keeps real time, unless until depends on it", async () => {
+test("a watchdog keeps real time, and until says so", async () => {
   const [store, fired] = [new TestStore(), []];
-  const watchdog = setTimeout(() => fired.push("watchdog"), HOUR);
-  await store.advance(2 * HOUR);
-  clearTimeout(watchdog);
+  const watch = () => setTimeout(() => fired.push("watchdog"), HOUR);
+  const [before, advanced, after] = [watch(), store.advance(2 * HOUR), watch()];
+  await advanced;
+  await assert.rejects(store.until(new Promise(() => {})), /after 60000 ms; .*useFakeTimers/);
+  for (const watchdog of [before, after]) clearTimeout(watchdog);
   assert.deepEqual(fired, []);
-  await store.until(sleep(50 * SECOND));
-  await assert.rejects(store.until(new Promise(() => {})), /still pending after 60000 ms/);
+});
+
+test("a short pause before until is shorter than a deadline", async () => {
+  const store = new TestStore();
+  const signal = AbortSignal.timeout(5 * SECOND);
+  await store.until(sleep(900, null, { signal }));
 });
 
 test("older timers, and those after useRealTimers, keep real time", async () => {
@@ -194,5 +200,5 @@ test("fake timers can be enabled before or after the store is created", async (t
     assert.equal(callback.mock.callCount(), 1);
     t.mock.timers.reset();
   }
-  await new TestStore().until(sleep(HOUR / 100));
+  await storeWithFakeTimers().until(sleep(HOUR / 100));
 });

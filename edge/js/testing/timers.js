@@ -8,7 +8,7 @@
 // stay real.
 //
 // A timer that the test itself has started, such as a watchdog, must not fire early. By default a
-// store therefore takes only timeout signals, and the timers that start while it advances.
+// store therefore takes only timeout signals, short timers, and those that start while it advances.
 import { AsyncResource } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import promises from "node:timers/promises";
@@ -16,6 +16,8 @@ import { systemClock } from "../client/scope.js";
 
 /** Node fires a timer with a longer or an invalid delay after 1 ms. */
 const LONGEST_MILLIS = 2 ** 31 - 1;
+/** A shorter timer is a pause, and not a watchdog. */
+const WATCHDOG_MILLIS = 1000;
 const TIMED_OUT = "The operation was aborted due to timeout";
 
 /** @type {Set<Timer>} */
@@ -179,8 +181,7 @@ export class ApplicationTimers {
   #before = lastSerial;
   /** @type {WeakSet<Timer>} */
   #taken = new WeakSet();
-  /** All timers up to this serial number count, whenever they have started. */
-  #adopted = 0;
+  includesAll = false;
   #advances = 0;
 
   /** Wraps the functions each time, because fake timers may have replaced or restored them. */
@@ -198,19 +199,14 @@ export class ApplicationTimers {
 
   /** @param {Timer} timer */
   includes(timer) {
-    const counts = timer.isSignal || timer.startedDuring.includes(this);
-    return timer.serial > this.#before && (counts || timer.serial <= this.#adopted);
+    const isShort = timer.millis < WATCHDOG_MILLIS;
+    const counts = timer.isSignal || isShort || timer.startedDuring.includes(this);
+    return timer.serial > this.#before && (counts || this.includesAll);
   }
 
-  /** Includes the other pending timers too, and returns whether there are any. */
-  adoptPending() {
-    const others = [...pending].filter((it) => it.serial > this.#before && !this.includes(it));
-    this.#adopted = Math.max(this.#adopted, lastSerial);
-    return others.length > 0;
-  }
-
-  adoptAll() {
-    this.#adopted = Infinity;
+  /** Whether a timer is pending that only real time can fire. */
+  hasRealTimers() {
+    return [...pending].some((it) => it.serial > this.#before && !this.includes(it));
   }
 
   /** Returns the pending timers that no earlier call has returned. */
@@ -223,7 +219,8 @@ export class ApplicationTimers {
   /** Keeps real time from firing these timers. */
   hold() {
     this.#advances += 1;
-    advancing.add(this);
+    // The caller may still start a watchdog, as in `Promise.race([store.until(…), timeout()])`.
+    void Promise.resolve().then(() => this.#advances > 0 && advancing.add(this));
   }
 
   /** Undoes one `hold`, and returns the timers whose real time has passed meanwhile. */

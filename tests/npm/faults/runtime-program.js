@@ -27,6 +27,7 @@ const PARTS = {
       await assert.rejects(second.get(""), { code: 3 });
       const signal = AbortSignal.timeout(40_000);
       await assert.rejects(store.until(second.lock("job", { signal })), { name: "TimeoutError" });
+      store.useFakeTimers();
       await store.until(new Promise((resolve) => setTimeout(resolve, 40_000)));
       const init = { method: "POST", body: '{"key":"YQ=="}' };
       assert.equal((await (await store.fetch("http://localhost/v3/kv/range", init)).json()).count, "1");
