@@ -60,11 +60,14 @@ pub(super) async fn limit_to_once(
         }
         return Ok(Flag::Unset);
     }
-    let rearmed =
-        String::from_utf8(directory.read(REARMED).unwrap_or_default()).unwrap_or_default();
+    let flag = decide(config, directory).await?;
     // It must not outlast this start, which may end in a crash.
     remove(directory, REARMED)
         .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
+    Ok(flag)
+}
+
+async fn decide(config: &mut Config, directory: &Directory) -> Result<Flag, ServeError> {
     let Ok(marker) = directory.read(MARKER) else { return Ok(Flag::Acts) };
     // The member may have moved, and must not be forced. Or this is a copy of its directory, which
     // must not start in its place.
@@ -76,6 +79,8 @@ pub(super) async fn limit_to_once(
             marker_path(config).display()
         )));
     }
+    let rearmed =
+        String::from_utf8(directory.read(REARMED).unwrap_or_default()).unwrap_or_default();
     let mut reason = None;
     if let Some(urls) = rearmed.strip_prefix(REARMED_FORMAT).map(str::trim) {
         if !other_voter::answers(config, urls).await? {
