@@ -85,7 +85,7 @@ impl AppendReceiver {
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
         if message.call_back {
-            self.leader_link.expect_answer();
+            self.leader_link.call_back();
         }
         let answer = self.append_entries(from, message).await;
         if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {

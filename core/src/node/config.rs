@@ -53,6 +53,13 @@ pub struct NodeConfig {
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1 of
     /// [`crate::raft`]). Off in the laboratory, whose saved runs depend on the random numbers.
     pub redraws_election_timeout: bool,
+    /// Whether the member tells slow disks, a starved process and lost large messages from a failed
+    /// leader (rules 22 to 24 of [`crate::raft`]). Off in the laboratory, whose saved runs have the
+    /// timing of earlier releases.
+    pub tolerates_slowness: bool,
+    /// Unanswered entries are sent again no sooner than this. For a transport that loses messages
+    /// only together with their connection: there, a copy only queues behind the original.
+    pub earliest_resend: Duration,
     /// How long a commit notice may wait for the next entries (rule 14). Zero: it never waits.
     pub commit_notice_delay: Duration,
     /// `--snapshot-count`: applied entries between raft snapshots.
@@ -270,6 +277,8 @@ impl NodeConfig {
             warning_apply_duration: Duration::from_millis(100),
             election_spread: None,
             redraws_election_timeout: false,
+            tolerates_slowness: false,
+            earliest_resend: Duration::ZERO,
             commit_notice_delay: Duration::ZERO,
             lease_reads: false,
             self_healing: false,

@@ -9,6 +9,7 @@ use futures_util::future::{Either, select};
 
 use super::NodeConfig;
 use super::handles::Handles;
+use super::leader_link::LeaderLink;
 use super::leadership::Leadership;
 use super::peer_client::PeerClient;
 use super::propose::Attempt;
@@ -60,6 +61,7 @@ pub(super) struct Forwarder {
     consensus: Arc<dyn RaftGroup>,
     shared: Arc<StateMachineShared>,
     leadership: Arc<Leadership>,
+    leader_link: Arc<LeaderLink>,
     stop: Arc<StopSignal>,
     /// The commands that have arrived since the node's thread last ran.
     waiting: Mutex<Vec<Queued>>,
@@ -75,6 +77,7 @@ impl Forwarder {
             consensus: handles.consensus.clone(),
             shared: handles.shared.clone(),
             leadership: handles.leadership.clone(),
+            leader_link: handles.leader_link.clone(),
             stop: handles.stop.clone(),
             waiting: Mutex::default(),
             arrived: Notify::default(),
@@ -134,6 +137,7 @@ impl Forwarder {
         let term = self.leadership.term();
         let (commands, callers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|queued| (queued.command, queued.failed)).unzip();
+        let bytes = commands.iter().map(Bytes::len).sum();
         let message = Request::Propose(Propose { commands });
         let call = pin!(self.peers.call_peer(leader, message, self.config.request_timeout()));
         let silent = pin!(async {
@@ -144,6 +148,7 @@ impl Forwarder {
         });
         let answer = select(call, silent).await.factor_first().0;
         drop(slot);
+        self.leader_link.note_forwarded(bytes, answer.is_ok());
 
         // Sending to a caller fails if it has its outcome, or has given up.
         let mut unknown = Vec::new();

@@ -381,6 +381,7 @@ async fn open_log<R: AsyncRuntime>(
         cache_bytes,
         is_only_member: members.list().len() == 1,
         keeps_page_cache: config.backup_log_bytes > 0,
+        defers_won_votes: config.tolerates_slowness,
         ..LogOptions::default()
     };
     // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that
@@ -439,6 +440,8 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         election_timeout: config.election_timeout,
         election_spread: config.election_spread,
         redraws_election_timeout: config.redraws_election_timeout,
+        tolerates_slowness: config.tolerates_slowness,
+        earliest_resend: config.earliest_resend,
         commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,

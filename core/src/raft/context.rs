@@ -79,6 +79,9 @@ impl<R: AsyncRuntime> Context<R> {
         if let Some(spread) = options.election_spread {
             timeouts = timeouts.with_spread(spread);
         }
+        if options.tolerates_slowness {
+            timeouts = timeouts.with_slow_syncs();
+        }
         let state = Mutex::new(State {
             timer: ElectionTimer::start(host.clock.now(), options.former_promise),
             ballot: Ballot::default(),

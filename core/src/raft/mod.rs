@@ -36,8 +36,8 @@
 //! # Rules that Coracle adds
 //!
 //! *T* is the election timeout. Their common aim: a majority that works keeps serving, whatever the
-//! other members do and for however long. So every wait for one member has a limit. Each rule has
-//! a script in `scripts/` that shows its messages.
+//! other members do and for however long. So every wait for one member has a limit. Rules 1 to 22
+//! have scripts in `scripts/` that show their messages.
 //!
 //! ## Standing for election
 //!
@@ -79,6 +79,7 @@
 //!     for 2 *T* or its state for 5 *T*: it would soon stop all writes. The state gets 20 µs more
 //!     for each key of a long entry and each unflushed record. Without such a majority the leader
 //!     resigns when the log has been stuck for 5 *T*, because the others may reach each other.
+//!     Rule 22 extends these limits if the others are slow too.
 //! 11. It also hands over if no majority can call it, because followers serve clients through
 //!     requests to the leader. If too few others answer it, it waits 5 *T* before it does so, or
 //!     before it hands over a stuck state: the silent ones may be down, or only cut off from it.
@@ -91,7 +92,8 @@
 //! 14. A leader sends entries without waiting for the answers to earlier ones, within limits of
 //!     bytes and messages. A message without entries names only an acknowledged entry. In a server,
 //!     a commit notice waits briefly for entries that can carry it, if entries closely followed
-//!     the previous one and the member is not waiting for a write or read.
+//!     the previous one and the member is not waiting for a write or read. There a follower also
+//!     commits durable entries of the leader's term before the leader has their acknowledgement.
 //! 15. A read is confirmed only by answers to messages that were sent after it began. It sends its
 //!     own heartbeats, so that reads overlap.
 //! 16. A follower's request for a read index carries its term. If the two are a majority of a
@@ -104,7 +106,8 @@
 //!     so one broken link changes nothing. A voter that promises leases is never released.
 //! 19. A leader transfers its leadership only to a member that answers and has caught up. Writes
 //!     pause for at most *T* and a round trip until it has the last entry, and as long again until
-//!     it stands. Then the leader continues, without a lease: its request may still arrive.
+//!     it stands, each plus two of its syncs. Then the leader continues, without a lease: its
+//!     request may still arrive.
 //! 20. A leader hands over if it needs three times as long to reach a majority as another voter
 //!     would need with the same load, and 35 ms longer (*T* / 30 if that is more). It measures
 //!     twice, 2 *T* apart, and does not repeat this for 30 *T*, a pause that doubles up to 960 *T*.
@@ -114,6 +117,24 @@
 //! 21. Raft never waits for the state machine, so heartbeats and votes continue behind a backlog of
 //!     committed entries. The backlog is bounded where entries come in: the leader rejects
 //!     proposals, and a follower rejects messages with entries until it has caught up.
+//!
+//! ## Telling slow members from failed ones
+//!
+//! A new leader helps only if it would do better. The laboratory and the edge run without these
+//! rules ([`tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness)).
+//!
+//! 22. A sync may take 5 s + 5 *T*, longer than any request. Only then does a follower reject the
+//!     leader's messages. Up to that limit, a stalled log counts for rule 10 only after three times
+//!     the time that a majority of others needs to acknowledge entries; a stalled state after six
+//!     times that of the fastest, up to twice the limit. A member that writes a vote neither stands
+//!     nor grants pre-votes, and its next wait counts that write as one *T* if it took longer.
+//!     Late votes count, and the winner leads without a further sync.
+//! 23. A pause of a member's own process counts little towards rule 1, and restarts a leader's
+//!     time limit for entries once. Messages may be waiting unread, or the others may be starved
+//!     of CPU time too.
+//! 24. A follower that has lost forwarded writes sends the leader a large probe, because a link
+//!     with a wrong MTU still carries heartbeats. If the probe is lost too, but reaches a majority
+//!     without the leader, the follower counts as unable to call it (rule 11).
 
 pub(crate) mod ask;
 mod consensus;

@@ -137,7 +137,11 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
         let round_trip = self.0.state().followers.votes.get(&target).map(|answer| answer.took);
         Network {
             peer: self.0.peer(target),
-            window: Window::new(round_trip.unwrap_or_default(), &self.0.timeouts),
+            window: Window::new(
+                round_trip.unwrap_or_default(),
+                self.0.options.tolerates_slowness,
+                &self.0.timeouts,
+            ),
             has_refused_tail: false,
             refusals: Refusals::default(),
             failed_transfers: 0,

@@ -15,6 +15,10 @@ pub struct ConsensusOptions {
     pub election_spread: Option<Duration>,
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1).
     pub redraws_election_timeout: bool,
+    /// See [`NodeConfig::tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness).
+    pub tolerates_slowness: bool,
+    /// See [`NodeConfig::earliest_resend`](crate::node::NodeConfig::earliest_resend).
+    pub earliest_resend: Duration,
     /// How long a commit notice may wait for the next entries (rule 14).
     pub commit_notice_delay: Duration,
     pub snapshot_count: u64,
@@ -63,7 +67,7 @@ pub(super) fn config(options: &ConsensusOptions, timeouts: &Timeouts) -> Config 
         enable_elect: false,
         // The length of openraft's lease. Votes bypass it (`workarounds.rs`).
         election_timeout_max: millis(timeouts.openraft_lease),
-        // The time limit for the answer to a vote.
+        // How long a successor waits for its last entry. openraft also counts later votes.
         election_timeout_min: millis(timeouts.answer),
         max_payload_entries: options.payload_entries,
         // With 0, openraft would make snapshots endlessly, without new entries.

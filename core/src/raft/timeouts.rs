@@ -24,9 +24,11 @@ pub(super) struct Timeouts {
     pub first_campaign: Duration,
     /// How often a candidate counts the answers.
     pub poll: Duration,
-    /// The time limit for the answer to a vote request or a probe. Where a round trip takes longer,
-    /// no leader can be elected.
+    /// The time limit for the answer to a pre-vote or a probe. Where a round trip takes longer, no
+    /// leader can be elected.
     pub answer: Duration,
+    /// The time limit for a vote, which also waits for the voter's disk.
+    pub vote: Duration,
 
     /// How often a restarted member asks for the ends of the other logs (rule 8).
     pub compare_logs: Duration,
@@ -40,8 +42,10 @@ pub(super) struct Timeouts {
     pub resign_without_quorum: Duration,
     /// A leader hands over if its log makes no progress for this long (rule 10).
     pub log_stall: Duration,
-    /// After this time without progress, a disk counts as hung.
+    /// After this time without progress, the leader's disk counts as hung if the others are faster.
     pub hung_disk: Duration,
+    /// A log whose write takes longer counts as hung, however slow the others are.
+    pub longest_sync: Duration,
     /// openraft's leader refuses writes if no majority has answered for this long.
     pub openraft_lease: Duration,
     /// How long the log is kept for a silent member, which may be installing a snapshot.
@@ -79,6 +83,7 @@ impl Timeouts {
             first_campaign: election * 3 / 10,
             poll: (election / 20).max(Duration::from_millis(1)),
             answer: election * 2,
+            vote: election * 2,
             compare_logs: election / 2,
             longest_log_veto: election * 10,
             repeat: election / 4,
@@ -86,6 +91,7 @@ impl Timeouts {
             resign_without_quorum: election * 2,
             log_stall: election * 2,
             hung_disk: election * 5,
+            longest_sync: election * 5,
             openraft_lease: election * 12,
             snapshot_silence: election * 120,
             congestion: election / 2,
@@ -107,6 +113,15 @@ impl Timeouts {
         }
         // A coarser poll would round narrow waits to the same value.
         self.poll = Duration::from_millis(1);
+        self
+    }
+
+    /// Waits for any sync with which a request can still succeed: requests time out after 5 s and
+    /// two election timeouts.
+    pub(super) fn with_slow_syncs(mut self) -> Timeouts {
+        self.longest_sync += Duration::from_secs(5);
+        // A vote takes two syncs, and may queue behind a third.
+        self.vote = self.longest_sync * 3;
         self
     }
 
@@ -138,7 +153,7 @@ impl Timeouts {
     /// etcd's defaults: heartbeats every 100 ms, and an election timeout of a second.
     #[cfg(test)]
     pub(super) fn of_etcd() -> Timeouts {
-        Timeouts::new(Duration::from_millis(100), Duration::from_secs(1)).unwrap()
+        Timeouts::new(Duration::from_millis(100), Duration::from_secs(1)).unwrap().with_slow_syncs()
     }
 }
 

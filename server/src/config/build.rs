@@ -35,6 +35,8 @@ const SMALL_FLUSH_SPACING: Duration = Duration::from_secs(3);
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(1);
 /// etcd's value, which has no flag there either.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
+/// Longer than a connection between members takes to break if it delivers nothing.
+const EARLIEST_RESEND: Duration = Duration::from_secs(10);
 /// etcd's value (`proberInterval`).
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// The shortest interval between progress notifications (etcd: `minWatchProgressInterval`), and the
@@ -176,6 +178,13 @@ fn front_threads(values: &Values) -> usize {
     }
 }
 
+fn initial_cluster_state(values: &Values) -> InitialClusterState {
+    match values.get("initial-cluster-state") {
+        "existing" => InitialClusterState::Existing,
+        _ => InitialClusterState::New,
+    }
+}
+
 /// The node's configuration, and the fault of the initial cluster, if there is one.
 fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> {
     let name = values.text("name");
@@ -192,10 +201,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
     let node = NodeConfig {
         initial_cluster,
         initial_cluster_token: values.text("initial-cluster-token"),
-        initial_cluster_state: match values.get("initial-cluster-state") {
-            "existing" => InitialClusterState::Existing,
-            _ => InitialClusterState::New,
-        },
+        initial_cluster_state: initial_cluster_state(values),
         bootstrap_patience: BOOTSTRAP_PATIENCE,
         health_interval: HEALTH_INTERVAL,
         probe_interval: PROBE_INTERVAL,
@@ -203,6 +209,8 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         heartbeat_interval: Duration::from_millis(heartbeat),
         election_timeout: Duration::from_millis(election),
         redraws_election_timeout: true,
+        tolerates_slowness: true,
+        earliest_resend: EARLIEST_RESEND,
         commit_notice_delay: coracle_core::limits::COMMIT_NOTICE_DELAY,
         snapshot_count: values.number_or_default("snapshot-count"),
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),

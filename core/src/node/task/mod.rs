@@ -35,7 +35,11 @@ pub(super) fn spawn_all(node: &Node) {
     let spawner = &handles.spawner;
     spawner.spawn(node.role_monitor.clone().follow_role());
     spawn_raft(node);
-    spawner.spawn(LeaderLinkChecker::new(handles, path).run());
+    let link_checker = LeaderLinkChecker::new(handles, path);
+    spawner.spawn(link_checker.clone().run());
+    if handles.config.tolerates_slowness {
+        spawner.spawn(link_checker.check_large_requests());
+    }
     spawner.spawn(node.lease_expirer.clone().run());
     spawner.spawn(BackendFlusher::new(handles, &node.snapshot_receiver).run());
     spawner.spawn(node.compactor.clone().run());

@@ -309,6 +309,7 @@ impl Cluster {
             wal: crate::wal::WalOptions { segment_bytes: 1 << 20, preallocate_bytes: 1 << 16 },
             backend_cache_bytes: 1 << 20,
             client_cert_auth: true,
+            tolerates_slowness: true,
             ..NodeConfig::single(&format!("n{tag}"), &url(tag))
         };
         if self.added.contains(&tag) {

@@ -4,6 +4,7 @@ mod abandoned;
 mod backlog;
 mod clocks;
 pub(crate) mod cluster;
+mod degraded;
 mod differences;
 mod elections;
 mod harmful_requests;

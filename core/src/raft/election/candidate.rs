@@ -122,19 +122,45 @@ impl<R: AsyncRuntime> Consensus<R> {
                 let next = Next::after_leader(context.options.pre_vote);
                 leader_wait = term.map(|_| next.wait(random(), &context.timeouts));
             }
-            let deadline = timer.deadline(leader_wait.unwrap_or(wait));
+            let wait = leader_wait.unwrap_or(wait);
+            let deadline = timer.deadline(wait).max(self.deadline_after_vote(wait));
             let remaining = deadline.saturating_sub(context.now());
             if remaining.is_zero() && context.knows_other_logs() {
                 return Silence::Long;
             }
-            // A new leader does not end this sleep, and its timeout may be shorter.
-            let remaining = match context.options.redraws_election_timeout {
-                true => remaining.min(context.timeouts.election),
-                false => remaining,
-            };
+            let sleep = self.next_sleep(remaining);
+            let latest = context.now() + sleep + context.timeouts.heartbeat;
             // The loop finds out which of the two has ended the wait.
-            let _ = R::timeout(remaining.max(context.timeouts.poll), leader_ended.changed()).await;
+            let _ = R::timeout(sleep, leader_ended.changed()).await;
+            if context.options.tolerates_slowness {
+                let now = context.now();
+                context.state().timer.note_pause(now.saturating_sub(latest), now);
+            }
         }
+    }
+
+    /// How long to sleep before the timer is checked again.
+    fn next_sleep(&self, remaining: Duration) -> Duration {
+        let (options, timeouts) = (&self.context.options, &self.context.timeouts);
+        if options.tolerates_slowness && !remaining.is_zero() {
+            // A pause of this process shows only if it outlasts the sleep (rule 23).
+            remaining.min(timeouts.repeat)
+        } else if options.redraws_election_timeout {
+            // A new leader does not end the sleep, and its timeout may be shorter.
+            remaining.clamp(timeouts.poll, timeouts.election)
+        } else {
+            remaining.max(timeouts.poll)
+        }
+    }
+
+    /// Rule 22.
+    fn deadline_after_vote(&self, wait: Duration) -> Duration {
+        let context = &self.context;
+        if !context.options.tolerates_slowness {
+            return Duration::ZERO;
+        }
+        let write = context.log.vote_write();
+        context.state().timer.deadline_after_vote(write, wait, &context.timeouts)
     }
 
     /// Whether this member does not lead, and is a voter by the last or the committed membership
@@ -176,8 +202,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         random: &(dyn Fn() -> u64 + Sync),
     ) -> Next {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
-        let mut round = None;
-        while context.now() < deadline {
+        let (mut round, mut wait) = (None, deadline - begun);
+        while context.now() < deadline.max(self.deadline_after_vote(wait)) {
             R::sleep(timeouts.poll).await;
             let stands = self.may_stand(&self.raft.server_metrics().borrow_watched());
             let is_outdated = round.is_some_and(|(term, _)| self.term() > term);
@@ -193,7 +219,8 @@ impl<R: AsyncRuntime> Consensus<R> {
             // After the pre-vote, the vote has a time limit of its own.
             if state.ballot.round() != round {
                 round = state.ballot.round();
-                deadline = context.now() + Next::AfterSilence.wait(random(), timeouts);
+                wait = Next::AfterSilence.wait(random(), timeouts);
+                deadline = context.now() + wait;
             }
         }
         crate::log!(warn, "no leader was elected in time; {}", context.state().ballot.describe());
@@ -240,14 +267,21 @@ impl<R: AsyncRuntime> Peer<R> {
         request: Request,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
         let (context, start) = (&self.context, self.context.now());
+        let is_vote = matches!(request, Request::Vote(_));
+        let limit = if is_vote { context.timeouts.vote } else { context.timeouts.answer };
         context.state().followers.votes.retain(|_, answer| answer.term == term);
-        let answer = self.call(request, context.timeouts.answer).await;
+        let answer = self.call(request, limit).await;
         let answer = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
         let (Response::Vote(answer) | Response::PreVote(answer)) = answer else {
             return Err(unexpected("not the answer to a vote request"));
         };
         if let Some(last) = answer.last_log_id {
-            let known = VoteAnswer { term, last_index: last.index, took: context.since(start) };
+            let mut took = context.since(start);
+            if context.options.tolerates_slowness {
+                // This becomes the time limit for the first entries, which may be lost.
+                took = took.min(context.timeouts.longest_round_trip);
+            }
+            let known = VoteAnswer { term, last_index: last.index, took };
             context.state().followers.votes.insert(self.id, known);
         }
         Ok(VoteResponse {

@@ -85,11 +85,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         // The answers to entries also wait for the followers' disks, and those to pings do not.
         let bytes = bytes.min(rival.bytes);
         let limit = rival.limit(load.bytes + bytes, timeouts);
+        // A ping that fails at once says nothing about speed. A connection that loses large packets
+        // breaks after some time, which may be less than the limit.
+        let early = if context.options.tolerates_slowness { timeouts.link_margin } else { limit };
         for _ in 0..PINGS {
             let begun = context.now();
             let took = self.ping_majority(self.own_id, bytes, limit).await;
-            // A ping that fails early says nothing about speed.
-            if took.is_some() || context.since(begun) < limit {
+            if took.is_some() || context.since(begun) < early {
                 return None;
             }
         }

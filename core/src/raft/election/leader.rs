@@ -17,6 +17,7 @@ use super::health::{ApplyStall, Exit, LeaderHealth, Quorum};
 use crate::humanize::humanize_duration;
 use crate::raft::Consensus;
 use crate::raft::replication::followers::Contact;
+use crate::raft::types::Vote;
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Does a leader's regular work whenever this member leads, until Raft stops. Calls
@@ -25,7 +26,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut roles = self.watch_role();
         loop {
             while let Some(term) = self.elected_term() {
-                self.context.state().followers.contacts.clear();
+                self.reset_contacts(term);
                 let leading = async {
                     let (beats, links) =
                         (self.send_heartbeats(term), self.watch_links(term).map(|()| None));
@@ -41,6 +42,20 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
             if !roles.changed().await {
                 return;
+            }
+        }
+    }
+
+    /// Forgets the contacts of earlier terms. This term's first entry may already be under way.
+    fn reset_contacts(&self, term: u64) {
+        let context = &self.context;
+        context.state().followers.contacts.clear();
+        let last = context.log.last_log_id().filter(|_| context.options.tolerates_slowness);
+        let (Some(last), vote) = (last, Vote::new_committed(term, self.own_id)) else { return };
+        for id in self.voters().into_iter().filter(|id| *id != self.own_id) {
+            if context.state().acknowledged.last(id, vote) < Some(last) {
+                let now = context.now();
+                context.peer(id).with_contact(|it| it.store_time.note_sent(last.index, now));
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::raft::storage::log::VoteWrite;
 use crate::raft::timeouts::Timeouts;
 
 /// After this many futile campaigns, a member asks for pre-votes (rule 2).
@@ -17,6 +18,8 @@ pub(in crate::raft) struct ElectionTimer {
     pub stands_back_until: Duration,
     /// When this member last had a reason not to stand for election.
     pub reset_at: Duration,
+    /// For how long this process has not run since then (rule 23).
+    paused: Duration,
     /// The highest term in which this member has refused its vote (rule 2).
     pub refused_term: u64,
     /// How often a voter with a longer log has refused this member's campaign, or this member has
@@ -51,6 +54,7 @@ impl ElectionTimer {
             promised_until: now + former_promise.unwrap_or_default(),
             stands_back_until: now,
             reset_at: now,
+            paused: Duration::ZERO,
             refused_term: 0,
             futile_campaigns: 0,
             supported: Supported::None,
@@ -65,11 +69,35 @@ impl ElectionTimer {
 
     /// When a `wait` for a leader ends.
     pub(super) fn deadline(&self, wait: Duration) -> Duration {
-        (self.reset_at + wait).max(self.promised_until).max(self.stands_back_until)
+        (self.reset_at + self.paused + wait).max(self.promised_until).max(self.stands_back_until)
+    }
+
+    /// When a `wait` ends that begins after this member's last vote was written, and counts the
+    /// duration of that write as one election timeout (rule 22).
+    pub(super) fn deadline_after_vote(
+        &self,
+        write: VoteWrite,
+        wait: Duration,
+        timeouts: &Timeouts,
+    ) -> Duration {
+        match write {
+            VoteWrite::Pending => Duration::MAX,
+            VoteWrite::Durable { at, took } if self.term_heard_after(at).is_none() => {
+                let took = took.min(timeouts.longest_sync);
+                at + wait.mul_f64(took.div_duration_f64(timeouts.election))
+            }
+            VoteWrite::Durable { .. } | VoteWrite::None => Duration::ZERO,
+        }
+    }
+
+    /// Records that this process has not run during the last `pause`.
+    pub(super) fn note_pause(&mut self, pause: Duration, now: Duration) {
+        self.paused += pause.min(now.saturating_sub(self.reset_at));
     }
 
     pub(in crate::raft) fn reset(&mut self, now: Duration) {
         self.reset_at = now;
+        self.paused = Duration::ZERO;
     }
 
     /// Restarts the timer because a leader was heard.
@@ -232,6 +260,17 @@ mod tests {
             let waits = || (0..1_000).map(|random| next.wait(random, timeouts).as_millis());
             assert_eq!((waits().min(), waits().max()), (Some(shortest), Some(longest)), "{case}");
         }
+    }
+
+    #[test]
+    fn a_pause_extends_only_the_wait_in_which_it_occurs() {
+        let (mut timer, at) = (ElectionTimer::start(Duration::ZERO, None), Duration::from_secs);
+        timer.note_pause(at(60), at(61));
+        assert_eq!(timer.deadline(at(2)), at(62));
+        // After the next pause, the leader's message is read first.
+        timer.follow(7, 1, at(120));
+        timer.note_pause(at(58), at(120));
+        assert_eq!(timer.deadline(at(2)), at(122));
     }
 
     #[test]

@@ -103,10 +103,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// How long writes wait for each step of a transfer.
+    /// How long writes wait for each step of a transfer, which takes the successor two syncs.
     fn transfer_limit(&self, successor: u64) -> Duration {
-        let round_trip = self.context.peer(successor).with_contact(|contact| contact.round_trip);
-        self.context.timeouts.election + round_trip
+        let timeouts = &self.context.timeouts;
+        let contact = self.context.peer(successor).with_contact(|contact| *contact);
+        let syncs = (contact.store_time.last * 2).min(timeouts.longest_sync);
+        timeouts.election + contact.round_trip + syncs
     }
 
     /// Follows a leader's request to take over the leadership.

@@ -7,6 +7,7 @@ use openraft::raft::VoteResponse;
 use super::refusal::Voter;
 use crate::api::coraclepb as pb;
 use crate::raft::convert::Malformed;
+use crate::raft::storage::log::VoteWrite;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::raft::{Consensus, PeerError};
 use crate::trace::{Event, Note, VoteRefusal};
@@ -111,13 +112,15 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub(super) fn voter(&self) -> Voter {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (now, term, leads) = (context.now(), self.term(), self.leads());
+        let is_voting = context.options.tolerates_slowness
+            && matches!(context.log.vote_write(), VoteWrite::Pending);
         let state = context.state();
         Voter {
             id: self.own_id,
             hears_leader: state.timer.follows(term, now, timeouts)
                 || (leads && state.followers.quorum_silence < timeouts.election),
             keeps_promise: now < state.timer.promised_until,
-            has_voted: state.timer.has_voted(now, timeouts),
+            has_voted: is_voting || state.timer.has_voted(now, timeouts),
             stands: state.ballot.is_pre_vote() || state.timer.is_failing_over(),
         }
     }

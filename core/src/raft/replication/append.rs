@@ -79,6 +79,10 @@ impl<R: AsyncRuntime> Peer<R> {
             state.confirmations.ticket(vote.leader_id.term, context.now())
         };
 
+        if let Some(end) = end.filter(|_| has_entries && context.options.tolerates_slowness) {
+            self.with_contact(|contact| contact.store_time.note_sent(end.index, context.now()));
+        }
+
         let malformed = || TransportError::Broken("not the answer to append entries".to_owned());
         let response = self.call(Request::AppendEntries(request), timeout).await?;
         let Response::AppendEntries(response) = response else { return Err(malformed()) };
@@ -95,6 +99,8 @@ impl<R: AsyncRuntime> Peer<R> {
             contact.cannot_call = response.cannot_call_leader;
         });
         if answer == Answer::Stored {
+            let stored = end.map_or(0, |end| end.index);
+            self.with_contact(|contact| contact.store_time.note_stored(stored, context.now()));
             if let (true, Some(LogId { index: upto, .. })) = (has_entries, end) {
                 let note = Note::Acknowledged { member: self.id, upto };
                 context.host.trace.emit(|| Event::Note(note));
@@ -112,7 +118,15 @@ impl<R: AsyncRuntime> Peer<R> {
     pub(in crate::raft) async fn heartbeat(self, message: Append) -> Answered {
         assert!(message.entries.is_empty());
         let (timeouts, start) = (&self.context.timeouts, self.context.now());
-        let ask = || self.clone().append(message.clone(), timeouts.longest_round_trip).boxed();
+        let ask = || {
+            let mut message = message.clone();
+            if self.context.options.tolerates_slowness {
+                // Over a slow link, entries are committed while the first copy is under way.
+                let newest = self.empty_append(message.vote.leader_id.term).commit;
+                message.commit = message.commit.max(newest);
+            }
+            self.clone().append(message, timeouts.longest_round_trip).boxed()
+        };
         let answer =
             ask_until_answered(runtime::<R>(), timeouts.heartbeat, timeouts.repeat, ask).await?;
         let round_trip = self.context.since(start).min(timeouts.longest_round_trip);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::notices::NoticePolicy;
+use super::store_time::StoreTime;
 use crate::raft::timeouts::Timeouts;
 
 /// The connections record the answers here, and the leader's task judges them.
@@ -29,6 +30,7 @@ pub(in crate::raft) struct Contact {
     pub heard: Duration,
     /// How long its answer to the last heartbeat took.
     pub round_trip: Duration,
+    pub store_time: StoreTime,
     /// Whether it has reported that its own requests do not reach the leader.
     pub cannot_call: bool,
     /// The index of the snapshot that it is receiving, or after which it still catches up.
@@ -64,6 +66,7 @@ impl Contact {
         Contact {
             heard: now,
             round_trip: election_timeout,
+            store_time: StoreTime::default(),
             cannot_call: false,
             snapshot: None,
             notices: NoticePolicy::default(),
@@ -85,7 +88,8 @@ impl Contact {
     /// The load since the last call.
     pub(in crate::raft) fn take_load(&mut self, now: Duration) -> Load {
         self.note_backlog(self.backlog, now);
-        self.note_load(self.round_trip, 0);
+        // The backlog's age begins again whenever entries are sent again.
+        self.note_load(self.round_trip.max(self.store_time.pending(now)), 0);
         std::mem::take(&mut self.load)
     }
 

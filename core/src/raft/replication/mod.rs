@@ -4,6 +4,7 @@
 //! | | decides, without side effects | waits and sends |
 //! |---|---|---|
 //! | leader | [`window`], [`acknowledged`], [`notices`] | [`pipeline`], [`append`], [`snapshot`] |
+//! | | [`followers`], [`store_time`] | |
 //! | follower | | [`receive`] |
 //! | reads | [`confirmations`], [`only_voter`] | [`reads`] |
 
@@ -17,6 +18,7 @@ pub(super) mod pipeline;
 pub(super) mod reads;
 mod receive;
 pub(super) mod snapshot;
+pub(super) mod store_time;
 #[cfg(test)]
 mod tests;
 pub(super) mod window;

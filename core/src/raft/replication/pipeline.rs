@@ -72,6 +72,8 @@ enum Event {
     Message(Option<Append>),
     Answer(Sent, Answered),
     MaySend,
+    /// The oldest message's time limit has passed while this process was paused.
+    Resumed,
     /// No entries have come for the deferred notice.
     NoticeDue,
 }
@@ -83,6 +85,7 @@ pub(in crate::raft) struct Pipeline<'a, R: AsyncRuntime> {
     has_begun: bool,
     acknowledged: Option<LogId>,
     acknowledged_at: Duration,
+    resumed_at: Duration,
     /// The first message, if it has no entries.
     heartbeat: Option<(Sent, Call)>,
     /// The unanswered messages with entries, oldest first.
@@ -103,6 +106,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             has_begun: false,
             acknowledged: None,
             acknowledged_at: Duration::ZERO,
+            resumed_at: Duration::ZERO,
             heartbeat: None,
             entries: VecDeque::new(),
             notices: VecDeque::new(),
@@ -142,6 +146,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
                 }
                 Event::Answer(sent, Err(error)) => return Some(self.fail(sent, error).await),
                 Event::MaySend => {}
+                Event::Resumed => self.resumed_at = self.network.peer.context.now(),
                 Event::NoticeDue => {
                     if let Some(Deferred { notice, .. }) = self.deferred.take() {
                         self.network.peer.with_contact(|it| it.notices.note_notice_sent());
@@ -162,14 +167,22 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         let spaced =
             self.entries.back().map_or(now, |(last, _)| last.at + spacing(self.entries.len()));
         let (is_early, acknowledged_at) = (has_room && now < spaced, self.acknowledged_at);
+        let resumed_at = self.resumed_at;
         let mut timer = pin!(async {
             let Some(oldest) = oldest else { return std::future::pending().await };
             if is_early {
                 R::sleep(spaced - now).await;
                 return Event::MaySend;
             }
-            let limit = window.time_limit(oldest.bytes);
-            R::sleep((oldest.at.max(acknowledged_at) + limit).saturating_sub(now)).await;
+            let begun = oldest.at.max(acknowledged_at);
+            let limit = window.time_limit(oldest.bytes).max(context.options.earliest_resend);
+            let due = begun.max(resumed_at) + limit;
+            R::sleep(due.saturating_sub(now)).await;
+            // The answer may be waiting unread, so the limit begins again, once (rule 23).
+            let was_paused = context.since(due) > context.timeouts.heartbeat;
+            if was_paused && resumed_at <= begun && context.options.tolerates_slowness {
+                return Event::Resumed;
+            }
             Event::Answer(oldest, Err(TransportError::Timeout(limit)))
         });
         poll_fn(|cx| {
@@ -305,8 +318,12 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
     fn adjust_window(&mut self, sent: Sent, fate: Fate) {
         let Network { peer, window, .. } = self.network;
         let (contact, timeouts) = (peer.with_contact(|contact| *contact), &peer.context.timeouts);
-        let is_heard = contact.silence(peer.context.now()) < timeouts.election;
-        *window = window.after(fate, sent.bytes, is_heard.then_some(contact.round_trip), timeouts);
+        let now = peer.context.now();
+        let is_heard = contact.silence(now) < timeouts.election;
+        // Unlike a heartbeat, entries wait for the member's disk.
+        let store_time = contact.store_time.get(now).min(timeouts.longest_round_trip);
+        let round_trip = is_heard.then_some(contact.round_trip.max(store_time));
+        *window = window.after(fate, sent.bytes, round_trip, timeouts);
     }
 
     fn bytes(&self) -> usize {

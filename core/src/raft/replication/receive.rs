@@ -44,10 +44,10 @@ impl<R: AsyncRuntime> Consensus<R> {
             Box::pin(self.recall_term(&vote.into())).await;
         }
         // Otherwise the leader's repeated messages would pile up in memory.
-        if context.log.stalled_for() > context.timeouts.hung_disk {
+        if context.log.stalled_for() > context.timeouts.longest_sync {
             return Err(PeerError::DiskHangs);
         }
-        let request = AppendEntriesRequest::<TypeConfig<R>> {
+        let mut request = AppendEntriesRequest::<TypeConfig<R>> {
             vote,
             prev_log_id: previous,
             entries: entries?,
@@ -55,6 +55,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         };
         if let Some(last) = request.entries.last() {
             context.state().received = Some(last.log_id);
+        } else if context.options.tolerates_slowness && request.leader_commit > previous {
+            // Only entries up to the previous one are committed, and the leader names the last that
+            // it has seen acknowledged. An entry of its term proves as well that the logs match.
+            let durable = context.log.last_durable();
+            let matching = durable.filter(|entry| entry.leader_id.term == vote.leader_id.term);
+            if matching.map(|entry| entry.index) > previous.map(|entry| entry.index) {
+                request.prev_log_id = matching;
+            }
         }
         let answer = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
         if !matches!(answer, Err(AppendError::HigherVote(_))) {

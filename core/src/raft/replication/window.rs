@@ -7,6 +7,8 @@ use crate::raft::timeouts::Timeouts;
 
 /// The size of a new leader's window.
 const FIRST_MESSAGES: usize = 8;
+/// A late answer to a smaller message counts as a slow disk or a long link, and not as congestion.
+const SMALL_MESSAGE_BYTES: usize = 32 * 1024;
 /// Over a link of at least this many bytes a second, entries are sent only once.
 const SLOW_LINK_RATE: u64 = 64 * 1024;
 /// Down to this rate, the time limit for entries grows until they arrive.
@@ -41,11 +43,18 @@ pub(in crate::raft) struct Window {
     pub messages: usize,
     /// Twice the time of the last answer, and doubled each time that none comes.
     patience: Duration,
+    /// Whether the limits stay wide for a member that is slow (rule 14).
+    tolerates_slowness: bool,
 }
 
 impl Window {
-    pub(in crate::raft) fn new(round_trip: Duration, timeouts: &Timeouts) -> Window {
-        Window { messages: FIRST_MESSAGES, patience: timeouts.heartbeat.max(round_trip * 2) }
+    pub(in crate::raft) fn new(
+        round_trip: Duration,
+        tolerates_slowness: bool,
+        timeouts: &Timeouts,
+    ) -> Window {
+        let patience = timeouts.heartbeat.max(round_trip * 2);
+        Window { messages: FIRST_MESSAGES, patience, tolerates_slowness }
     }
 
     /// How long the oldest unanswered message may take. It may be large, so it is sent again only
@@ -54,8 +63,8 @@ impl Window {
         self.patience + transfer_time(bytes, SLOW_LINK_RATE)
     }
 
-    /// The window after a message of `bytes`. `round_trip` is that of the heartbeats, if the member
-    /// answers them.
+    /// The window after a message of `bytes`. `round_trip` is how long the member's answers take,
+    /// if it answers heartbeats.
     pub(super) fn after(
         self,
         fate: Fate,
@@ -63,11 +72,25 @@ impl Window {
         round_trip: Option<Duration>,
         timeouts: &Timeouts,
     ) -> Window {
+        let remembered = match self.tolerates_slowness {
+            // A starved member answers in bursts, whose last answers are quick.
+            true => self.patience - self.patience / 16,
+            false => Duration::ZERO,
+        };
         let (messages, patience) = match fate {
-            Fate::Answered(took) if took < timeouts.congestion => (self.messages + 1, took * 2),
+            Fate::Answered(took) if took < timeouts.congestion => {
+                (self.messages + 1, remembered.max(took * 2))
+            }
+            // Entries that wait for the window would only make the next message larger.
+            Fate::Answered(took) if self.tolerates_slowness && bytes < SMALL_MESSAGE_BYTES => {
+                ((self.messages + 1).max(FIRST_MESSAGES), remembered.max(took * 2))
+            }
             // A window of one would also hold back the notice of the commit.
-            Fate::Answered(took) => ((self.messages / 2).max(2), took * 2),
+            Fate::Answered(took) => ((self.messages / 2).max(2), remembered.max(took * 2)),
             Fate::Reordered(unanswered) => (unanswered / 2, self.patience),
+            Fate::TimedOut if self.tolerates_slowness => {
+                (1, self.patience.max(round_trip.unwrap_or_default()) * 2)
+            }
             Fate::TimedOut => (1, self.patience * 2),
             Fate::Failed => (1, Duration::ZERO),
         };
@@ -79,6 +102,7 @@ impl Window {
         Window {
             messages: messages.clamp(1, MAX_PIPELINED),
             patience: patience.clamp(timeouts.heartbeat, longest),
+            ..self
         }
     }
 }
@@ -87,6 +111,16 @@ impl Window {
 mod tests {
     use super::Fate::*;
     use super::*;
+
+    #[test]
+    fn the_window_stays_wide_for_a_slow_member() {
+        let (millis, timeouts) = (Duration::from_millis, &Timeouts::of_etcd());
+        let mut window = Window::new(Duration::ZERO, true, timeouts);
+        for (took, expected) in [(800, (9, 1_600)), (1, (10, 1_500))] {
+            window = window.after(Answered(millis(took)), 0, Some(millis(1)), timeouts);
+            assert_eq!((window.messages, window.patience.as_millis()), expected);
+        }
+    }
 
     #[test]
     fn the_window_follows_the_link() {
@@ -102,7 +136,11 @@ mod tests {
             ((8, 1_500), TimedOut, false, (1, 2_000)),
             ((8, 1_500), Failed, false, (1, 100)),
         ] {
-            let window = Window { messages: before.0, patience: millis(before.1) };
+            let window = Window {
+                messages: before.0,
+                patience: millis(before.1),
+                tolerates_slowness: false,
+            };
             let after =
                 window.after(fate, 10_000, is_heard.then_some(millis(1)), &Timeouts::of_etcd());
             assert_eq!((after.messages, after.patience.as_millis()), expected, "{fate:?}");

@@ -89,6 +89,8 @@ pub struct LogOptions {
     pub is_only_member: bool,
     /// Whether all entries are read again soon, as by a continuous backup.
     pub keeps_page_cache: bool,
+    /// Whether Raft continues while the log records that a vote's candidate has won.
+    pub defers_won_votes: bool,
 }
 
 impl Default for LogOptions {
@@ -101,6 +103,7 @@ impl Default for LogOptions {
             owner: LogOwner::default(),
             is_only_member: false,
             keeps_page_cache: false,
+            defers_won_votes: false,
         }
     }
 }
@@ -141,6 +144,7 @@ struct State {
     index: Index,
     cache: Cache,
     vote: Option<Vote>,
+    vote_write: VoteWrite,
     committed: Option<LogId>,
     /// Whether `committed` is newer than the written one.
     committed_unwritten: bool,
@@ -150,6 +154,18 @@ struct State {
     /// When that job was submitted, or last finished a write.
     progress_at: Duration,
     failure: Option<Failure>,
+}
+
+/// The last write of a vote for which Raft had to wait. Times are by the host's clock.
+#[derive(Clone, Copy, Default)]
+pub(in crate::raft) enum VoteWrite {
+    #[default]
+    None,
+    Pending,
+    Durable {
+        at: Duration,
+        took: Duration,
+    },
 }
 
 /// Receives the result of a request, once that is durable or has failed.
@@ -201,6 +217,7 @@ impl LogStore {
             index,
             cache: Cache::default(),
             vote: base.vote,
+            vote_write: VoteWrite::default(),
             committed: base.committed,
             committed_unwritten: false,
             queue: VecDeque::new(),
@@ -244,11 +261,28 @@ impl LogStore {
                 committed: vote.committed,
             });
         }
-        self.submit_and_wait(|state| {
+        // The term and the candidate are durable already, and so are all entries, because none is
+        // appended between a vote and its win. Raft does not need the win to survive a crash.
+        let is_won = vote.committed
+            && self.hard_state().0 == Some(Vote { committed: false, ..vote })
+            && self.shared.options.defers_won_votes;
+        let change = |state: &mut State| {
             state.vote = Some(vote);
             Ok(Request::Vote(vote))
-        })
-        .await
+        };
+        if is_won {
+            return self.submit(Box::new(drop), change);
+        }
+        let (clock, state) = (&self.shared.host.clock, &self.shared.state);
+        let begun = clock.now();
+        state.lock().vote_write = VoteWrite::Pending;
+        let stored = self.submit_and_wait(change).await;
+        state.lock().vote_write = VoteWrite::Durable { at: clock.now(), took: clock.since(begun) };
+        stored
+    }
+
+    pub(in crate::raft) fn vote_write(&self) -> VoteWrite {
+        self.shared.state.lock().vote_write
     }
 
     /// The vote, and the last entry that is known to be committed.
@@ -282,6 +316,11 @@ impl LogStore {
 
     pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {
         self.shared.state.lock().index.last()
+    }
+
+    /// The last durable entry, unless it is purged.
+    pub(in crate::raft) fn last_durable(&self) -> Option<LogId> {
+        self.shared.state.lock().index.last_durable()
     }
 
     /// The index after the last purged entry.

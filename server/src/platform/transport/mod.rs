@@ -87,8 +87,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// The part of a Hello that its URLs may take. The other fields need less than 100 bytes.
 const HELLO_URL_BYTES: usize = frame::MAX_HELLO - 200;
-/// Sent bytes that stay unacknowledged this long break the connection.
-pub(crate) const UNACKNOWLEDGED: Duration = Duration::from_secs(3);
+/// Sent bytes that stay unacknowledged this long break the connection. etcd gives up after the same
+/// time, so a link that is fast enough for it keeps its connections here too.
+pub(crate) const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
 
 /// Reads the [`Hello`] of a connection, for a relay; also returns all bytes that it has read.
 pub(crate) async fn read_hello(

@@ -41,6 +41,11 @@ impl Index {
         slot.map(|slot| log_id(slot.term, self.next() - 1)).or(self.purged)
     }
 
+    pub(super) fn last_durable(&self) -> Option<LogId> {
+        let durable = self.slots.partition_point(|slot| slot.position.is_some());
+        self.log_id(self.first + durable.checked_sub(1)? as u64)
+    }
+
     /// The index of the first entry in the log.
     pub(super) fn first(&self) -> u64 {
         self.first

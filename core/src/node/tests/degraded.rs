@@ -1,0 +1,231 @@
+//! The cluster keeps serving while its members are slow, or lose large messages (rules 22 to 24).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use prost::Message;
+
+use super::cluster::{Cluster, On};
+use crate::api::coraclepb::PeerRequest;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::etcdserverpb as pb;
+use crate::auth::Caller;
+use crate::node::NodeConfig;
+use crate::platform::step::Tag;
+
+const SECOND: Duration = Duration::from_secs(1);
+const LARGE: usize = 4_000;
+
+fn etcds_timing(config: &mut NodeConfig) {
+    (config.heartbeat_interval, config.election_timeout) = (SECOND / 10, SECOND);
+}
+
+fn settled(seed: u64, size: Tag) -> (Cluster, Tag) {
+    let cluster = Cluster::seeded(seed, size, etcds_timing);
+    cluster.run(SECOND * 3);
+    let leader = cluster.leader();
+    (cluster, leader)
+}
+
+fn slow_down_all(cluster: &Cluster, millis: u64) {
+    for tag in cluster.nodes.keys() {
+        cluster.slow_down(*tag, "wal", Duration::from_millis(millis));
+    }
+}
+
+fn term(cluster: &Cluster) -> u64 {
+    cluster.nodes.values().map(|node| node.info().term).max().unwrap()
+}
+
+fn put(cluster: &Cluster, tag: Tag, bytes: usize) -> impl Future<Output = bool> + Send + use<> {
+    let (node, value) = (cluster.nodes[&tag].clone(), vec![b'v'; bytes].into());
+    let request = pb::PutRequest { key: "key".into(), value, ..Default::default() };
+    async move { node.put(&Caller::Internal, request).await.is_ok() }
+}
+
+/// Whether a put and a linearizable read succeed within the request timeout.
+fn serves(cluster: &Cluster, tag: Tag, bytes: usize) -> bool {
+    cluster.run_on(tag, put(cluster, tag, bytes))
+        && cluster.nodes[&tag].path.reader.linearize().on(cluster).is_ok()
+}
+
+/// Starts a put at each of `tags` four times per second. Returns how many have failed.
+fn failed_puts(cluster: &Cluster, tags: &[Tag], bytes: usize, seconds: u32) -> usize {
+    let mut puts = Vec::new();
+    for _ in 0..seconds * 4 {
+        puts.extend(tags.iter().map(|tag| cluster.spawn_on(*tag, put(cluster, *tag, bytes))));
+        cluster.run(SECOND / 4);
+    }
+    puts.into_iter().map(|put| cluster.wait(put)).filter(|is_ok| !is_ok).count()
+}
+
+/// Loses the requests that do not fit into one packet, on the links for which `is_lossy` is true.
+fn lose_large(cluster: &Cluster, is_lossy: impl Fn(Tag, Tag) -> bool + Send + Sync + 'static) {
+    cluster.lose(move |sent| {
+        let is_large = || PeerRequest::of(sent.request.clone()).encoded_len() > 1_400;
+        !sent.is_answer && is_lossy(sent.from, sent.to) && is_large()
+    });
+}
+
+#[test]
+fn equally_slow_members_keep_their_leader_and_serve() {
+    for (size, millis) in [(3, 500), (3, 2_300), (3, 6_000), (5, 2_300), (5, 6_000)] {
+        let (cluster, _) = settled(1, size);
+        let first_term = term(&cluster);
+        slow_down_all(&cluster, millis);
+        for tag in (1..=size).cycle().take(6) {
+            assert!(serves(&cluster, tag, 1), "{size} members, {millis} ms");
+            // The slowest sync may not have ended yet.
+            cluster.run(SECOND);
+        }
+        assert_eq!(term(&cluster), first_term, "{size} members, {millis} ms");
+    }
+}
+
+#[test]
+fn equally_slow_members_serve_overlapping_writes() {
+    for millis in [500, 1_500, 2_300] {
+        let (cluster, _) = settled(1, 3);
+        let first_term = term(&cluster);
+        slow_down_all(&cluster, millis);
+        // The leader's time limit for entries must first grow.
+        failed_puts(&cluster, &[1, 2, 3], 1, 10);
+        assert_eq!(failed_puts(&cluster, &[1, 2, 3], 1, 20), 0, "{millis} ms");
+        assert_eq!(term(&cluster), first_term, "{millis} ms");
+    }
+}
+
+#[test]
+fn a_follower_behind_a_slow_link_serves_within_about_a_round_trip() {
+    let (cluster, leader) = settled(1, 3);
+    let far = cluster.others(leader)[0];
+    // Two round trips would exceed the request timeout.
+    cluster.route(move |sent, _| Some(SECOND * 2 * u32::from(sent.from == far || sent.to == far)));
+    failed_puts(&cluster, &[far], 1, 30);
+    assert_eq!(failed_puts(&cluster, &[far], 1, 20), 0);
+    assert!((0..3).all(|_| serves(&cluster, far, 1)));
+}
+
+#[test]
+fn entries_are_sent_once_over_a_reliable_transport() {
+    let cluster = Cluster::with(3, |config| config.earliest_resend = SECOND * 10);
+    cluster.run(SECOND * 3);
+    let (leader, sent) = (cluster.leader(), Arc::new(AtomicUsize::new(0)));
+    let count = sent.clone();
+    cluster.lose(move |message| {
+        if let (Request::AppendEntries(append), false) = (message.request, message.is_answer) {
+            count.fetch_add(append.entries.len(), Ordering::Relaxed);
+        }
+        false
+    });
+    slow_down_all(&cluster, 2_300);
+    assert!(serves(&cluster, leader, 1));
+    assert_eq!(sent.load(Ordering::Relaxed), 2);
+}
+
+#[test]
+fn a_bare_majority_of_slow_members_keeps_its_leader() {
+    let (mut cluster, leader) = settled(1, 3);
+    let first_term = term(&cluster);
+    cluster.kill(cluster.others(leader)[0]);
+    slow_down_all(&cluster, 6_000);
+    assert!((0..3).all(|_| serves(&cluster, leader, 1)));
+    assert_eq!(term(&cluster), first_term);
+}
+
+#[test]
+fn slow_members_elect_a_leader() {
+    for seed in 0..4 {
+        for (size, millis, slow_ones) in
+            [(3, 1_500, 1), (3, 4_600, 2), (5, 4_600, 4), (3, 6_000, 2)]
+        {
+            let (mut cluster, leader) = settled(seed, size);
+            let others = cluster.others(leader);
+            for tag in &others[..slow_ones] {
+                cluster.slow_down(*tag, "wal", Duration::from_millis(millis));
+            }
+            cluster.kill(leader);
+            cluster.run(SECOND * 3 + Duration::from_millis(millis * 4));
+            let serves = serves(&cluster, others[0], 1);
+            assert!(serves, "seed {seed}: {slow_ones} of {size} members, {millis} ms");
+        }
+    }
+}
+
+#[test]
+fn slow_members_transfer_the_leadership_in_one_term() {
+    let (cluster, leader) = settled(1, 3);
+    let (first_term, successor) = (term(&cluster), cluster.others(leader)[0]);
+    slow_down_all(&cluster, 1_500);
+    failed_puts(&cluster, &[leader], 1, 5);
+    let (node, target_id) = (cluster.nodes[&leader].clone(), cluster.nodes[&successor].member_id());
+    drop(cluster.spawn_on(leader, async move {
+        node.move_leader(&Caller::Internal, pb::MoveLeaderRequest { target_id }).await
+    }));
+    failed_puts(&cluster, &[leader], 1, 15);
+    assert_eq!((cluster.leader(), term(&cluster)), (successor, first_term + 1));
+}
+
+#[test]
+fn a_hung_leader_is_replaced_by_slow_members_and_by_older_ones() {
+    for (millis, are_older) in [(2_300, false), (0, true), (300, true)] {
+        let (mut cluster, leader) = settled(1, 3);
+        let others = cluster.others(leader);
+        for tag in others.iter().filter(|_| are_older) {
+            cluster.kill(*tag);
+            let older = |config: &mut NodeConfig| {
+                etcds_timing(config);
+                config.tolerates_slowness = false;
+            };
+            cluster.start_with(*tag, older).unwrap();
+            cluster.run(SECOND);
+        }
+        assert_eq!(cluster.leader(), leader);
+        slow_down_all(&cluster, millis);
+        cluster.slow_down(leader, "wal", SECOND * 1_000_000);
+        failed_puts(&cluster, &others, 1, 25);
+        assert!(!cluster.nodes[&leader].info().is_leader, "{millis} ms");
+        assert!(others.iter().all(|tag| serves(&cluster, *tag, 1)), "{millis} ms");
+    }
+}
+
+#[test]
+fn a_leader_that_receives_no_large_requests_is_replaced() {
+    for (size, is_inbound_only) in [(3, true), (3, false), (5, true)] {
+        let (cluster, leader) = settled(1, size);
+        let others = cluster.others(leader);
+        lose_large(&cluster, move |from, to| to == leader || (from == leader && !is_inbound_only));
+        // Only one follower has clients, and their small writes succeed.
+        for _ in 0..20 {
+            drop(cluster.spawn_on(others[0], put(&cluster, others[0], LARGE)));
+            cluster.run(SECOND / 2);
+            drop(cluster.spawn_on(others[0], put(&cluster, others[0], 1)));
+            cluster.run(SECOND / 2);
+        }
+        assert_ne!(cluster.leader(), leader, "{size} members");
+        assert_eq!(failed_puts(&cluster, &others, LARGE, 10), 0, "{size} members");
+    }
+}
+
+#[test]
+fn a_leader_that_sends_no_large_entries_is_replaced() {
+    let (cluster, leader) = settled(1, 3);
+    lose_large(&cluster, move |from, _| from == leader);
+    failed_puts(&cluster, &[leader], LARGE, 15);
+    assert_eq!(failed_puts(&cluster, &cluster.others(leader), LARGE, 10), 0);
+}
+
+#[test]
+fn the_leader_stays_if_another_one_would_lose_large_requests_too() {
+    for is_everywhere in [false, true] {
+        let (cluster, leader) = settled(1, 3);
+        let (first_term, others) = (term(&cluster), cluster.others(leader));
+        let faulty = others[0];
+        lose_large(&cluster, move |from, to| is_everywhere || from == faulty || to == faulty);
+        let writers = if is_everywhere { &others[..] } else { &others[..1] };
+        assert_eq!(failed_puts(&cluster, writers, LARGE, 30), writers.len() * 120);
+        assert!(serves(&cluster, others[1], 1));
+        assert_eq!(term(&cluster), first_term);
+    }
+}
