@@ -343,6 +343,7 @@ impl Cluster {
         for (fault, node) in ended {
             self.end(fault, node);
         }
+        self.starve(now);
         let is_due = |fault: &Fault| fault.kind == Kind::PutBack && now >= fault.middle();
         let due: Vec<(Fault, NodeNumber)> =
             self.active.extract_if(.., |(fault, _)| is_due(fault)).collect();
@@ -374,7 +375,7 @@ impl Cluster {
                 self.act([Action::SlowDisk(node, usual)]);
             }
             Kind::SlowBackend => self.act([Action::SlowBackend(node, 0)]),
-            Kind::Pause => {
+            Kind::Pause | Kind::Starved => {
                 self.act([Action::Resume(node)]);
                 // It may notice only now what happened to its disk.
                 self.member(node).released = self.lab.conductor.now();
@@ -392,6 +393,8 @@ impl Cluster {
             | Kind::SlowLink
             | Kind::SlowLinks
             | Kind::NarrowLinks
+            | Kind::LosesLarge
+            | Kind::LosesLargeInbound
             | Kind::NotDialled
             | Kind::NotDialling => {
                 let others = self.state().nodes.into_iter().map(|view| view.id);

@@ -147,6 +147,11 @@ kinds! {
     LateDamage "is killed, and a file is damaged"
     /// The amount is the duration of each job of its backend worker, in milliseconds.
     SlowBackend "applies long entries slowly"
+    /// The amount is the mean length of its pauses in milliseconds. It runs for 100 ms after each.
+    Starved "is starved of CPU time"
+    /// For the next two, the amount is the size of the largest message that arrives, in bytes.
+    LosesLarge "has links that lose large messages"
+    LosesLargeInbound "receives no large messages"
 }
 
 impl Kind {
@@ -185,6 +190,7 @@ impl Kind {
         matches!(self, Isolate | Partition | Mute | Deaf | NotDialled | NotDialling)
             || matches!(self, HalfIsolate | Split | ClosedLink | ClosedLinks)
             || matches!(self, SlowLink | SlowLinks | NarrowLinks | LossyNetwork | Reordering)
+            || matches!(self, LosesLarge | LosesLargeInbound)
     }
 
     /// Whether the fault is a state that can last, and not a single event.

@@ -3,6 +3,7 @@
 pub(crate) mod backlog;
 mod bootstrap;
 mod connections;
+mod degraded;
 mod directed;
 mod features;
 mod healing;
@@ -57,6 +58,10 @@ pub enum Expected {
     /// The same one, in the same term.
     SameLeader,
     OtherLeader,
+    /// With the next three, entries must also be committed shortly before the fault ends.
+    SameLeaderCommits,
+    OtherLeaderCommits,
+    AnyLeaderCommits,
 }
 
 impl Plan {
@@ -67,6 +72,7 @@ impl Plan {
         let mut directed = Directed::draw(seed);
         let narrow = narrow::Situation::of(seed).filter(|_| nodes.is_none());
         let backlog = Backlog::of(seed).filter(|_| nodes.is_none());
+        let nodes_are_free = nodes.is_none();
         let nodes = nodes.or(directed.as_mut().map(Directed::nodes));
         let checks_liveness = random.chance(50) || directed.is_some();
         // The check takes about the last quarter of the time.
@@ -110,6 +116,8 @@ impl Plan {
             backlog.apply(&mut plan, minutes);
         } else if bootstrap::is_disturbed(seed) {
             bootstrap::disturb(&mut plan);
+        } else if nodes_are_free && degraded::is_selected(&plan) {
+            degraded::apply(&mut plan);
         } else if let Some(directed) = directed {
             directed.apply(&mut plan);
         } else {
@@ -189,6 +197,7 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         compare_seconds: Some(7),
         // The laboratory and the edge use the other timing.
         server_timing: SplitMix64(seed ^ 0x71de).chance(50),
+        tolerates_slowness: SplitMix64(seed ^ 0x5104).chance(80),
         ..Tuning::default()
     };
     Settings {

@@ -65,6 +65,8 @@ pub struct Run<'a> {
     next_fault: usize,
     /// The current fault, and the leader when it began.
     leader_before: Option<(Fault, leadership::Leader)>,
+    /// The highest commit index some time before the end of that fault.
+    commit_before: Option<u64>,
     next_round: Nanos,
     /// Memory of this thread before the run, in bytes; always 0 in programs that do not count
     /// allocations.
@@ -103,6 +105,7 @@ impl<'a> Run<'a> {
             answers: BTreeMap::new(),
             next_fault: 0,
             leader_before: None,
+            commit_before: None,
             next_round: 0,
             is_loaded: true,
             witness: None,

@@ -99,6 +99,9 @@ fn of_simulator(action: &Action) -> String {
         Action::Bandwidth(a, b, bytes) => {
             format!("The link between {} now carries {bytes} bytes per second.", ends(*a, *b))
         }
+        Action::LoseLarge(a, b, bytes) => {
+            format!("Messages from node {a} to node {b} are lost if they exceed {bytes} bytes.")
+        }
         Action::Disconnect(a, b) => format!("Node {a}'s connections to node {b} close."),
         Action::ElectionTimeout(n, millis) => {
             format!("Node {n} will start with an election timeout of {millis} ms.")

@@ -128,6 +128,7 @@ impl Conductor {
             Action::CutOneWay(from, to) => self.links.cut(from, to),
             Action::BlockCalls(from, to) => self.links.block_calls(from, to),
             Action::Bandwidth(one, other, bytes) => self.links.limit(one, other, bytes),
+            Action::LoseLarge(from, to, bytes) => self.links.lose_large(from, to, bytes),
             Action::Mend(one, other) => self.links.mend(one, other),
             Action::Link(one, other, change) => self.links.change_link(one, other, &change)?,
             Action::Partition(groups) => self.partition(&groups),
@@ -463,6 +464,7 @@ fn nodes_of(action: &Action) -> Vec<NodeNumber> {
         | Action::BlockCalls(one, other)
         | Action::Disconnect(one, other)
         | Action::Bandwidth(one, other, _)
+        | Action::LoseLarge(one, other, _)
         | Action::Link(one, other, _) => vec![*one, *other],
         Action::Partition(groups) => groups.iter().flatten().copied().collect(),
         Action::Exec { node, .. } => node.iter().copied().collect(),

@@ -24,6 +24,8 @@ pub(super) struct Links {
     /// The directions that lose requests, but not answers.
     blocked: BTreeSet<Way>,
     narrow: BTreeMap<Way, Bottleneck>,
+    /// The directions that lose messages of more bytes than this.
+    largest: BTreeMap<Way, u32>,
     own: BTreeMap<Way, Network>,
     random: BTreeMap<Way, SplitMix64>,
 }
@@ -39,8 +41,8 @@ pub(super) struct Fate {
 
 impl Links {
     pub(super) fn new(seed: u64, network: Network) -> Links {
-        let (cut, blocked, narrow, own, random) = Default::default();
-        Links { seed, network, cut, blocked, narrow, own, random }
+        let (cut, blocked, narrow, largest, own, random) = Default::default();
+        Links { seed, network, cut, blocked, narrow, largest, own, random }
     }
 
     fn behaviour(&self, way: Way) -> Network {
@@ -72,14 +74,16 @@ impl Links {
         }
     }
 
-    /// Like [`Links::fate`], and also applies the link's bandwidth to a packet that is sent `at`.
+    /// Like [`Links::fate`], and also applies the link's limits to a packet that is sent `at`.
     pub(super) fn transmit(&mut self, at: Nanos, way: Way, body: &Body) -> Fate {
         let fate = self.fate(way.0, way.1);
-        let (Some(link), Body::PeerRequest { data, .. } | Body::PeerAnswer { data, .. }) =
-            (self.narrow.get_mut(&way), body)
-        else {
+        let (Body::PeerRequest { data, .. } | Body::PeerAnswer { data, .. }) = body else {
             return fate;
         };
+        if self.largest.get(&way).is_some_and(|bytes| data.len() > *bytes as usize) {
+            return Fate { lost: true, duplicate: None, ..fate };
+        }
+        let Some(link) = self.narrow.get_mut(&way) else { return fate };
         let Some(wait) = link.send(at, data.len()) else { return Fate { lost: true, ..fate } };
         let duplicate = fate.duplicate.map(|delay| delay + wait);
         Fate { delay: fate.delay + wait, duplicate, ..fate }
@@ -106,9 +110,11 @@ impl Links {
         !self.is_cut(from, to) && !self.is_cut(to, from) && !self.blocked.contains(&(from, to))
     }
 
-    /// Whether the link has these settings and an unlimited bandwidth.
+    /// Whether the link has these settings, and limits neither bandwidth nor sizes.
     pub(super) fn behaves_like(&self, way: Way, network: Network) -> bool {
-        self.behaviour(way) == network && !self.narrow.contains_key(&way)
+        self.behaviour(way) == network
+            && !self.narrow.contains_key(&way)
+            && !self.largest.contains_key(&way)
     }
 
     pub(super) fn block_calls(&mut self, from: NodeNumber, to: NodeNumber) {
@@ -119,6 +125,10 @@ impl Links {
         for way in [(one, other), (other, one)] {
             self.narrow.insert(way, Bottleneck::new(bytes_per_second));
         }
+    }
+
+    pub(super) fn lose_large(&mut self, from: NodeNumber, to: NodeNumber, bytes: u32) {
+        self.largest.insert((from, to), bytes);
     }
 
     pub(super) fn cut(&mut self, from: NodeNumber, to: NodeNumber) {
@@ -137,6 +147,7 @@ impl Links {
             self.cut.remove(&way);
             self.blocked.remove(&way);
             self.narrow.remove(&way);
+            self.largest.remove(&way);
             self.own.remove(&way);
         }
     }
@@ -147,6 +158,7 @@ impl Links {
         self.cut.retain(is_others);
         self.blocked.retain(is_others);
         self.narrow.retain(|way, _| is_others(way));
+        self.largest.retain(|way, _| is_others(way));
         self.own.retain(|way, _| is_others(way));
     }
 
@@ -154,6 +166,7 @@ impl Links {
         self.cut.clear();
         self.blocked.clear();
         self.narrow.clear();
+        self.largest.clear();
         self.own.clear();
     }
 
@@ -194,9 +207,9 @@ impl Links {
         Ok(())
     }
 
-    /// The directions that block calls or have a limited bandwidth.
+    /// The directions that block calls, or limit the bandwidth or the size of messages.
     pub(super) fn hindered(&self) -> Vec<Way> {
-        self.blocked.iter().chain(self.narrow.keys()).copied().collect()
+        self.blocked.iter().chain(self.narrow.keys()).chain(self.largest.keys()).copied().collect()
     }
 
     /// The links that are cut or have own settings.

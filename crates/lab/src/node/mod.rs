@@ -551,6 +551,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         election_timeout: Duration::from_millis(setup.election_ms.into()),
         election_spread: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
         redraws_election_timeout: tuning.server_timing,
+        tolerates_slowness: tuning.tolerates_slowness,
         // Simulated clients are slower than real ones, so the delay grows with the heartbeats.
         commit_notice_delay: Duration::from_millis(match tuning.server_timing {
             true => (setup.heartbeat_ms / 10).into(),

@@ -116,6 +116,9 @@ pub enum Action {
     /// Only for the simulator: the clients of watch streams that the node opens from now on take
     /// this many milliseconds to read each response.
     SlowWatchers(NodeNumber, u16),
+    /// Only for the simulator: messages from the first node to the second one are lost if they have
+    /// more than this number of bytes, until [`Action::Mend`].
+    LoseLarge(NodeNumber, NodeNumber, u32),
 }
 
 /// A rule of Raft. The nodes still follow it, so only its effect can be switched off.

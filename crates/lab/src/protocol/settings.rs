@@ -67,6 +67,8 @@ pub struct Tuning {
     pub election_spread_ms: Option<u32>,
     /// Whether election timeouts and commit notices are timed as in the native server.
     pub server_timing: bool,
+    /// Whether slow members and lost large messages are handled as in the native server.
+    pub tolerates_slowness: bool,
 }
 
 impl Default for Tuning {
@@ -85,6 +87,7 @@ impl Default for Tuning {
             compare_seconds: None,
             election_spread_ms: None,
             server_timing: false,
+            tolerates_slowness: false,
         }
     }
 }

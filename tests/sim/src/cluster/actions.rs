@@ -5,7 +5,26 @@ use coracle_lab::protocol::{Action, Fault as DiskFault, HungFiles, NetworkChange
 use super::Cluster;
 use crate::fault::{Fault, Kind};
 
+/// For how many milliseconds a starved member runs at a time: one round of the simulator.
+const STARVED_RUN: u64 = 100;
+
 impl Cluster {
+    /// Pauses and resumes the starved members. Each has another period, so their phases drift.
+    pub(super) fn starve(&mut self, now_millis: u64) {
+        let starved = self.active.iter().filter(|(fault, _)| fault.kind == Kind::Starved);
+        let action = |(fault, node): &(Fault, NodeNumber)| {
+            let period = u64::from(fault.amount) * (17 + u64::from(*node)) / 20 + STARVED_RUN;
+            let phase = now_millis % period;
+            match phase / STARVED_RUN {
+                0 => Some(Action::Resume(*node)),
+                1 | 2 => Some(Action::Pause(*node)),
+                _ => None,
+            }
+        };
+        let actions: Vec<_> = starved.filter_map(action).collect();
+        self.act(actions);
+    }
+
     pub(super) fn actions(
         &self,
         fault: Fault,
@@ -53,13 +72,10 @@ impl Cluster {
             Kind::NotDialled => each(&|other| Action::BlockCalls(other, node)),
             Kind::NotDialling => each(&|other| Action::BlockCalls(node, other)),
             Kind::NarrowLinks => each(&|other| Action::Bandwidth(node, other, amount)),
+            Kind::LosesLarge | Kind::LosesLargeInbound => lose_large(fault, node, others),
             Kind::SlowLinks => each(&|other| Action::Link(node, other, slow)),
             Kind::SlowLink => one.map(|other| Action::Link(node, other, slow)).collect(),
-            Kind::LossyNetwork => network(NetworkChange {
-                loss: Some(f64::from(amount) / 1000.0),
-                duplicate: Some(f64::from(amount) / 2000.0),
-                ..Default::default()
-            }),
+            Kind::LossyNetwork => network(lossy(amount)),
             Kind::Reordering => {
                 network(NetworkChange { jitter_ms: Some(amount.into()), ..Default::default() })
             }
@@ -81,7 +97,7 @@ impl Cluster {
                 vec![loss(fault, node)]
             }
             // These consist of other faults.
-            Kind::FailedChange | Kind::CancelledChange => Vec::new(),
+            Kind::FailedChange | Kind::CancelledChange | Kind::Starved => Vec::new(),
         }
     }
 }
@@ -114,6 +130,20 @@ fn partition(node: NodeNumber, others: &[NodeNumber], sides: u32) -> Vec<Action>
 fn disconnect(node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
     let both_ends = |other| [Action::Disconnect(node, other), Action::Disconnect(other, node)];
     others.iter().copied().flat_map(both_ends).collect()
+}
+
+fn lose_large(fault: Fault, node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
+    let lose = |from, to| Action::LoseLarge(from, to, fault.amount);
+    let mut actions: Vec<_> = others.iter().map(|other| lose(*other, node)).collect();
+    if fault.kind == Kind::LosesLarge {
+        actions.extend(others.iter().map(|other| lose(node, *other)));
+    }
+    actions
+}
+
+fn lossy(thousandths: u32) -> NetworkChange {
+    let loss = f64::from(thousandths) / 1000.0;
+    NetworkChange { loss: Some(loss), duplicate: Some(loss / 2.0), ..Default::default() }
 }
 
 fn hung_files(amount: u32) -> HungFiles {

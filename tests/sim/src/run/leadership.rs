@@ -5,8 +5,11 @@ use coracle_lab::protocol::{Condition, MILLISECOND, NodeNumber};
 
 use super::Run;
 use crate::fault::Fault;
-use crate::plan::Expected;
+use crate::plan::Expected::*;
 use crate::violation::{Property, Violation};
+
+/// The last milliseconds of a fault, in which the cluster must commit.
+const COMMIT_WINDOW: u64 = 15_000;
 
 /// A term and its leader.
 pub(super) type Leader = (u64, NodeNumber);
@@ -21,13 +24,24 @@ impl Run<'_> {
 
     pub(super) fn check_leader(&mut self) {
         let now = self.now() / MILLISECOND;
+        if self.leader_before.is_some_and(|(fault, _)| now + COMMIT_WINDOW >= fault.end)
+            && self.commit_before.is_none()
+        {
+            self.commit_before = Some(self.commit());
+        }
         let ended = self.leader_before.take_if(|(fault, _)| now >= fault.end);
         let (Some(expected), Some((fault, before))) = (self.plan.expects, ended) else { return };
         let after = self.leader();
         let holds = match expected {
-            Expected::SameLeader => after == Some(before),
-            Expected::OtherLeader => after.is_some_and(|(_, node)| node != before.1),
+            SameLeader | SameLeaderCommits => after == Some(before),
+            OtherLeader | OtherLeaderCommits => after.is_some_and(|(_, node)| node != before.1),
+            AnyLeaderCommits => true,
         };
+        let has_committed = self.commit_before.take() < Some(self.commit());
+        if !has_committed && !matches!(expected, SameLeader | OtherLeader) {
+            let detail = format!("{fault}: nothing was committed in its last {COMMIT_WINDOW} ms");
+            self.cluster.violations.push(Violation::new(Property::Liveness, detail));
+        }
         if !holds {
             let detail = format!(
                 "{fault}: expected {expected:?}, but term and leader were {before:?}, and are \
@@ -37,9 +51,15 @@ impl Run<'_> {
         }
     }
 
+    fn commit(&self) -> u64 {
+        self.cluster.state().nodes.iter().map(|view| view.commit).max().unwrap_or_default()
+    }
+
     fn leader(&self) -> Option<Leader> {
         let nodes = self.cluster.state().nodes.into_iter();
-        let leaders = nodes.filter(|it| it.role == Role::Leader && it.condition == Condition::Up);
+        // A starved leader is paused most of the time.
+        let running = nodes.filter(|it| matches!(it.condition, Condition::Up | Condition::Paused));
+        let leaders = running.filter(|it| it.role == Role::Leader);
         leaders.map(|view| (view.term, view.id)).max()
     }
 }

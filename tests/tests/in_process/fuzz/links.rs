@@ -46,6 +46,7 @@ fn actions() -> Vec<Value> {
         {"fault":[1,{"flip_bit":7}]},{"fault":[1,{"power_loss":2}]},{"fault":[1,{"cut_file":7}]},
         {"hang_disk":[1,{"log":true,"state":false}]},{"block_calls":[1,2]},{"bandwidth":[1,2,900]},
         {"add_voter":true},{"cancel_changes":5},{"disconnect":[1,2]},{"election_timeout":[1,300]},
+        {"lose_large":[1,2,100]},
         {"self_healing":true},{"damage_disk":1},{"rule_off":"sync"},{"rule_off":"log_check"}]"#;
     actions.extend(serde_json::from_str::<Vec<Value>>(others).unwrap());
     actions
