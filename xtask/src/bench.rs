@@ -34,6 +34,10 @@ pub(crate) struct Options {
     /// Compare only how small requests fare beside huge deletions and many leases.
     #[arg(long, group = "part")]
     work: bool,
+    /// Compare only how many requests succeed under slow syncs, slow links, CPU starvation and
+    /// dropped large packets. It needs root, `ip` and `strace`, and takes 15 minutes.
+    #[arg(long, group = "part")]
+    faults: bool,
     /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
     #[arg(long, group = "part")]
     growth: bool,
@@ -88,6 +92,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.patterns => "patterns",
         _ if options.distance => "distance",
         _ if options.floods => "floods",
+        _ if options.faults => "faults",
         _ if options.work => "work",
         _ if options.growth => "growth",
         _ if options.backup => "backup",
@@ -107,9 +112,15 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         Some(path) => given(path)?,
         None => steps.step("server", "the binary of the packages", dist::binary)?,
     };
-    let mut command = Command::new(steps.step("build", "the load generator", generator)?);
+    let mut command;
+    if options.faults {
+        command = Command::new("python3");
+        command.args(["-B", "tests/bench/faults/compare.py"]);
+    } else {
+        command = Command::new(steps.step("build", "the load generator", generator)?);
+        command.arg(kind);
+    }
     command.current_dir(paths::root());
-    command.arg(kind);
     command.arg("--etcd").arg(etcd).arg("--coracle").arg(coracle);
     command.arg("--folder").arg(scratch());
     if let Some(program) = h2load {
