@@ -40,10 +40,7 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
         writer.state().flushed_revision = from.revision;
         ensure!(!source.may_have_diverged(), "this member's data may have diverged");
         ensure!(!writer.lacks_log_after(from.index), "this member's log no longer has them");
-        ensure!(
-            writer.is_writer() || !has_successor(writer, history)?,
-            "a later generation has replaced {history}"
-        );
+        ensure!(!has_successor(writer, history)?, "a later generation has replaced {history}");
         writer.put_log(history, encoding, Span { from, to: own })?;
         end.position = own;
         source.describe(&mut end);

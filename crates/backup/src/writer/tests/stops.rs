@@ -71,6 +71,15 @@ fn a_member_that_must_not_upload_gives_the_reason() {
 }
 
 #[test]
+fn a_former_writer_does_not_extend_a_generation_that_was_replaced() {
+    let (mut cluster, links) = start(2, OPTIONS);
+    cluster.shared().write();
+    drop(restored(&links[0]));
+    let error = format!("{:#}", cluster.stop(0).unwrap_err());
+    assert!(error.contains("a later generation"), "{error}");
+}
+
+#[test]
 fn the_writer_notices_the_last_upload_of_a_copy() {
     let (mut original, _) = start(2, OPTIONS);
     let (history, shared) = (original.mark().history, original.shared().clone());
