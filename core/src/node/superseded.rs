@@ -2,7 +2,8 @@
 //!
 //! The restored cluster has another ID, so its members reject this one. It could never find a
 //! leader, but would answer serializable reads and watches with the wrong data. A member that has
-//! had a leader exits. One that was just restored may be the first, so it only rejects clients.
+//! had a leader exits once most voters have moved on. One that was just restored may be the first,
+//! so it only rejects clients, as every member does when half of the voters are foreign.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -88,7 +89,7 @@ impl ClusterIdMonitor {
                 )));
             }
             // Half of the voters are enough to prevent a quorum.
-            let rejects = !has_had_leader && foreign.len() >= voters.len().div_ceil(2).max(1);
+            let rejects = foreign.len() >= voters.len().div_ceil(2).max(1);
             self.reject_clients(rejects);
             let timeout = self.config.election_timeout;
             self.runtime.sleep(if rejects { timeout / 4 } else { timeout }).await;
