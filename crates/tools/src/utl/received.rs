@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::data_dir::{files, inherit_owner, rename, restore_folder};
 use super::source::count_keys;
 use super::staging::{Staged, staging_folder};
-use super::{DataDir, Failure, restore, snapshot_file};
+use super::{DataDir, EtcdVolume, Failure, restore, snapshot_file};
 
 /// Unfinished files begin with this name too.
 const FILE: &str = "received-snapshot.db";
@@ -60,6 +60,16 @@ impl Receiver {
         let file = File::open(dir.root.join("member").join(WAITING_FILE)).ok()?;
         let is_alive = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
         serde_json::from_reader(file).ok().filter(|_| is_alive)
+    }
+
+    /// The directory of the member that is waiting where the image or the chart keeps its data.
+    pub fn waiting_in_container() -> Result<Option<PathBuf>> {
+        let entries = EtcdVolume::find().and_then(|volume| fs::read_dir(volume.path()).ok());
+        let mut found = vec![PathBuf::from("/var/lib/coracle")];
+        found.extend(entries.into_iter().flatten().flatten().map(|entry| entry.path()));
+        found.retain(|path| Receiver::waiting_in(&DataDir::new(path, None)).is_some());
+        ensure!(found.len() <= 1, "several members are waiting; choose one with --data-dir");
+        Ok(found.pop())
     }
 }
 

@@ -7,8 +7,8 @@ mod environment_file;
 mod service;
 
 use std::collections::BTreeMap;
-use std::path::{self, Path, PathBuf};
-use std::{env, fs};
+use std::env;
+use std::path::{self, Path};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_ctl::args::{FlagError, Parsed};
@@ -19,8 +19,6 @@ use coracle_tools::utl::{self, DataDir, EtcdVolume, MemberSettings, RESTORE_FLAG
 use self::service::Service;
 use crate::config::{self, Config};
 
-/// Where the image and the chart keep a member's data.
-const CONTAINER_DATA_DIR: &str = "/var/lib/coracle";
 const FLAGS: &str = "--data-dir=DIR [--wal-dir=DIR] --name=NAME --initial-cluster=NAME=URL,…";
 
 const ABOUT: &str = "\
@@ -69,7 +67,7 @@ pub fn run(arguments: &[String]) -> Result<String> {
         ensure!(
             parsed.is_on("dry-run"),
             "no systemd unit {unit} has the member's settings, and no empty member is waiting in \
-             {CONTAINER_DATA_DIR}; pass --data-dir, --name and --initial-cluster, or --unit"
+             /var/lib/coracle; pass --data-dir, --name and --initial-cluster, or --unit"
         );
         return utl::check_source(&parsed).map(|()| String::new());
     };
@@ -181,12 +179,7 @@ fn is_set(variable: &str) -> bool {
 
 /// The empty member that waits in a container's default data directory.
 fn waiting_in_container() -> Result<Option<Config>> {
-    let entries = EtcdVolume::find().and_then(|volume| fs::read_dir(volume.path()).ok());
-    let mut found = vec![PathBuf::from(CONTAINER_DATA_DIR)];
-    found.extend(entries.into_iter().flatten().flatten().map(|entry| entry.path()));
-    found.retain(|path| Receiver::waiting_in(&DataDir::new(path, None)).is_some());
-    ensure!(found.len() <= 1, "several members are waiting; choose one with --data-dir");
-    let flag = found.pop().map(|path| format!("--data-dir={}", path.display()));
+    let flag = Receiver::waiting_in_container()?.map(|it| format!("--data-dir={}", it.display()));
     flag.map(|flag| configure(&Given::new(), vec![flag], Given::new())).transpose()
 }
 

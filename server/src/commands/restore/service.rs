@@ -1,12 +1,12 @@
 //! Asks systemd how it would start the member. systemd reads the files in `/etc/coracle`, not
 //! `serve`, so a shell does not have these settings.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_tools::utl::Owner;
 
 use super::{Given, configure, environment_file, is_set};
@@ -45,20 +45,25 @@ impl Service {
         self.all(name).next()
     }
 
-    /// In the order of systemd.exec(5): later sources override earlier ones.
-    fn environment(&self) -> Result<Given> {
+    /// In the order of systemd.exec(5): later sources override earlier ones. After an error,
+    /// `variables` has those that are known.
+    fn environment(&self, variables: &mut Given) -> Result<()> {
         let words = |name| shlex::split(self.property(name).unwrap_or("")).context(name);
         let unknown = |name: &str| format!("${{{name}?}}");
         let manager = output("systemctl", &["show-environment"]).unwrap_or_default();
-        let mut variables = Given::new();
         for (name, it) in manager.lines().filter_map(|line| line.split_once('=')) {
             let it = it.trim_start_matches("$'").trim_end_matches('\'');
             variables
                 .insert(name.into(), if it.contains('\\') { unknown(name) } else { it.into() });
         }
-        let passed = words("PassEnvironment")?;
-        for name in SET_AT_START.split(' ').chain(passed.iter().map(|it| &**it)) {
-            variables.insert(name.into(), unknown(name));
+        variables.extend(SET_AT_START.split(' ').map(|name| (name.into(), unknown(name))));
+        let init = fs::read_to_string("/proc/1/environ");
+        for name in words("PassEnvironment")? {
+            let value = init.as_ref().map_or(Some(unknown(&name)), |all| {
+                all.split('\0')
+                    .find_map(|it| Some(it.strip_prefix(&name)?.strip_prefix('=')?.into()))
+            });
+            variables.extend(value.filter(|_| !variables.contains_key(&name)).map(|it| (name, it)));
         }
         if let [name] = &words("StateDirectory")?[..] {
             variables.insert("STATE_DIRECTORY".to_owned(), format!("/var/lib/{name}"));
@@ -72,20 +77,23 @@ impl Service {
         let mut needed = self.all("Requires").chain(self.all("Wants"));
         let is_prepared =
             needed.any(|it| it.contains(".service")) || self.property("ExecStartPre").is_some();
+        let mut outcome = Ok(());
         for line in self.all("EnvironmentFiles") {
             let (path, option) = line.rsplit_once(" (ignore_errors=").unwrap_or((line, ""));
-            ensure!(!path.contains(['*', '?', '[']), "EnvironmentFile={path} is a pattern");
-            let is_optional = option == "yes)" && !(path.starts_with("/run/") && is_prepared);
+            let is_optional = option == "yes)" && !(path.contains("/run/") && is_prepared);
             match fs::read_to_string(path) {
                 Ok(text) => variables.extend(environment_file::parse(&text, systemd)),
+                _ if path.contains(['*', '?', '[']) => {
+                    outcome = Err(anyhow!("EnvironmentFile={path} is a pattern"));
+                }
                 Err(error) if error.kind() == ErrorKind::NotFound && is_optional => {}
-                Err(error) => bail!("cannot read EnvironmentFile={path}: {error}"),
+                Err(error) => outcome = Err(anyhow!("cannot read EnvironmentFile={path}: {error}")),
             }
         }
         let unset = words("UnsetEnvironment")?;
         variables
             .retain(|name, it| !unset.contains(name) && !unset.contains(&format!("{name}={it}")));
-        Ok(variables)
+        outcome
     }
 
     /// The expanded arguments of `serve` in `ExecStart=`.
@@ -115,18 +123,34 @@ impl Service {
             (Some("coracle" | "etcd"), first) => first.into_iter().chain(rest).count(),
             _ => bail!("ExecStart= does not run `coracle serve` directly"),
         };
-        Ok(words.split_off(words.len() - count))
+        let arguments = words.split_off(words.len() - count);
+        let path = self
+            .property("ExecStart")
+            .and_then(|it| it.split(' ').find_map(|it| it.strip_prefix("path=")));
+        for program in words.iter().map(|it| &**it).chain(path).filter(|it| it.starts_with('/')) {
+            let mut start = [0; 2];
+            _ = fs::File::open(program).and_then(|mut file| file.read_exact(&mut start));
+            ensure!(start != *b"#!", "ExecStart= runs the script {program}");
+        }
+        Ok(arguments)
     }
 
     /// The configuration of the next start, overridden by `given`.
     pub(super) fn config(&self, given: &Given) -> Result<Config> {
         let is_on = |name| self.property(name).is_some_and(|value| value != "no");
         ensure!(!is_on("NeedDaemonReload"), "it has changed; run `systemctl daemon-reload` first");
-        for name in ["RootDirectory", "RootImage", "BindPaths", "TemporaryFileSystem"] {
+        for name in "RootDirectory RootImage MountImages BindPaths TemporaryFileSystem".split(' ') {
             ensure!(!is_on(name), "with {name}=, its paths may resolve differently");
         }
-        let environment = self.environment()?;
+        let mut environment = Given::new();
+        self.environment(&mut environment)?;
         let arguments = self.arguments(&environment)?;
+        let settings = format!("{} {environment:?}", arguments.join(" ")).to_lowercase();
+        let has_file = settings.replace('_', "-").contains("config-file");
+        let mut binds = self.all("BindReadOnlyPaths").flat_map(|it| it.split(' '));
+        let moves =
+            binds.any(|it| it.trim_start_matches('-').split(':').next() != it.split(':').nth(1));
+        ensure!(!(has_file && moves), "BindReadOnlyPaths= may replace its configuration file");
         // Its relative paths begin at its working directory.
         let (own, its) = (env::current_dir()?, self.property("WorkingDirectory").unwrap_or("/"));
         let its = its.trim_start_matches(['!', '-']);
@@ -134,7 +158,14 @@ impl Service {
         env::set_current_dir(home.as_deref().unwrap_or(its)).context("WorkingDirectory=")?;
         let config = configure(given, arguments, environment);
         env::set_current_dir(own).context("run `cd /` first")?;
-        let config = config?;
+        let mut config = config?;
+        if config.backup_to.take_if(|it| it.to_string().contains("?}")).is_some() {
+            eprintln!(
+                "Warning: --backup-to is known only at the start; pass it, or revisions may repeat"
+            );
+        }
+        let names = format!("{} {}", config.node.name, config.node.initial_cluster_token);
+        ensure!(!names.contains("?}"), "--name or the token is known only at the start: {names}");
         let wal_dir = config.wal_dir.as_deref().unwrap_or(&config.data_dir);
         for (flag, path) in [("data-dir", &*config.data_dir), ("wal-dir", wal_dir)] {
             let text = path.to_string_lossy();
@@ -180,8 +211,10 @@ impl Service {
         if AWS_KEYS.split(' ').any(|name| is_set(&format!("AWS_{name}"))) {
             return;
         }
-        let mut all = self.environment().unwrap_or_default();
-        let home = all.remove("HOME").filter(|it| !it.contains("?}")).or_else(|| self.account(5));
+        let mut all = Given::new();
+        _ = self.environment(&mut all);
+        all.retain(|_, value| !value.contains("?}"));
+        let home = all.remove("HOME").or_else(|| self.account(5));
         let home = home.filter(|it| Path::new(it).join(".aws").exists());
         // SAFETY: the command has not started any thread yet.
         unsafe {

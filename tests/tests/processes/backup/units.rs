@@ -77,6 +77,8 @@ fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
         ("coracle serve --data-dir=@/d --audit-log=${LOGS_DIRECTORY}/a", "LogsDirectory=x", "@/d"),
         ("coracle serve --data-dir=@/a$${b}", "", "@/a${b}"),
         ("/bin/ionice -c2 -n 0 nice /bin/coracle serve --data-dir=d", "WorkingDirectory=@", "@/d"),
+        ("coracle serve --data-dir=${OF_MANAGER}", "PassEnvironment=OF_MANAGER", "@/a b"),
+        ("coracle serve --data-dir=@/d --backup-to=${HOME}/b", "", "@/d"),
         ("coracle serve --data-dir=@/d", "WorkingDirectory=~", "@/d"),
         ("coracle serve --data-dir=@/d", "EnvironmentFiles=/run/none (ignore_errors=yes)", "@/d"),
         ("coracle serve --data-dir=@/d", "DynamicUser=yes|User=no-such-user", "@/d"),
@@ -92,6 +94,7 @@ fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
 fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Result<()> {
     let host = Host::with_snapshot()?;
     let serve = "coracle serve --data-dir=@/d";
+    fs::write(host.fill("@/etcd"), "#!/bin/sh")?;
     for (command, properties, named) in [
         (serve, "NeedDaemonReload=yes", "daemon-reload"),
         (serve, "EnvironmentFiles=/missing (ignore_errors=no)", "EnvironmentFile=/missing"),
@@ -100,7 +103,13 @@ fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Resu
         (serve, "RootDirectory=/srv", "RootDirectory="),
         (serve, "WorkingDirectory=/missing", "WorkingDirectory="),
         ("coracle serve --data-dir=/tmp/d", "PrivateTmp=yes", "PrivateTmp="),
-        ("coracle serve", "PassEnvironment=ETCD_DATA_DIR", "${ETCD_DATA_DIR?}"),
+        ("coracle serve --data-dir=@/d --name=${USER}", "", "--name or the token"),
+        ("@/etcd --data-dir=@/d", "", "runs the script"),
+        (
+            "etcd --config-file=/etc/a",
+            "BindReadOnlyPaths=/srv/a:/etc/a:rbind",
+            "BindReadOnlyPaths=",
+        ),
         ("coracle serve --data-dir=${STATE_DIRECTORY}", "StateDirectory=a b", "STATE_DIRECTORY"),
         ("coracle serve --data-dir $RUNTIME_DIRECTORY", "", "--data-dir is known only"),
         ("coracle serve --data-dir=@/d --wal-dir=${HOME}/log", "", "--wal-dir is known only"),
@@ -147,6 +156,13 @@ fn the_source_is_read_with_the_keys_of_the_service_unless_the_shell_has_its_own(
         ("coracle serve", session, "AWS_ACCESS_KEY_ID=own AWS_SECRET_ACCESS_KEY=y", "own", false),
         ("coracle serve", "HOME=@/service", "", "profile", false),
         ("/bin/start", keys, "", "service", false),
+        (
+            "etcd",
+            &format!("{keys}|EnvironmentFiles=/none (ignore_errors=no)"),
+            "",
+            "service",
+            false,
+        ),
     ] {
         host.set_unit(command, &format!("Environment=ETCD_DATA_DIR=@/d {addresses} {service}"))?;
         let arguments = format!("{} --data-dir=@/d --dry-run", backup.address);

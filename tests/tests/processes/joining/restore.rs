@@ -102,7 +102,7 @@ fn errors_about_the_source_name_their_cause() -> Result<()> {
 
 #[test]
 fn a_restore_starts_above_all_that_the_member_knows_or_warns() -> Result<()> {
-    const WARNING: &str = "only the source shows";
+    const WARNING: &str = "nothing shows the cluster";
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     ctl(&cluster, "put a 1; snapshot save saved.db")?;
     cluster.stop(0)?;
@@ -131,7 +131,8 @@ fn a_restore_starts_above_all_that_the_member_knows_or_warns() -> Result<()> {
     fs::remove_dir_all(data_dir.join("member/wal"))?;
     expect(&format!(" --wal-dir={}/member/wal", data_dir.display()), "4000000000", "")?;
     fs::rename(data_dir.join("member"), data_dir.join("old-1"))?;
-    expect("", "4000000000", "")?;
+    // That looks like a second restore, whose cluster has started at 4000000000.
+    expect("", "6000000000", WARNING)?;
     fs::remove_dir_all(&data_dir)?;
     expect("", "2000000000", WARNING)?;
     expect(&to, "4000000000", "")?;

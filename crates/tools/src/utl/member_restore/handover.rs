@@ -35,8 +35,8 @@ pub fn hand_over(parsed: &Parsed, dir: &DataDir, receiver: &Receiver) -> Result<
     let backup_to = receiver.backup_to.as_deref().map(Address::parse).transpose()?;
     source.check_destination(&state, &receiver.peer_urls, backup_to.as_ref())?;
     // The member draws the cluster's ID when it restores.
-    let (served, backup) = (kept_revision(dir), backup_to.as_ref());
-    let evidence = Evidence { served, unused: 0, backup_to: backup, is_complete: true };
+    let (kept, backup_to) = (kept_revision(dir), backup_to.as_ref());
+    let evidence = Evidence { served: None, kept, unused: 0, backup_to, is_complete: true };
     let finished = source.finish(state, "", &evidence)?;
     say(&finished.describe_revision());
     if is_dry_run {

@@ -240,7 +240,8 @@ impl OldData {
 
     fn evidence<'a>(&self, settings: &'a MemberSettings) -> Evidence<'a> {
         Evidence {
-            served: self.served_revision.max(kept_revision(&settings.dir)),
+            served: self.served_revision,
+            kept: kept_revision(&settings.dir),
             unused: self.unused_revision,
             backup_to: settings.backup_to.as_ref(),
             is_complete: !self.is_running,

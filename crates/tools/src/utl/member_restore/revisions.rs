@@ -24,8 +24,10 @@ const DESTINATION_LIMIT: Duration = Duration::from_secs(20);
 /// What a member knows of its cluster's revisions, besides the source.
 #[derive(Default)]
 pub(super) struct Evidence<'a> {
-    /// The highest revision in its present and former data.
+    /// The revision of its present data.
     pub(super) served: Option<i64>,
+    /// The highest revision in the data that earlier restores have set aside.
+    pub(super) kept: Option<i64>,
     /// The revision of an earlier restore that has not run yet. It can be used again.
     pub(super) unused: i64,
     pub(super) backup_to: Option<&'a Address>,
@@ -67,13 +69,17 @@ impl Evidence<'_> {
                 Err(_) => {}
             }
         }
-        let highest = seen.unwrap_or(0).max(in_source);
+        // The cluster of an earlier restore has started above what that kept, and is lost.
+        let is_lost = seen.is_none() && self.unused == 0 && given.is_none();
+        let kept = self.kept.map(|kept| if is_lost { raised_revision(kept) } else { kept });
+        let highest = seen.max(kept).unwrap_or(0).max(in_source);
+        let known = if self.unused > 0 { seen.max(kept) } else { seen };
         let revision = given.unwrap_or(raised_revision(highest).max(self.unused));
         if revision <= highest {
             warn(&format!("revisions will repeat: --new-revision is not above {highest}"));
-        } else if given.is_none() && seen < Some(in_source) && is_complete {
+        } else if given.is_none() && known < Some(in_source) && is_complete {
             warn(&format!(
-                "only the source shows the cluster's revision, so revisions may repeat; if clients \
+                "nothing shows the cluster's last revision, so revisions may repeat; if clients \
                  have seen {revision} or more, as after an earlier restore, set --new-revision \
                  above that"
             ));
