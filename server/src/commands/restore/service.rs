@@ -146,6 +146,8 @@ impl Service {
         self.environment(&mut environment)?;
         let arguments = self.arguments(&environment)?;
         let settings = format!("{} {environment:?}", arguments.join(" ")).to_lowercase();
+        let is_empty = ["data-dir= ", "data-dir  "].iter().any(|it| settings.contains(it));
+        ensure!(!is_empty, "--data-dir expands to nothing");
         let has_file = settings.replace('_', "-").contains("config-file");
         let mut binds = self.all("BindReadOnlyPaths").flat_map(|it| it.split(' '));
         let moves =

@@ -104,6 +104,7 @@ fn a_setting_that_cannot_be_known_is_named_with_the_command_to_fill_in() -> Resu
         (serve, "WorkingDirectory=/missing", "WorkingDirectory="),
         ("coracle serve --data-dir=/tmp/d", "PrivateTmp=yes", "PrivateTmp="),
         ("coracle serve --data-dir=@/d --name=${USER}", "", "--name or the token"),
+        ("coracle serve --data-dir=${NONE}", "", "--data-dir expands to nothing"),
         ("@/etcd --data-dir=@/d", "", "runs the script"),
         (
             "etcd --config-file=/etc/a",
