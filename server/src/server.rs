@@ -304,12 +304,7 @@ impl Server {
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
-        if restart.force == forced::Flag::Ignored {
-            let (reporter, patience) = (services.reporter.clone(), config.node.election_timeout);
-            node.handle
-                .spawn(forced::report_lack_of_quorum(member.clone(), reporter, patience).boxed());
-        }
-        wait_until_ready(&restart, &member, &node.handle).await?;
+        wait_until_ready(&restart, &services, &node.handle).await?;
         node.handle.spawn(own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
@@ -390,8 +385,15 @@ async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
 }
 
 /// Returns when the member may serve clients, or has stopped.
-async fn wait_until_ready(restart: &Restart, member: &Arc<Node>, node: &Handle) -> io::Result<()> {
-    let Restart { config, disk, .. } = restart;
+async fn wait_until_ready(restart: &Restart, services: &Services, node: &Handle) -> io::Result<()> {
+    let (Restart { config, disk, .. }, Services { member, reporter, .. }) = (restart, services);
+    if restart.force == forced::Flag::Ignored {
+        let election_timeout = config.node.election_timeout;
+        node.spawn(
+            forced::report_lack_of_quorum(member.clone(), reporter.clone(), election_timeout)
+                .boxed(),
+        );
+    }
     let published = forced::published(&config.node, member.clone(), disk.member_directory());
     let published = node.spawn(published.boxed());
     let ready = async {

@@ -218,8 +218,8 @@ pub trait Environment {
         Box::pin(std::future::ready(Err("programs cannot be run here".into())))
     }
 
-    /// Starts a program as [`Environment::execute`] does, and forwards signals to it. The host stops
-    /// it and its descendants at the deadline, and if this process exits.
+    /// Starts a program as [`Environment::execute`] does, and forwards signals to it. The host
+    /// stops it and its descendants at the deadline, and if this process exits.
     fn start_job(
         &self,
         command: &[String],

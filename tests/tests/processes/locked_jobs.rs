@@ -18,7 +18,8 @@ const LOCK_LOST: Option<i32> = Some(76);
 
 /// Children that ignore `SIGTERM`: in the job's process group, in another group, and a daemon.
 const STUBBORN: &str = r#"stubborn="trap '' TERM; touch \$0; exec sleep 600"
-    sh -c "$stubborn" plain & timeout 600 sh -c "$stubborn" group & (setsid sh -c "$stubborn" daemon &)
+    sh -c "$stubborn" plain & timeout 600 sh -c "$stubborn" group &
+    (setsid sh -c "$stubborn" daemon &)
     until [ -e plain ] && [ -e group ] && [ -e daemon ]; do sleep 0.01; done"#;
 
 /// A `lock` that has started its job.

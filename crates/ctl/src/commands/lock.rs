@@ -37,7 +37,8 @@ static FLAGS: [Flag; 4] = [
         "wait-timeout",
         Kind::Duration,
         "0s",
-        "exit with code 75 if the lock is still held after this time; 0 waits forever (not in etcd)",
+        "exit with code 75 if the lock is still held after this time; 0 waits forever \
+         (not in etcd)",
     ),
 ];
 

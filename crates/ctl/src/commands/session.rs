@@ -99,8 +99,8 @@ impl<'a> Session<'a> {
         self.validity
     }
 
-    /// Drives `work` and the keep-alives, until the work ends, a signal comes, or the lease may have
-    /// expired.
+    /// Drives `work` and the keep-alives, until the work ends, a signal comes, or the lease may
+    /// have expired.
     pub(super) async fn run<T>(&mut self, work: impl Future<Output = T>) -> Ended<T> {
         let mut work = Box::pin(work);
         loop {
@@ -110,8 +110,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Like [`Session::run`], but returns `None` after a keep-alive, which is overdue after `percent`
-    /// of the TTL.
+    /// Like [`Session::run`], but returns `None` after a keep-alive, which is overdue after
+    /// `percent` of the TTL.
     pub(super) async fn step<T>(
         &mut self,
         percent: u32,

@@ -119,8 +119,9 @@ impl<'a> Watches<'a> {
         let _ = self.stream.requests.send(WatchRequest { request_union: Some(request) });
     }
 
-    /// The next response, which the caller passes to [`Watches::settle`]; an error ends all watches.
-    /// Waits while the stream is interrupted or nothing is watched. May be dropped and called again.
+    /// The next response, which the caller passes to [`Watches::settle`]; an error ends all
+    /// watches. Waits while the stream is interrupted or nothing is watched. May be dropped and
+    /// called again.
     pub(super) async fn next(&mut self) -> Result<WatchResponse, RpcError> {
         loop {
             if self.watches.is_empty() {

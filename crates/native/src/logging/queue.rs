@@ -1,7 +1,8 @@
-//! Hands the lines for one destination to a thread, so that a stalled destination blocks nobody.
+//! Hands the lines for one destination to a thread, so that a stalled one blocks no caller.
 //!
-//! A caller normally waits until its line is written, so that a crash right afterwards does not lose
-//! it. That waiting has a budget. Beyond it, lines are only queued, and then dropped and counted.
+//! A caller normally waits until its line is written, so that a crash right afterwards does not
+//! lose it. That waiting has a budget. Beyond it, lines are only queued, and then dropped and
+//! counted.
 
 use std::collections::VecDeque;
 use std::io;

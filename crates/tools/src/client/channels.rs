@@ -212,8 +212,9 @@ impl Target<'_> {
 }
 
 /// Dials the targets in order, each one when the one before has failed or was silent for a while.
-/// Returns the index and connection of the first voter with a leader. Other members fail most calls,
-/// so the fittest of them is chosen only if all other targets have failed or were silent a while.
+/// Returns the index and connection of the first voter with a leader. Other members fail most
+/// calls, so the fittest of them is chosen only if all other targets have failed or were silent a
+/// while.
 async fn first_to_answer(
     targets: &[Target<'_>],
     limit: Duration,

@@ -21,7 +21,7 @@ const DIAL_PAUSE: Duration = Duration::from_millis(100);
 const RESPONSE_LIMIT: Duration = Duration::from_secs(8);
 /// How long a caller may take to send its first bytes.
 const CALLER_LIMIT: Duration = Duration::from_millis(200);
-/// TLS's fatal alert `internal_error`: an answer for any caller, which none mistakes for a member's.
+/// TLS's fatal alert `internal_error`: an answer to any caller, but not a member's.
 const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
 /// Answers on this member's own peer ports meanwhile, because the other voter may be asking too.

@@ -79,7 +79,8 @@ mod long {
 
     /// The faults after which no lease has expired and no event is lost, so nothing may exit.
     const SURVIVABLE: &str = "--faults=crash-leader,isolate-leader,add-latency,move-leader,\
-                              lose-quorum,lose-response,freeze-follower,disconnect-copy,cut-off-copy";
+                              lose-quorum,lose-response,freeze-follower,disconnect-copy,\
+                              cut-off-copy";
 
     /// Each script runs one command. `$ctl` is `coracle ctl`.
     const SCRIPTS: [&str; 6] = [
@@ -89,8 +90,8 @@ mod long {
         "$ctl lock --stop-on-loss job sleep 1",
         "$ctl elect scheduler copy-$CORACLE_COPY",
         "$ctl elect --listen scheduler",
-        "id=$($ctl lease grant 10 | cut -d' ' -f2) && $ctl put services/$CORACLE_COPY up --lease=$id \
-         && $ctl lease keep-alive $id",
+        "id=$($ctl lease grant 10 | cut -d' ' -f2) \
+         && $ctl put services/$CORACLE_COPY up --lease=$id && $ctl lease keep-alive $id",
     ];
 
     fn passes(faults: &str, program: &[&str]) -> Result<()> {
