@@ -168,6 +168,51 @@ fn slow_members_transfer_the_leadership_in_one_term() {
 }
 
 #[test]
+fn an_earlier_outage_does_not_lengthen_the_pause_of_a_failed_transfer() {
+    let (cluster, leader) = settled(1, 3);
+    let away = cluster.others(leader)[0];
+    cluster.lose(move |sent| sent.from == away || sent.to == away);
+    assert!(serves(&cluster, leader, 1));
+    cluster.run(SECOND * 15);
+    cluster.lose(|_| false);
+    cluster.run(SECOND * 15);
+    cluster.slow_down(away, "wal", SECOND * 1_000_000);
+    let (node, target_id) = (cluster.nodes[&leader].clone(), cluster.nodes[&away].member_id());
+    drop(cluster.spawn_on(leader, async move {
+        node.move_leader(&Caller::Internal, pb::MoveLeaderRequest { target_id }).await
+    }));
+    cluster.run(SECOND / 4);
+    let before = cluster.nodes[&leader].info().revision;
+    drop(cluster.spawn_on(leader, put(&cluster, leader, 1)));
+    cluster.run(SECOND * 3);
+    assert!(cluster.nodes[&leader].info().revision > before);
+}
+
+#[test]
+fn one_slow_vote_does_not_hold_back_the_only_member_that_can_win() {
+    for seed in 0..4 {
+        let (mut cluster, leader) = settled(seed, 3);
+        let [longer, shorter] = cluster.others(leader)[..] else { panic!("two followers") };
+        cluster.kill(shorter);
+        assert!(serves(&cluster, leader, 1));
+        cluster.run(SECOND);
+        cluster.slow_down(longer, "wal", SECOND * 8);
+        cluster.kill(leader);
+        cluster.start_with(shorter, etcds_timing).unwrap();
+        let first_term = cluster.nodes[&longer].info().term;
+        // It begins to write its vote, and then finds no voter.
+        cluster.run(SECOND * 5);
+        cluster.kill(shorter);
+        cluster.run(SECOND * 7);
+        cluster.slow_down(longer, "wal", Duration::ZERO);
+        cluster.start_with(shorter, etcds_timing).unwrap();
+        cluster.run(SECOND * 5);
+        let info = cluster.nodes[&longer].info();
+        assert!(info.is_leader && info.term > first_term + 1, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_hung_leader_is_replaced_by_slow_members_and_by_older_ones() {
     for (millis, are_older) in [(2_300, false), (0, true), (300, true)] {
         let (mut cluster, leader) = settled(1, 3);

@@ -73,6 +73,10 @@ impl Ballot {
         !self.answers.is_empty() && self.answers.values().all(Option::is_some) && !wins
     }
 
+    pub(super) fn has_granted(&self, voter: u64) -> bool {
+        matches!(self.answers.get(&voter), Some(Some(Answer::Granted)))
+    }
+
     /// Whether a voter has entries that this member lacks.
     pub(super) fn lacks_entries(&self) -> bool {
         let is_newer =

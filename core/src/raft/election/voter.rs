@@ -85,6 +85,14 @@ impl<R: AsyncRuntime> Consensus<R> {
             if asked.leader_ended && matches!(why, VoteRefusal::OlderLog { .. }) {
                 self.repeat_failover();
             }
+            // A voter that cannot win has missed this member's campaign. Waiting for as long as the
+            // campaign's write took would only delay the next one.
+            if matches!(why, VoteRefusal::OlderLog { .. })
+                && self.current_vote().node_id == self.own_id
+                && !self.context.state().ballot.has_granted(vote.node_id)
+            {
+                self.context.log.forget_vote_write();
+            }
             self.trace_refusal(&asked, true, why);
             self.note_outrun_candidate(&asked, &answer);
             answer.granted = false;

@@ -84,7 +84,10 @@ impl<R: AsyncRuntime> Peer<R> {
         }
 
         let malformed = || TransportError::Broken("not the answer to append entries".to_owned());
-        let response = self.call(Request::AppendEntries(request), timeout).await?;
+        let response = self.call(Request::AppendEntries(request), timeout).await;
+        let response = response.inspect_err(|_| {
+            self.with_contact(|contact| contact.note_failure(context.now(), &context.timeouts));
+        })?;
         let Response::AppendEntries(response) = response else { return Err(malformed()) };
         let answer = match (response.kind(), response.vote) {
             (Kind::Success, _) => Answer::Stored,

@@ -85,6 +85,13 @@ impl Contact {
         self.load = Load { wait: self.load.wait.max(wait), bytes: self.load.bytes.max(bytes) };
     }
 
+    /// Records a failed message. An outage says nothing about the member's disk.
+    pub(super) fn note_failure(&mut self, now: Duration, timeouts: &Timeouts) {
+        if self.silence(now) >= timeouts.election {
+            self.store_time = StoreTime::default();
+        }
+    }
+
     /// The load since the last call.
     pub(in crate::raft) fn take_load(&mut self, now: Duration) -> Load {
         self.note_backlog(self.backlog, now);

@@ -285,6 +285,14 @@ impl LogStore {
         self.shared.state.lock().vote_write
     }
 
+    /// Forgets how long the last completed write of a vote took.
+    pub(in crate::raft) fn forget_vote_write(&self) {
+        let mut state = self.shared.state.lock();
+        if matches!(state.vote_write, VoteWrite::Durable { .. }) {
+            state.vote_write = VoteWrite::None;
+        }
+    }
+
     /// The vote, and the last entry that is known to be committed.
     pub(in crate::raft) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
         let state = self.shared.state.lock();
