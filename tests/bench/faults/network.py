@@ -38,6 +38,8 @@ class Network:
         # The device must outlive a killed member.
         os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
         commands = f"link set lo up\nlink set {name} up\naddr add {address}/24 dev {name}\n"
+        # Linux's default. With BBR, both systems stall on long links, at random times.
+        commands += f"route change 192.0.2.0/24 dev {name} congctl cubic\n"
         ip = ["nsenter", f"--net=/proc/{pid}/ns/net", "ip", "-batch", "-"]
         subprocess.run(ip, input=commands.encode(), check=True)
         self.devices[address] = device
