@@ -3,6 +3,9 @@
 //! A key that stays in a queue blocks everyone behind it for as long as its session lives. That
 //! happens if its deletion fails, or if a member that was frozen applies an old request to join.
 
+// This crate does not depend on Coracle's own mutex.
+#![allow(clippy::disallowed_types)]
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
