@@ -15,7 +15,8 @@ const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 
 const page = readFileSync(path("../../../docs/clients.md"), "utf8");
 const blocks = [...page.matchAll(/^```(\w+)\n(.*?)^```/gms)];
-assert.deepEqual([...new Set(blocks.map(([, language]) => language))], [...LANGUAGES, "sh"]);
+const tags = new Set(blocks.map(([, language]) => language));
+assert.deepEqual([...tags], [...LANGUAGES, "text", "sh"]);
 
 /** The page's blocks in one language. @param {string} wanted */
 export const source = (wanted) =>
