@@ -7,6 +7,7 @@ use coracle_lab::looks::activity::{Activity, Call, Origin, Reply};
 use coracle_lab::looks::history::History;
 use coracle_lab::looks::{Key, Lease};
 use coracle_lab::protocol::{ClientView, Condition, Nanos, NodeNumber};
+use coracle_lab::shell::Purpose;
 use coracle_lessons::lesson::{Step, Text};
 use coracle_lessons::script::{Command, Instruction};
 
@@ -23,7 +24,7 @@ pub(super) struct Scene {
     pub(super) down: Vec<NodeNumber>,
     pub(super) commands: Vec<Typed>,
     /// The commands of the step's buttons.
-    pub(super) offered: Vec<Command>,
+    pub(super) offered: Vec<Offered>,
     /// Those of their keys that the store has had.
     written: Vec<Vec<u8>>,
     pub(super) is_past: bool,
@@ -31,11 +32,19 @@ pub(super) struct Scene {
     pub(super) is_outdated: bool,
 }
 
+/// The command of a button in a lesson.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Offered {
+    pub(crate) command: Command,
+    pub(crate) purpose: Purpose,
+}
+
 /// A command in the terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Typed {
     pub(super) id: u64,
     pub(super) line: String,
+    pub(super) purpose: Purpose,
     pub(super) code: Option<i32>,
 }
 
@@ -45,6 +54,7 @@ impl Scene {
         let typed = |run: &Rc<crate::state::runs::Run>| Typed {
             id: run.id,
             line: run.line.clone(),
+            purpose: run.purpose.clone(),
             code: run.code,
         };
         let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
@@ -124,6 +134,11 @@ impl Scene {
         self.clients.iter().find(|client| client.id == origin.client)
     }
 
+    /// The first command of the step's buttons with this purpose.
+    pub(super) fn offer(&self, purpose: Purpose) -> Option<&Command> {
+        self.offered.iter().find(|it| it.purpose == purpose).map(|it| &it.command)
+    }
+
     /// The keys that the step's buttons put, and that the store has not had yet.
     pub(super) fn expected_keys(&self) -> Vec<Vec<u8>> {
         let mut keys = put_keys(&self.offered);
@@ -132,8 +147,9 @@ impl Scene {
     }
 }
 
-fn put_keys(commands: &[Command]) -> Vec<Vec<u8>> {
-    let lines = commands.iter().flat_map(|it| [&it.line].into_iter().chain(&it.input));
+fn put_keys(offered: &[Offered]) -> Vec<Vec<u8>> {
+    let lines =
+        offered.iter().flat_map(|it| [&it.command.line].into_iter().chain(&it.command.input));
     let key = |line: &String| line.strip_prefix("put ")?.split(' ').next().map(Vec::from);
     let mut keys: Vec<Vec<u8>> = lines.filter_map(key).collect();
     keys.sort_unstable();
@@ -158,13 +174,16 @@ pub(crate) fn prepared_at(state: &State) -> Nanos {
     state.classroom.lesson().map_or(0, |open| open.player.ready_at)
 }
 
-fn offered(step: &Step) -> Vec<Command> {
+fn offered(step: &Step) -> Vec<Offered> {
     let mut commands = Vec::new();
     for text in &step.text {
         let Text::Buttons(buttons) = text else { continue };
         for instruction in buttons.iter().flat_map(|(_, script)| script) {
             if let Instruction::Exec(command) = instruction {
-                commands.push(command.clone());
+                commands.push(Offered {
+                    command: command.clone(),
+                    purpose: Purpose::of(&command.line),
+                });
             }
         }
     }

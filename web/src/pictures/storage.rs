@@ -1,8 +1,9 @@
 //! The size of a node's database against its quota, the alarm, and a saved snapshot.
 
+use coracle_lab::shell::Purpose;
 use yew::prelude::*;
 
-use super::scene::{Scene, Typed};
+use super::scene::Scene;
 use super::{Drawn, bar, group, span};
 use crate::words::pictures::{self as text, storage as words};
 
@@ -20,19 +21,23 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     parts.extend(store.is_full.then(|| span("problem", words::ALARM)));
     let database = group(classes!("card", "database", store.is_full.then_some("is-full")), parts);
 
-    let is_snapshot = |line: &str| line.starts_with("snapshot save");
-    let is_saved = |typed: &&Typed| typed.code == Some(0) && is_snapshot(&typed.line);
-    let saved = scene.commands.iter().rfind(is_saved);
+    let saved = scene.commands.iter().rev().find_map(|typed| match &typed.purpose {
+        Purpose::SaveSnapshot { file } if typed.code == Some(0) => Some(file),
+        _ => None,
+    });
     let snapshot = match saved {
-        Some(typed) => {
-            let file = typed.line.split(' ').skip(2).find(|word| !word.starts_with('-'));
-            let file = span("large", text::short(file.unwrap_or_default().as_bytes()));
+        Some(file) => {
+            let file = span("large", text::short(file.as_bytes()));
             Some(group(
                 "card",
                 [span("card-title", words::SNAPSHOT), file, span("note", words::SAVED)],
             ))
         }
-        None if scene.offered.iter().any(|command| is_snapshot(&command.line)) => {
+        None if scene
+            .offered
+            .iter()
+            .any(|it| matches!(it.purpose, Purpose::SaveSnapshot { .. })) =>
+        {
             let parts = [span("card-title", words::SNAPSHOT), span("large", words::NOT_SAVED)];
             Some(group("card is-expected", parts))
         }

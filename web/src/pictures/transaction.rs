@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use coracle_lab::looks::Key;
 use coracle_lab::looks::activity::{Comparison, Operand, Operator, Transaction};
+use coracle_lab::shell::Purpose;
 use coracle_lessons::script::Command;
 use yew::prelude::*;
 
@@ -29,7 +30,7 @@ struct Outline {
 pub(super) fn draw(scene: &Scene) -> Drawn {
     let all = &scene.activity.transactions;
     let Some(transaction) = latest(all) else {
-        let offered = scene.offered.iter().find(|command| command.line.starts_with("txn"));
+        let offered = scene.offer(Purpose::Transaction);
         let caption = if offered.is_some() { words::NOT_RUN } else { words::NONE };
         return (caption.to_owned(), chart(&offered.map(planned).unwrap_or_default()));
     };

@@ -2,6 +2,7 @@
 
 use coracle_lab::looks::activity::{WatchEvent, Watcher};
 use coracle_lab::protocol::{ClientView, Condition};
+use coracle_lab::shell::Purpose;
 use yew::prelude::*;
 
 use super::scene::Scene;
@@ -18,9 +19,7 @@ const BRIEF: usize = 4;
 pub(super) fn shown(scene: &Scene) -> Vec<&Watcher> {
     let is_wanted = |watcher: &&Watcher| match scene.client(watcher.origin) {
         Some(client) => client.does.is_watcher(),
-        None => scene.command(watcher.origin).is_some_and(|typed| {
-            typed.line.split(' ').any(|word| word == "watch" || word == "--listen" || word == "-l")
-        }),
+        None => scene.command(watcher.origin).is_some_and(|typed| typed.purpose == Purpose::Watch),
     };
     let mut shown: Vec<_> = scene.activity.watchers.iter().filter(is_wanted).collect();
     while shown.len() > WATCHERS {
@@ -42,7 +41,7 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     let limit = EVENTS / shown.len().max(1);
     let mut cards: Vec<Html> = shown.iter().map(|watcher| card(scene, watcher, limit)).collect();
     if cards.is_empty() {
-        let offered = scene.offered.iter().find(|command| command.line.starts_with("watch"));
+        let offered = scene.offer(Purpose::Watch);
         let line =
             offered.map(|command| span("actor-command", text::short(command.line.as_bytes())));
         let title = line.unwrap_or_else(|| span("card-title", words::WATCHER));

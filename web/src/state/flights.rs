@@ -266,7 +266,17 @@ mod tests {
     fn flight(id: PacketId, kind: MessageKind, lost: bool) -> Flight {
         let message = Message { kind, answer: false, fields: Vec::new() };
         let arrives = 10 * MILLISECOND;
-        Flight { id, from: 1, to: 2, sent: 0, arrives, message, label: String::new(), lost }
+        Flight {
+            id,
+            from: 1,
+            to: 2,
+            sent: 0,
+            arrives,
+            message,
+            raft: None,
+            label: String::new(),
+            lost,
+        }
     }
 
     fn frame(time: Nanos, sent: Vec<Flight>) -> Frame {

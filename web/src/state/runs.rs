@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, Stream};
+use coracle_lab::shell::Purpose;
 use coracle_lessons::play::Transcript;
 
 use crate::words::labels::terminal::ABANDONED;
@@ -19,6 +20,7 @@ const MARKS_MAX: usize = 500;
 pub(crate) struct Run {
     pub(crate) id: u64,
     pub(crate) line: String,
+    pub(crate) purpose: Purpose,
     /// The node for the requests. `None` means all of them, as for a client with several endpoints.
     pub(crate) node: Option<NodeNumber>,
     /// The output and the input, in order.
@@ -162,6 +164,7 @@ impl Runs {
         self.changed.insert(id);
         self.all.push_back(Rc::new(Run {
             id,
+            purpose: Purpose::of(&line),
             line,
             node,
             output: Vec::new(),
@@ -207,7 +210,7 @@ impl Runs {
 
     /// Notes the lag of the node that has just answered a command, if that was a serializable read.
     pub(crate) fn note_lag(&mut self, id: u64, lab: &Lab) {
-        let run = self.find(id).filter(|run| run.line.contains("--consistency=s"));
+        let run = self.find(id).filter(|run| run.purpose == Purpose::SerializableRead);
         let Some(run) = run.filter(|run| run.code == Some(0)) else { return };
         let newest = lab.nodes.iter().map(|node| node.revision).max().unwrap_or(0);
         let own = lab.nodes.iter().find(|node| Some(node.id) == run.node);

@@ -2,7 +2,9 @@
 
 use coracle_core::trace::Role;
 use coracle_lab::looks::activity::Call;
-use coracle_lab::protocol::{Flight, Lab, LastWrite, MILLISECOND, MessageKind, NodeNumber, Stall};
+use coracle_lab::protocol::{
+    AppendResult, Flight, Lab, LastWrite, MILLISECOND, MessageKind, NodeNumber, RaftMessage, Stall,
+};
 
 use super::logs::EMPTY_ENTRY;
 use super::pictures::clipped;
@@ -146,8 +148,11 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
     let message = &flight.message;
     let asker = if message.answer { flight.to } else { flight.from };
     let leads = lab.nodes.iter().any(|node| node.id == asker && node.role == Role::Leader);
-    let field = |name| message.field(name);
-    let is_granted = field("granted") == Some("true");
+    let is_granted = flight.raft == Some(RaftMessage::VoteResponse { is_granted: true });
+    let is_stored = matches!(
+        flight.raft,
+        Some(RaftMessage::AppendResponse(AppendResult::Success | AppendResult::PartialSuccess))
+    );
     let fixed = match (message.kind, message.answer) {
         _ if !flight.label.is_empty() => {
             let is_named = has_names && message.kind == MessageKind::Append;
@@ -155,11 +160,7 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
             let label = if flight.label == NEW_LEADER { EMPTY_ENTRY } else { &flight.label };
             return Some(name.to_owned() + &clipped(&entry(label, TAG_MAX), TAG_MAX));
         }
-        (MessageKind::Append, true)
-            if matches!(field("result"), Some("success" | "partial_success")) =>
-        {
-            "stored"
-        }
+        (MessageKind::Append, true) if is_stored => "stored",
         (MessageKind::Append, true) => "rejected",
         // A restarted leader compares logs with pre-votes, and does not stand for election.
         (MessageKind::PreVote, _) if leads => return None,
@@ -171,7 +172,9 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
         (MessageKind::Vote, true) if is_granted => "yes",
         (MessageKind::PreVote | MessageKind::Vote, true) => "no",
         (MessageKind::ReadIndex, false) => "what is committed?",
-        (MessageKind::ReadIndex, true) => return field("index").map(|it| format!("entry {it}")),
+        (MessageKind::ReadIndex, true) => {
+            return message.field("index").map(|it| format!("entry {it}"));
+        }
         (MessageKind::Snapshot, false) => "InstallSnapshot",
         (MessageKind::TransferLeader, false) => "take over, please",
         _ => return None,

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{Conductor, is_client};
 use crate::looks::diagram::{Diagram, Exchange, Stretch};
 use crate::protocol::{
-    Action, Body, Condition, Flight, FollowerView, Lab, MILLISECOND, MessageKind, Nanos,
-    NodeNumber, NodeView, PacketId, Record, What,
+    Action, AppendResult, Body, Condition, Flight, FollowerView, Lab, MILLISECOND, MessageKind,
+    Nanos, NodeNumber, NodeView, PacketId, RaftMessage, Record, What,
 };
 
 /// The length of each list.
@@ -56,6 +56,10 @@ pub(super) fn millis(time: Nanos) -> f64 {
 /// Whether the diagram has no arrow for this message.
 fn is_routine(flight: &Flight) -> bool {
     flight.message.kind == MessageKind::Heartbeat || flight.message.is_probe()
+}
+
+fn is_success(flight: &Flight) -> bool {
+    flight.raft == Some(RaftMessage::AppendResponse(AppendResult::Success))
 }
 
 fn push<T>(list: &mut VecDeque<T>, limit: usize, element: T) {
@@ -122,14 +126,14 @@ impl Chart {
         let Some(back) = list.iter().rev().take(RECENT).position(is_it) else { return };
         let place = list.len() - 1 - back;
         list[place].answer = Some(answer.clone());
-        if answer.message.field("granted") == Some("false") {
+        if answer.raft == Some(RaftMessage::VoteResponse { is_granted: false }) {
             let found =
                 self.refusals.iter().position(|it| (it.at, it.node) == (answer.sent, answer.from));
             list[place].refusal = found.map(|found| self.refusals.remove(found));
         }
         // A refused heartbeat is not folded.
         if is_heartbeat
-            && answer.message.field("result") != Some("success")
+            && !is_success(answer)
             && let Some(refused) = self.routine.remove(place)
         {
             push(&mut self.exchanges, KEPT, refused);
@@ -138,9 +142,10 @@ impl Chart {
 
     /// Follows a leader's progress from an AppendEntries that it sends, or knows to be stored.
     fn replicate(&mut self, request: &Flight, is_stored: bool) {
-        let number = |name| request.message.field(name)?.split(' ').next()?.parse::<u64>().ok();
-        let (Some(term), Some(entries)) = (number("term"), number("entries")) else { return };
-        let first = number("previous entry").map_or(0, |index| index + 1);
+        let Some(RaftMessage::AppendEntries { term, previous, entries, .. }) = request.raft else {
+            return;
+        };
+        let first = previous.map_or(0, |id| id.index + 1);
         let unknown = (term, FollowerView { node: request.to, next: first, matched: 0 });
         if first + entries == 0 {
             return;
@@ -183,7 +188,7 @@ impl Chart {
         let flight = answer.as_mut().filter(|it| it.id == id).unwrap_or(&mut *request);
         (flight.arrives, flight.lost) = (at, is_lost);
         let is_shown = !is_routine(flight);
-        if !is_lost && flight.message.field("result") == Some("success") {
+        if !is_lost && is_success(flight) {
             let request = request.clone();
             self.replicate(&request, true);
         }

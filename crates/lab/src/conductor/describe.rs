@@ -7,7 +7,7 @@ use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::trace::Change;
 use prost::Message as _;
 
-use crate::protocol::{Body, Message, MessageKind};
+use crate::protocol::{AppendResult, Body, LogId, Message, MessageKind, RaftMessage};
 
 /// Collects the fields of one message.
 struct Fields(Vec<(String, String)>);
@@ -27,7 +27,7 @@ impl Fields {
 
     fn log_id(self, name: &str, id: Option<&pb::LogId>) -> Fields {
         match id {
-            Some(id) => self.add(name, Message::encode_log_id(id.index, id.term)),
+            Some(id) => self.add(name, format!("{} (term {})", id.index, id.term)),
             None => self.add(name, "none"),
         }
     }
@@ -39,21 +39,63 @@ fn bytes(data: &[u8]) -> Bytes {
     Bytes::copy_from_slice(data)
 }
 
+#[derive(Clone)]
+pub(super) struct Description {
+    pub(super) message: Message,
+    pub(super) raft: Option<RaftMessage>,
+}
+
 /// Describes `body`. For an answer, `asked` is the kind of its request.
-pub(super) fn describe(body: &Body, asked: Option<MessageKind>) -> Message {
-    match body {
+pub(super) fn describe(body: &Body, asked: Option<MessageKind>) -> Description {
+    let (message, raft) = match body {
         Body::PeerRequest { data, .. } => match pb::PeerRequest::decode(bytes(data)) {
-            Ok(pb::PeerRequest { request: Some(request), .. }) => describe_request(&request),
-            _ => message(MessageKind::Other, false, Fields(Vec::new())),
+            Ok(pb::PeerRequest { request: Some(request), .. }) => {
+                (describe_request(&request), raft_request(&request))
+            }
+            _ => (message(MessageKind::Other, false, Fields(Vec::new())), None),
         },
         Body::PeerAnswer { data, .. } => match pb::PeerResponse::decode(bytes(data)) {
             Ok(pb::PeerResponse { response: Some(response), .. }) => {
-                describe_answer(&response, asked)
+                (describe_answer(&response, asked), raft_response(&response))
             }
-            _ => message(MessageKind::Other, true, Fields(Vec::new())),
+            _ => (message(MessageKind::Other, true, Fields(Vec::new())), None),
         },
-        other => describe_rpc(other),
-    }
+        other => (describe_rpc(other), None),
+    };
+    Description { message, raft }
+}
+
+fn raft_request(request: &Request) -> Option<RaftMessage> {
+    let log_id = |id: &pb::LogId| LogId { index: id.index, term: id.term };
+    Some(match request {
+        Request::AppendEntries(append) => RaftMessage::AppendEntries {
+            term: append.vote.as_ref()?.term,
+            previous: append.prev_log_id.as_ref().map(log_id),
+            entries: append.entries.len() as u64,
+            commit: append.leader_commit.as_ref().map(log_id),
+        },
+        Request::Vote(vote) | Request::PreVote(vote) => RaftMessage::RequestVote {
+            term: vote.vote.as_ref()?.term,
+            last: vote.last_log_id.as_ref().map(log_id),
+        },
+        _ => return None,
+    })
+}
+
+fn raft_response(response: &Response) -> Option<RaftMessage> {
+    use pb::append_entries_response::Kind;
+    Some(match response {
+        Response::AppendEntries(answer) => RaftMessage::AppendResponse(match answer.kind() {
+            Kind::Success => AppendResult::Success,
+            Kind::PartialSuccess => AppendResult::PartialSuccess,
+            Kind::Conflict => AppendResult::Conflict,
+            Kind::HigherVote => AppendResult::HigherVote { term: answer.vote.as_ref()?.term },
+        }),
+        Response::Vote(answer) | Response::PreVote(answer) => {
+            RaftMessage::VoteResponse { is_granted: answer.granted }
+        }
+        _ => return None,
+    })
 }
 
 fn message(kind: MessageKind, answer: bool, fields: Fields) -> Message {

@@ -9,7 +9,7 @@ use coracle_core::trace::Role;
 use serde_json::Value;
 
 use super::activity::Recorder;
-use super::describe::describe;
+use super::describe::{Description, describe};
 use super::outcome::Awaiting;
 use super::{Conductor, Task};
 use crate::looks::condition::fits;
@@ -294,15 +294,11 @@ impl Conductor {
 
     /// Returns the messages that have not arrived yet, in the order of their arrival.
     fn under_way(&self) -> impl Iterator<Item = Flight> {
-        self.parcels.iter().map(|((arrives, id), parcel)| Flight {
-            id: *id,
-            from: parcel.from,
-            to: parcel.to,
-            sent: parcel.sent,
-            arrives: *arrives,
-            message: describe(&parcel.body, Some(parcel.kind)),
-            label: String::new(),
-            lost: parcel.lost || self.links.is_cut(parcel.from, parcel.to),
+        self.parcels.iter().map(|(&(arrives, id), parcel)| {
+            let Description { message, raft } = describe(&parcel.body, Some(parcel.kind));
+            let (from, to, sent) = (parcel.from, parcel.to, parcel.sent);
+            let lost = parcel.lost || self.links.is_cut(from, to);
+            Flight { id, from, to, sent, arrives, message, raft, label: String::new(), lost }
         })
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use coracle_core::trace::Event;
 
 use super::clients::{self, is_client};
-use super::describe::{describe, grants_vote};
+use super::describe::{Description, describe, grants_vote};
 use super::logs::is_line;
 use super::nodes::NodeState;
 use super::replay::Replay;
@@ -15,8 +15,8 @@ use super::{Conductor, Task};
 use crate::client::{ClientProcess, Ended, Operation, REFUSED};
 use crate::looks::activity::Origin;
 use crate::protocol::{
-    Action, Answer, Body, CLIENT, ClientCall, Condition, Flight, Input, Loss, Message, MessageKind,
-    Nanos, NodeNumber, PacketId, Record, Report, Speed, Step, StepInput, StepOutput, Stopped, What,
+    Action, Answer, Body, CLIENT, ClientCall, Condition, Flight, Input, Loss, MessageKind, Nanos,
+    NodeNumber, PacketId, Record, Report, Speed, Step, StepInput, StepOutput, Stopped, What,
 };
 
 /// gRPC's status code `Unavailable`.
@@ -425,15 +425,16 @@ impl Conductor {
         let body = self.rules.apply(body);
         let fate = self.links.transmit(at, (from, to), &body);
         let asked = self.kind_of_call(from, to, &body);
-        let message = describe(&body, asked);
-        self.remember_call(from, to, &body, message.kind);
+        let described = describe(&body, asked);
+        self.remember_call(from, to, &body, described.message.kind);
         let arrives = at + fate.delay;
         if let (Some(second), true) = (fate.duplicate, may_be_duplicated(&body)) {
-            let id = self.launch(at, at + second, from, to, body.clone(), fate.lost, &message);
-            let what = What::Sent { id, to, message: message.clone() };
+            let id = self.launch(at, at + second, from, to, body.clone(), fate.lost, &described);
+            let what = What::Sent { id, to, message: described.message.clone() };
             records.push(Record { at, node: from, what });
         }
-        let id = self.launch(at, arrives, from, to, body, fate.lost, &message);
+        let id = self.launch(at, arrives, from, to, body, fate.lost, &described);
+        let message = described.message;
         records.push(Record { at, node: from, what: What::Sent { id, to, message } });
     }
 
@@ -446,8 +447,9 @@ impl Conductor {
         to: NodeNumber,
         body: Body,
         lost: bool,
-        message: &Message,
+        described: &Description,
     ) -> PacketId {
+        let Description { message, raft } = described.clone();
         let id = self.next_packet;
         self.next_packet += 1;
         let incarnation = match self.nodes.get(&to) {
@@ -463,8 +465,7 @@ impl Conductor {
             self.sent.pop_front();
         }
         let lost = lost || is_stopped;
-        let message = message.clone();
-        let flight = Flight { id, from, to, sent, arrives, message, label, lost };
+        let flight = Flight { id, from, to, sent, arrives, message, raft, label, lost };
         if let Some(recorder) = &mut self.recorder {
             recorder.chart.sent(&flight, &parcel.body);
         }
@@ -673,7 +674,7 @@ fn refuse(
 /// out twice.
 fn may_be_duplicated(body: &Body) -> bool {
     let kind = match body {
-        Body::PeerRequest { .. } => describe(body, None).kind,
+        Body::PeerRequest { .. } => describe(body, None).message.kind,
         _ => return false,
     };
     matches!(

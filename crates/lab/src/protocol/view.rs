@@ -207,13 +207,43 @@ pub struct Flight {
     /// When it arrives or is lost.
     pub arrives: Nanos,
     pub message: Message,
+    /// The values of a vote or an append. They are not in `message`, which the trace's hash covers.
+    pub raft: Option<RaftMessage>,
     /// The entry or the terminal's call that it carries, in a few words. It may be empty.
     pub label: String,
     /// Whether the network loses it.
     pub lost: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogId {
+    pub index: u64,
+    pub term: u64,
+}
+
+/// A request or a response of the Raft paper's figure 2. Pre-votes count as votes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RaftMessage {
+    AppendEntries { term: u64, previous: Option<LogId>, entries: u64, commit: Option<LogId> },
+    AppendResponse(AppendResult),
+    RequestVote { term: u64, last: Option<LogId> },
+    VoteResponse { is_granted: bool },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AppendResult {
+    Success,
+    /// The receiver has stored only some of the entries.
+    PartialSuccess,
+    Conflict,
+    /// The receiver does not accept the sender as the leader of its term.
+    HigherVote {
+        term: u64,
+    },
+}
+
 /// A description of a message: its kind, and its fields in the order in which the page shows them.
+/// The values are for display; [`Flight::raft`] has them with their types.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Message {
     pub kind: MessageKind,
@@ -227,16 +257,6 @@ impl Message {
     pub fn is_probe(&self) -> bool {
         self.kind == MessageKind::Other
             || self.kind == MessageKind::PreVote && self.field("term") == Some("0")
-    }
-
-    /// The value of a field that holds a log id. It is text, because the trace's hash contains it.
-    pub(crate) fn encode_log_id(index: u64, term: u64) -> String {
-        format!("{index} (term {term})")
-    }
-
-    /// The index and the term in `value`, if it is a log id.
-    pub fn decode_log_id(value: &str) -> Option<(&str, &str)> {
-        value.strip_suffix(')')?.split_once(" (term ")
     }
 
     pub fn field(&self, name: &str) -> Option<&str> {

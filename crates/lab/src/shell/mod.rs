@@ -8,19 +8,23 @@
 //! | `input` | the lines that follow `txn` and `watch -i` |
 //! | `settings` | variables and endpoints |
 //! | `expand` | variables and `$(…)` in a command |
+//! | `words`, `put`, `purpose` | flags and arguments, and what they ask for |
 //! | `refusal` | the sentences for what the terminal cannot do |
 
 mod expand;
 mod input;
+mod purpose;
 mod put;
 mod refusal;
 mod scan;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub use self::expand::{Insertion, pieces};
 pub use self::input::{TRANSACTION_PARTS, take_transaction};
+pub use self::purpose::Purpose;
 pub use self::put::Put;
 use self::scan::{Input, Scanned, is_blank};
 pub use self::settings::Variables;

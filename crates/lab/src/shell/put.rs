@@ -1,5 +1,6 @@
 //! Recognises a `put` that reads its value from standard input, or is written as an assignment.
 
+use super::words::Words;
 use crate::split_words;
 
 /// The words of a command line with `put`, without that word.
@@ -17,27 +18,8 @@ impl Put {
         if coracle_ctl::command_names(&words) != ["put"] {
             return None;
         }
-        let root = coracle_ctl::outline();
-        let own = &root.commands.iter().find(|command| command.name == "put")?.flags;
-        let takes_value = |word: &str| {
-            root.flags.iter().chain(own).filter(|flag| flag.takes_value).any(|flag| {
-                word.strip_prefix("--") == Some(flag.name)
-                    || flag.short.is_some_and(|short| word == format!("-{short}"))
-            })
-        };
-        let (mut put, mut words) = (Put::default(), words.into_iter());
-        while let Some(word) = words.next() {
-            match word.as_str() {
-                "--" => put.arguments.extend(words.by_ref()),
-                flag if takes_value(flag) => {
-                    put.flags.extend([word].into_iter().chain(words.next()))
-                }
-                flag if flag.starts_with('-') && flag.len() > 1 => put.flags.push(word),
-                _ => put.arguments.push(word),
-            }
-        }
-        put.arguments = put.arguments.get(1..)?.to_vec();
-        Some(put)
+        let Words { flags, arguments } = Words::of(&words);
+        Some(Put { flags, arguments })
     }
 
     pub fn reads_value(&self) -> bool {

@@ -9,8 +9,8 @@ use coracle_core::trace::{Event, Note, Role, VoteRefusal};
 use coracle_lab::looks::diagram::Exchange;
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
-    self, Flight, Lab, MILLISECOND, MessageKind, Nanos, Network, NodeNumber, NodeView, PacketId,
-    Settings, StorageKind, Tuning, What,
+    AppendResult, Flight, Lab, LogId, MILLISECOND, MessageKind, Nanos, Network, NodeNumber,
+    NodeView, PacketId, RaftMessage, Settings, StorageKind, Tuning, What,
 };
 
 use super::faults::{FORMED, Faults};
@@ -137,20 +137,20 @@ impl Search {
 
     /// The fields of a message that was just sent, if a question can be about it.
     async fn read(&self, flight: Flight) -> Option<Coming> {
-        let is_success = flight.message.field("result") == Some("success");
-        let request = match flight.message.answer {
-            true if is_success => self.exchange(flight.id).await?.request,
-            true => return None,
-            false => flight.clone(),
+        let is_success = flight.raft? == RaftMessage::AppendResponse(AppendResult::Success);
+        let request =
+            if is_success { self.exchange(flight.id).await?.request.raft } else { flight.raft };
+        let entry = |LogId { index, term }| Entry { index, term };
+        let (term, previous, last) = match request? {
+            RaftMessage::RequestVote { term, last } if flight.message.kind == MessageKind::Vote => {
+                let message = Message::RequestVote { last: entry(last?) };
+                return Some(Coming { flight, term, message });
+            }
+            RaftMessage::AppendEntries { term, previous: Some(previous), entries, .. } => {
+                (term, entry(previous), previous.index + entries)
+            }
+            _ => return None,
         };
-        let field = |name| request.message.field(name);
-        let term = field("term")?.parse().ok()?;
-        if request.message.kind == MessageKind::Vote {
-            let message = Message::RequestVote { last: entry(field("last entry")?)? };
-            return Some(Coming { flight, term, message });
-        }
-        let previous = entry(field("previous entry")?)?;
-        let last = previous.index + field("entries")?.parse::<u64>().ok()?;
         if is_success {
             return Some(Coming { flight, term, message: Message::Stored { index: last } });
         }
@@ -180,23 +180,20 @@ impl Search {
             What::Node(Event::Note(Note::VoteRefused { why, .. })) => Some(why),
             _ => None,
         });
-        let reply = answer.message.field("granted").or(answer.message.field("result"));
-        let decision = match reply {
+        let decision = match answer.raft {
             _ if refusal.as_ref().is_some_and(is_beyond_the_paper) => return Ok(None),
             _ if flight.id != request.id => Decision::Commit(after.commit),
-            Some("true" | "success") => Decision::Yes,
-            Some("false" | "conflict" | "higher_vote") => Decision::No,
+            Some(RaftMessage::AppendResponse(AppendResult::PartialSuccess)) => return Ok(None),
+            Some(
+                RaftMessage::VoteResponse { is_granted: true }
+                | RaftMessage::AppendResponse(AppendResult::Success),
+            ) => Decision::Yes,
+            Some(RaftMessage::VoteResponse { .. } | RaftMessage::AppendResponse(_)) => Decision::No,
             _ => return Ok(None),
         };
         let run = self.local.link(Some(flight.arrives - 1))?;
         Ok(Some(Case { situation, decision, refusal, after, run }))
     }
-}
-
-/// Reads `7 (term 2)`.
-fn entry(field: &str) -> Option<Entry> {
-    let (index, term) = protocol::Message::decode_log_id(field)?;
-    Some(Entry { index: index.parse().ok()?, term: term.parse().ok()? })
 }
 
 fn is_beyond_the_paper(refusal: &VoteRefusal) -> bool {
