@@ -6,8 +6,8 @@ use std::rc::Rc;
 use coracle_lessons::homework::csv;
 use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::table::{File, Remark, Table};
-use coracle_web::components::icon::{Icon, icon};
 use coracle_web::dom::{self, address};
+use coracle_web::icon::{Icon, icon};
 use coracle_web::words::{grading as words, homework};
 use yew::prelude::*;
 

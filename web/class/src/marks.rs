@@ -4,8 +4,8 @@ use coracle_lessons::homework::file::Evidence;
 use coracle_lessons::homework::lesson_and_step;
 use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Row, Table};
 use coracle_web::class;
-use coracle_web::components::dialog::Dialog;
-use coracle_web::components::icon::{Icon, icon};
+use coracle_web::icon::{Icon, icon};
+use coracle_web::widgets::dialog::Dialog;
 use coracle_web::words::grading as words;
 use yew::prelude::*;
 

@@ -6,8 +6,8 @@ use coracle_lessons::homework::link::{Homework, TASKS_MAX};
 use coracle_lessons::homework::{NAME_MAX, lesson_and_step};
 use coracle_lessons::lesson::Entry;
 use coracle_web::class;
-use coracle_web::components::icon::{Icon, icon};
 use coracle_web::dom::{self, address};
+use coracle_web::icon::{Icon, icon};
 use coracle_web::words::{course, homework as words};
 use yew::prelude::*;
 

@@ -5,10 +5,10 @@ use std::rc::Rc;
 use coracle_api::console::{GetCluster, GetSession, Session};
 use coracle_ctl::findings::observation::{Observation, Observer};
 use coracle_lab::protocol::Action;
+use coracle_web::cluster_view::live;
 use coracle_web::components::banners::Banners;
+use coracle_web::control::{Visitor, use_visitor};
 use coracle_web::dom::{self, address};
-use coracle_web::hooks::{Visitor, use_visitor};
-use coracle_web::state::live;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use coracle_api::console::Session;
 use coracle_ctl::findings::observation::Observation;
-use coracle_web::components::header::{logo, theme_button};
+use coracle_web::app::header::{logo, theme_button};
+use coracle_web::control::{use_slice, use_visitor};
 use coracle_web::dom;
-use coracle_web::hooks::{use_slice, use_visitor};
 use coracle_web::words::classroom;
 use yew::prelude::*;
 

@@ -2,8 +2,8 @@
 
 use coracle_api::console::LogIn;
 use coracle_lab::protocol::Action;
+use coracle_web::control::use_visitor;
 use coracle_web::dom::{self, is_in_demo};
-use coracle_web::hooks::use_visitor;
 use coracle_web::words::labels::faults::HEAL;
 use yew::platform::spawn_local;
 use yew::prelude::*;

@@ -1,6 +1,6 @@
 //! Small parts that several views of the console use.
 
-use coracle_web::components::icon::{Icon, icon};
+use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::api::Error;

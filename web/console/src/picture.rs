@@ -8,7 +8,7 @@ use coracle_lab::conductor::entry_label;
 use coracle_lab::protocol::{
     Condition, Lab, LinkView, LogView, MILLISECOND, Network, NodeNumber, NodeView, Refusal,
 };
-use coracle_web::state::live::{Label, Live};
+use coracle_web::cluster_view::live::{Label, Live};
 
 use crate::activity::names::shortened;
 use crate::words;

@@ -9,6 +9,7 @@
 
 mod actions;
 mod looks;
+pub(crate) mod settled;
 mod values;
 
 use std::future::Future;
@@ -23,7 +24,7 @@ use wasm_bindgen_futures::future_to_promise;
 
 use self::values::{options, read, to_js};
 use crate::client::Engine;
-use crate::hooks::Visitor;
+use crate::control::Visitor;
 
 type Reply = Result<JsValue, String>;
 

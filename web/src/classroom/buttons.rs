@@ -3,10 +3,10 @@
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use super::verbs::PANE;
-use crate::components::icon::{Icon, icon};
+use super::actions::PANE;
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::dom::layout;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
 use crate::words::classroom as words;
 
 #[derive(Properties, PartialEq)]

@@ -4,19 +4,18 @@
 
 use std::rc::Rc;
 
-use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Step;
-use coracle_lessons::play;
 use coracle_lessons::play::check::check;
+use coracle_lessons::{Lesson, play};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::bench::Bench;
-use super::load::link;
-use super::state::{Change, View};
-use super::verbs::HEADING;
+use super::actions::HEADING;
+use crate::control::bench::Bench;
+use crate::control::{Visitor, use_visitor};
 use crate::dom;
-use crate::hooks::{Visitor, use_visitor};
+use crate::library::load::link;
+use crate::state::classroom::{Change, View};
 use crate::words::teachers as words;
 
 /// The step in the address of a check. No step of a lesson can have this name.

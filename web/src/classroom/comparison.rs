@@ -4,10 +4,10 @@
 use coracle_lessons::lesson::Step;
 use yew::prelude::*;
 
-use super::load::link;
-use super::state::Open;
+use super::actions::HEADING;
 use super::text::texts;
-use super::verbs::HEADING;
+use crate::library::load::link;
+use crate::state::classroom::Open;
 use crate::words::classroom as words;
 
 #[derive(Properties, PartialEq)]

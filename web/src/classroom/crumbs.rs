@@ -2,11 +2,11 @@
 
 use yew::prelude::*;
 
-use super::state::{Classroom, View};
-use crate::components::icon::{Icon, icon};
 use crate::components::progress::{self, Progress};
+use crate::control::use_slice;
 use crate::dom;
-use crate::hooks::use_slice;
+use crate::icon::{Icon, icon};
+use crate::state::classroom::{Classroom, View};
 use crate::words::{classroom as words, ending};
 
 #[derive(Clone, PartialEq)]

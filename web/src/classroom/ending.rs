@@ -3,20 +3,20 @@
 use coracle_lessons::lesson::{Entry, Prediction, Step, Text};
 use yew::prelude::*;
 
+use super::actions::HEADING;
 use super::course::{cards, in_order};
 use super::lesson::Props;
-use super::load::link;
 use super::prediction::mark;
 use super::predictions::Predictions;
-use super::record::Solved;
 use super::sketches::sketch;
-use super::state::Open;
 use super::text::texts;
-use super::verbs::HEADING;
-use crate::components::icon::{Icon, icon};
 use crate::components::progress::{self, Progress};
+use crate::control::use_slice;
 use crate::dom;
-use crate::hooks::use_slice;
+use crate::icon::{Icon, icon};
+use crate::library::load::link;
+use crate::library::record::Solved;
+use crate::state::classroom::Open;
 use crate::words::{classroom, ending as words};
 
 /// The step in the address of an ending. No step of a lesson can have this name.

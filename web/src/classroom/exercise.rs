@@ -3,15 +3,15 @@
 use coracle_lessons::homework::file::Evidence;
 use yew::prelude::*;
 
+use super::actions::{HEADING, PANE};
 use super::homework;
 use super::lesson::{End, Props, check_link, hints};
 use super::pane::MoreBelow;
-use super::record::Solved;
 use super::text::texts;
-use super::verbs::{HEADING, PANE};
+use crate::control::{use_slice, use_visitor};
 use crate::dom::{self, layout};
 use crate::exercise::Workbench;
-use crate::hooks::{use_slice, use_visitor};
+use crate::library::record::Solved;
 use crate::words::exercise as words;
 
 #[component]

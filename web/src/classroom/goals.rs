@@ -4,10 +4,10 @@ use coracle_lessons::lesson::Goal;
 use coracle_lessons::play::goals::Stuck;
 use yew::prelude::*;
 
-use super::state::Open;
 use super::text::texts;
 use crate::components::progress::{self, Progress};
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::state::classroom::Open;
 use crate::words::classroom as words;
 
 /// The step and its goal, while its cluster is shown in the laboratory.

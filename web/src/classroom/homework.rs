@@ -7,9 +7,9 @@ use coracle_lessons::homework::file::{Evidence, Work};
 use coracle_lessons::homework::link::{Homework, Student};
 use yew::prelude::*;
 
-use super::state::Open;
+use crate::control::{Visitor, use_slice};
 use crate::dom;
-use crate::hooks::{Visitor, use_slice};
+use crate::state::classroom::Open;
 use crate::words::homework as words;
 
 /// The page for homework and for "You are the node".

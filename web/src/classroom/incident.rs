@@ -7,11 +7,11 @@ use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Lab};
 use coracle_lessons::play::VARIANTS;
 use yew::prelude::*;
 
-use super::load::link;
-use super::state::Open;
+use crate::control::{use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{use_slice, use_visitor};
+use crate::library::load::link;
 use crate::state::Msg;
+use crate::state::classroom::Open;
 use crate::words::{classroom, incident as words, pictures};
 
 /// The number of an application's latest lines that are shown, and of their characters.

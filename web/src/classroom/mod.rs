@@ -28,40 +28,31 @@
 //! | [`text`], [`buttons`] | a lesson's text, and its buttons |
 //! | [`terms`] | the glossary in a step's text |
 
-mod bench;
+pub(crate) mod actions;
 mod buttons;
-mod check;
+pub(crate) mod check;
 mod comparison;
 pub(crate) mod course;
 pub(crate) mod crumbs;
-pub(crate) mod director;
 pub(crate) mod discover;
 mod ending;
 mod exercise;
 pub(crate) mod goals;
 pub(crate) mod homework;
 pub(crate) mod incident;
-mod laboratory;
 mod lesson;
-pub(crate) mod load;
 pub(crate) mod moves;
 mod pane;
 mod prediction;
 mod predictions;
 mod reading;
-pub(crate) mod record;
-mod report;
+pub(crate) mod report;
 mod server;
 mod sketches;
-pub(crate) mod state;
-pub(crate) mod stops;
 mod story;
 mod terms;
 mod text;
 pub(crate) mod tour;
-mod typed;
-mod verbs;
-pub(crate) mod ways;
 
 use yew::prelude::*;
 
@@ -70,9 +61,9 @@ use self::comparison::Comparison;
 use self::course::Course;
 use self::lesson::Lesson;
 use self::server::Server;
-use self::state::View;
 use self::tour::TourPanel;
-use crate::hooks::{use_slice, use_visitor};
+use crate::control::{use_slice, use_visitor};
+use crate::state::classroom::View;
 use crate::words::classroom as words;
 
 #[component]

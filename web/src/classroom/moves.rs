@@ -7,12 +7,12 @@ use coracle_lessons::play::challenge::names;
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use super::director::{Direction, Phase};
-use super::load::link;
-use super::state::{Cluster, Open};
 use super::text::texts;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::control::director::{Direction, Phase};
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::library::load::link;
 use crate::state::Selection;
+use crate::state::classroom::{Cluster, Open};
 use crate::words::directed as words;
 
 fn label(it: &Move) -> String {

@@ -2,10 +2,10 @@
 
 use yew::prelude::*;
 
-use super::verbs::PANE;
-use crate::components::icon::{Icon, icon};
+use super::actions::PANE;
+use crate::control::use_slice;
 use crate::dom::{self, layout};
-use crate::hooks::use_slice;
+use crate::icon::{Icon, icon};
 use crate::words::classroom as words;
 
 /// The classes that make a step need less room: a folded introduction, and smaller gaps.

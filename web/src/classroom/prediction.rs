@@ -3,10 +3,10 @@
 use coracle_lessons::lesson::Prediction;
 use yew::prelude::*;
 
-use super::state::Open;
 use super::text::texts;
-use crate::components::icon::{Icon, icon};
-use crate::hooks::Visitor;
+use crate::control::Visitor;
+use crate::icon::{Icon, icon};
+use crate::state::classroom::Open;
 use crate::words::classroom as words;
 
 pub(super) fn question(visitor: &Visitor, open: &Open) -> Html {

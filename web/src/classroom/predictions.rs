@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::state::Open;
 use crate::dom;
+use crate::state::classroom::Open;
 
 const KEY: &str = "coracle-predictions";
 const FORMAT: u32 = 1;

@@ -3,9 +3,9 @@
 
 use yew::prelude::*;
 
-use super::load::is_foreign;
-use super::state::Open;
 use crate::dom;
+use crate::library::load::is_foreign;
+use crate::state::classroom::Open;
 
 /// The names of the lessons, one in each line.
 const READ: &str = "coracle-read";

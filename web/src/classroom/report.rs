@@ -5,10 +5,10 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::homework::PAGE;
-use super::record::{self, Solved};
-use super::state::Change;
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::library::record::{self, Solved};
+use crate::state::classroom::Change;
 use crate::words::labels::experiment::NO_DOWNLOAD;
 use crate::words::teachers as words;
 

@@ -2,7 +2,7 @@
 
 use yew::prelude::*;
 
-use super::verbs::HEADING;
+use super::actions::HEADING;
 use crate::words::classroom::server as words;
 
 #[component]

@@ -2,20 +2,20 @@
 
 use yew::prelude::*;
 
-use super::director::Phase;
+use super::actions::HEADING;
 use super::ending::END;
 use super::lesson::{Props, check_link, cluster};
-use super::load::{is_foreign, link};
 use super::reading::use_note_of_end;
-use super::state::{Cluster, Open};
-use super::stops::go_to;
 use super::text::texts;
-use super::verbs::HEADING;
-use crate::components::icon::{Icon, icon};
 use crate::components::progress;
+use crate::control::director::Phase;
+use crate::control::stops::go_to;
+use crate::control::{use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{use_slice, use_visitor};
-use crate::state::playback::{Control, Playback};
+use crate::icon::{Icon, icon};
+use crate::library::load::{is_foreign, link};
+use crate::state::classroom::{Cluster, Open};
+use crate::state::playback::clip::{Control, Playback};
 use crate::words::{classroom, directed as words};
 
 /// The number of positions of the slider after the first.

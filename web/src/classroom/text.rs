@@ -5,11 +5,11 @@ use coracle_lessons::lesson::{ELEMENTS, Text};
 use yew::prelude::*;
 
 use super::buttons::Buttons;
-use super::load;
-use super::state::Open;
 use super::terms::Terms;
+use crate::cluster_view::components::node::term_class;
 use crate::components::command::with_whole_flags;
-use crate::components::node::term_class;
+use crate::library::load;
+use crate::state::classroom::Open;
 use crate::words::teachers as words;
 
 /// Converts formatted text. Names of nodes in braces are replaced by their numbers.

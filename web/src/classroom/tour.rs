@@ -11,10 +11,10 @@ use coracle_lessons::play::leader;
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
-use super::state::{Change, View};
-use crate::components::icon::{Icon, icon};
 use crate::components::progress::{self, Progress};
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
+use crate::state::classroom::{Change, View};
 use crate::state::command::Line;
 use crate::state::runs::Runs;
 use crate::state::{Msg, State};

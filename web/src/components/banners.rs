@@ -4,8 +4,8 @@
 use coracle_lab::protocol::StorageReason;
 use yew::prelude::*;
 
-use super::icon::{Icon, icon};
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
 use crate::state::{Msg, Notice};
 use crate::words::labels::{self, banners as text};
 use crate::words::{classroom, engine};

@@ -4,7 +4,7 @@
 use coracle_lab::protocol::{Action, ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
-use crate::hooks::{use_slice, use_visitor};
+use crate::control::{use_slice, use_visitor};
 use crate::state::State;
 use crate::words::classroom as words;
 use crate::words::labels::client::{MEND, REMOVE};

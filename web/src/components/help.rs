@@ -2,9 +2,9 @@
 
 use yew::prelude::*;
 
-use super::dialog::Dialog;
-use crate::hooks::{use_slice, use_visitor};
+use crate::control::{use_slice, use_visitor};
 use crate::state::Msg;
+use crate::widgets::dialog::Dialog;
 use crate::words::glossary;
 use crate::words::labels::{keys as text, legend};
 

@@ -4,13 +4,14 @@ use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
 use yew::prelude::*;
 
-use super::dropdown::{option, row};
+use crate::control::{Visitor, use_looks, use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{Visitor, use_looks, use_slice, use_visitor};
 use crate::laboratory::side_panel::DETAILS;
 use crate::state::workspace::{Change, Details};
 use crate::state::{Selection, State};
-use crate::words::{self, Names, labels::message as text, messages, panels};
+use crate::widgets::dropdown::{option, row};
+use crate::words::labels::message as text;
+use crate::words::{self, Names, messages, panels};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {

@@ -5,11 +5,12 @@ use coracle_lab::protocol::{Action, Condition, FollowerView, NodeNumber, NodeVie
 use yew::prelude::*;
 
 use super::explained::explained;
-use super::node::drawn_role;
-use super::node_menu::{Item, Props, faults, roles, view};
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::cluster_view::components::node::drawn_role;
+use crate::cluster_view::components::node_menu::{Item, Props, faults, roles, view};
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::state::State;
-use crate::words::{self, labels::node as text, panels};
+use crate::words::labels::node as text;
+use crate::words::{self, panels};
 
 /// From this duration of a sync on, the button undoes the fault.
 const SLOW_DISK_US: u32 = 50_000;

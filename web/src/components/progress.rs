@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use yew::prelude::*;
 
-use super::icon::{Icon, icon};
+use crate::icon::{Icon, icon};
 use crate::words::classroom::{NOT_REACHED, REACHED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use coracle_lab::protocol::MILLISECOND;
 use yew::prelude::*;
 
-use crate::hooks::use_slice;
+use crate::control::use_slice;
 use crate::words::moments as text;
 
 #[component]

@@ -9,20 +9,18 @@ use std::rc::Rc;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use super::icon::{Icon, icon};
 use super::node_select::{Choice, node_select};
 use super::terminal_queue::{Queue, reader};
 use super::terminal_run::RunView;
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
 use crate::state::Msg;
 use crate::state::command::complete;
 use crate::state::runs::Run;
 use crate::state::workspace::Change;
-use crate::words::{
-    self,
-    labels::{self, terminal as text},
-};
+use crate::words;
+use crate::words::labels::{self, terminal as text};
 
 const SCROLL: &str = "terminal-output";
 pub(crate) const INPUT: &str = "terminal-input";

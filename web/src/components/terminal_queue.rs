@@ -10,7 +10,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::terminal_shell::{INTERRUPTED, POLL_MS, REFUSED, Shell};
-use crate::hooks::Visitor;
+use crate::control::Visitor;
 use crate::state::runs::{Run, Source};
 use crate::words::labels::terminal as text;
 

@@ -6,13 +6,14 @@ use coracle_lab::shell::{Kind, Put};
 use yew::prelude::*;
 
 use super::output::Output;
+use super::steps::Waiting;
 use super::terminal_queue::awaits_value;
-use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::laboratory::steps::Waiting;
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::state::Selection;
 use crate::state::command::{Line, quote};
 use crate::state::runs::Run;
-use crate::words::{self, labels::terminal as text, steps};
+use crate::words::labels::terminal as text;
+use crate::words::{self, steps};
 
 /// In the laboratory, an output up to this size stands beside its command if it has one line.
 const BRIEF_BYTES_MAX: usize = 32;

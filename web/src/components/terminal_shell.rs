@@ -9,8 +9,8 @@ use coracle_lab::shell::{self, Insertion, Kind, Next, Variables};
 use coracle_lab::{ShellCommand, split_words};
 use wasm_bindgen_futures::spawn_local;
 
+use crate::control::Visitor;
 use crate::dom;
-use crate::hooks::Visitor;
 use crate::state::Msg;
 use crate::state::runs::Piped;
 use crate::words::labels::terminal as text;

@@ -4,9 +4,9 @@ use coracle_lab::protocol::{Speed, Step};
 use coracle_lessons::lesson::Text;
 use yew::prelude::*;
 
-use super::icon::{Icon, icon};
-use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::state::speed::SPEEDS;
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
+use crate::state::playback::speed::SPEEDS;
 use crate::words::labels::time as text;
 
 /// The speeds that a lesson offers.

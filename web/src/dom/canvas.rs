@@ -3,7 +3,7 @@
 use wasm_bindgen::JsCast;
 use web_sys::{CanvasRenderingContext2d, HtmlCanvasElement, Path2d};
 
-use crate::state::geometry::Point;
+use crate::cluster_view::layout::geometry::Point;
 
 pub(crate) struct Canvas {
     element: HtmlCanvasElement,

@@ -38,8 +38,8 @@ use web_sys::{
     PointerEvent, ResizeObserver, Url, Window,
 };
 
+use crate::cluster_view::layout::geometry::Point;
 use crate::state::Theme;
-use crate::state::geometry::Point;
 
 /// Every page has a window and a document.
 pub fn window() -> Window {

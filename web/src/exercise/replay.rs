@@ -5,8 +5,8 @@ use wasm_bindgen::closure::Closure;
 use yew::prelude::*;
 
 use super::tools::{Diagram, Tools};
-use crate::components::icon::{Icon, icon};
 use crate::dom;
+use crate::icon::{Icon, icon};
 use crate::words::exercise as words;
 
 const AREA: &str = "exercise-diagram";

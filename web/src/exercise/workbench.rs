@@ -8,8 +8,8 @@ use yew::prelude::*;
 use super::replay::Replay;
 use super::tools::{self, Editor, Tools};
 use super::{judge, store_code, stored_code};
-use crate::components::icon::{Icon, icon};
 use crate::dom;
+use crate::icon::{Icon, icon};
 use crate::words::exercise as words;
 
 const CODE: &str = "exercise-code";

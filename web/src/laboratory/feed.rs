@@ -5,11 +5,11 @@ use std::rc::Rc;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use crate::components::dropdown::{Dropdown, checkbox, opener};
 use crate::components::explained::marked;
 use crate::components::node_select::{Choice, node_select};
-use crate::hooks::use_slice;
+use crate::control::use_slice;
 use crate::state::feed::{Filter, Line, Topic};
+use crate::widgets::dropdown::{Dropdown, checkbox, opener};
 use crate::words::labels::feed as text;
 use crate::{dom, paint};
 

@@ -3,10 +3,10 @@
 use yew::prelude::*;
 
 use crate::components::output::Output;
-use crate::dom;
-use crate::hooks::{use_slice, use_visitor};
+use crate::control::{use_slice, use_visitor};
 use crate::state::command::{Line, quote_always};
-use crate::words::{self, labels::client as label};
+use crate::words::labels::client as label;
+use crate::{dom, words};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {

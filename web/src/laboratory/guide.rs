@@ -5,11 +5,11 @@ use std::rc::Rc;
 use yew::prelude::*;
 
 use crate::components::explained::explained;
-use crate::components::icon::{Icon, icon};
 use crate::components::output::Output;
 use crate::components::progress;
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
 use crate::state::runs::Run;
 use crate::state::scenarios::{Change, Phase, Scenario};
 use crate::state::{Msg, State};

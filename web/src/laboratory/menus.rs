@@ -5,13 +5,13 @@ use yew::prelude::*;
 
 use super::NeedsCluster;
 use super::settings::Settings;
-use crate::components::dropdown::{Dropdown, heading, opener, option, remark, shortcut};
-use crate::components::icon::{Icon, icon};
+use crate::control::{SCENARIO, Visitor, use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{SCENARIO, Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
 use crate::state::Beginning;
 use crate::state::presets::Preset;
 use crate::state::scenarios::Scenario;
+use crate::widgets::dropdown::{Dropdown, heading, opener, option, remark, shortcut};
 use crate::words::labels::{experiment, header as text};
 use crate::words::scenarios;
 

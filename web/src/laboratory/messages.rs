@@ -4,10 +4,11 @@
 use coracle_lab::protocol::{CLIENT, Flight, Speed};
 use yew::prelude::*;
 
-use crate::hooks::{use_slice, use_visitor};
+use crate::control::{use_slice, use_visitor};
+use crate::shapes;
 use crate::state::Selection;
-use crate::words::{labels::stage as text, panels};
-use crate::{shapes, words};
+use crate::words::labels::stage as text;
+use crate::words::{self, panels};
 
 /// The maximum number of buttons.
 const SHOWN_MAX: usize = 24;

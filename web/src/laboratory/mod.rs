@@ -19,7 +19,6 @@ mod messages;
 pub(crate) mod network;
 mod settings;
 pub(crate) mod side_panel;
-pub(crate) mod steps;
 mod stores;
 pub(crate) mod time_bar;
 mod timeline;
@@ -29,7 +28,7 @@ use coracle_lessons::lesson::Picture;
 use yew::html::ChildrenProps;
 use yew::prelude::*;
 
-use crate::hooks::use_slice;
+use crate::control::use_slice;
 use crate::state::{State, Tab};
 
 /// The classes of the page.

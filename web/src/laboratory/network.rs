@@ -5,11 +5,11 @@ use coracle_lab::protocol::{Action, MAX_NODES, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
 use super::NeedsCluster;
-use crate::components::dropdown::{Dropdown, heading, opener, option, shortcut};
-use crate::components::icon::{Icon, icon};
 use crate::components::slider::Slider;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::icon::{Icon, icon};
 use crate::state::presets::leader;
+use crate::widgets::dropdown::{Dropdown, heading, opener, option, shortcut};
 use crate::words::labels::faults as text;
 use crate::words::{node_first, panels};
 

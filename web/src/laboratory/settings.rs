@@ -6,11 +6,11 @@ use yew::prelude::*;
 use super::NeedsCluster;
 use super::network::{AddNode, NetworkOptions, remove_last};
 use super::time_bar::SpeedOptions;
-use crate::classroom::ways::Ways;
-use crate::components::dropdown::{option, row, shortcut};
+use crate::components::ways::Ways;
+use crate::control::{Visitor, seed_of, use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{Visitor, seed_of, use_slice, use_visitor};
 use crate::state::{Beginning, Msg, Theme};
+use crate::widgets::dropdown::{option, row, shortcut};
 use crate::words::engine;
 use crate::words::labels::{experiment as text, faults, header, time};
 

@@ -4,10 +4,10 @@ use coracle_lab::looks::{Keys, KeysOf, Lease, Look, NodeOf, Seen};
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use crate::components::cells::{Arrow, Cells, Place, cell};
+use crate::control::{Answers, use_looks, use_slice};
 use crate::dom;
-use crate::hooks::{Answers, use_looks, use_slice};
-use crate::state::stores::{Cell, Table, table};
+use crate::model::stores::{Cell, Table, table};
+use crate::widgets::cells::{Arrow, Cells, Place, cell};
 use crate::words::stores as text;
 
 /// How many keys of each node are compared.

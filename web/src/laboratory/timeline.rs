@@ -8,11 +8,11 @@ use std::rc::Rc;
 use coracle_lab::protocol::{MILLISECOND, Nanos};
 use yew::prelude::*;
 
-use crate::components::node::term_class;
+use crate::cluster_view::components::node::term_class;
+use crate::control::{use_slice, use_visitor};
 use crate::dom::{self, layout};
-use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
-use crate::state::marks::{self, Kind, Mark, Placed};
+use crate::state::playback::marks::{self, Kind, Mark, Placed};
 use crate::words::timeline as text;
 
 pub(super) const RANGE: &str = "timeline-range";

@@ -5,13 +5,13 @@ use yew::prelude::*;
 
 use super::feed::FeedPanel;
 use super::stores::Stores;
-use crate::components::dropdown::{Dropdown, opener, option, remark};
-use crate::components::log_table::LogTable;
-use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::cluster_view::components::log_table::LogTable;
+use crate::control::{Visitor, use_slice, use_visitor};
 use crate::pictures::Ideas;
 use crate::pictures::diagram::Diagram;
 use crate::state::Tab;
 use crate::state::workspace::Change;
+use crate::widgets::dropdown::{Dropdown, opener, option, remark};
 use crate::words::views::{self as text, View};
 
 #[component]

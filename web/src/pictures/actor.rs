@@ -7,7 +7,7 @@ use yew::prelude::*;
 use super::scene::Scene;
 use super::{group, span};
 use crate::components::command::with_whole_flags;
-use crate::hooks::{use_slice, use_visitor};
+use crate::control::{use_slice, use_visitor};
 use crate::state::Selection;
 use crate::words::labels::terminal::STOP;
 use crate::words::{classroom, pictures as text};

@@ -9,7 +9,7 @@ use coracle_lab::protocol::{Condition, Nanos};
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;
-use crate::hooks::Visitor;
+use crate::control::Visitor;
 use crate::state::{Msg, State};
 
 /// The real milliseconds between two rounds of queries.

@@ -6,8 +6,8 @@ use coracle_lab::protocol::{MILLISECOND, Speed};
 use wasm_bindgen_futures::spawn_local;
 use yew::prelude::*;
 
+use crate::control::{use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
 
 #[component]

@@ -34,8 +34,8 @@ use coracle_lessons::lesson::Picture;
 use yew::prelude::*;
 
 use self::scene::Scene;
+use crate::control::use_slice;
 use crate::dom;
-use crate::hooks::use_slice;
 use crate::words::pictures as text;
 
 const AREA: &str = "ideas";

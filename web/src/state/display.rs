@@ -6,10 +6,10 @@ use coracle_lessons::lesson::{Picture, Task};
 use coracle_lessons::script::Instruction;
 use coracle_lessons::symbol::Symbol;
 
+use super::classroom::{Cluster, View};
 use super::workspace::Change;
 use super::{Popover, State, Tab};
-use crate::classroom::director::Phase;
-use crate::classroom::state::{Cluster, View};
+use crate::control::director::Phase;
 
 /// The visitor's choices. They end with the step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

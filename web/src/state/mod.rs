@@ -31,68 +31,51 @@
 //! | [`keys`] | the functions of keys |
 //! | [`speed`] | the possible speeds |
 
-mod arrangement;
 pub(crate) mod causes;
-mod cluster;
+pub(crate) mod classroom;
 pub(crate) mod command;
-pub(crate) mod cut;
 pub(crate) mod display;
 mod experiment;
 pub(crate) mod feed;
-pub(crate) mod flights;
-pub(crate) mod geometry;
-pub(crate) mod groups;
-pub(crate) mod held;
-pub(crate) mod keys;
-pub mod live;
-pub(crate) mod log_sheet;
-pub(crate) mod logs;
-pub(crate) mod marks;
-mod notices;
-pub(crate) mod past;
-pub(crate) mod placement;
 pub(crate) mod playback;
 pub(crate) mod presets;
 mod reduce;
 mod reports;
 pub(crate) mod runs;
 pub(crate) mod scenarios;
-mod selection;
-pub(crate) mod speed;
-pub(crate) mod stores;
-pub(crate) mod stroke;
 mod symbols;
 #[cfg(test)]
 mod tests;
-mod time;
+pub(crate) mod typed;
 pub(crate) mod workspace;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, Nanos, NodeView, Settings, Speed, StorageReason};
-pub(crate) use coracle_lessons::play::moment;
 use coracle_lessons::play::recording::Recording;
 
+use self::classroom::Classroom;
 use self::display::Display;
-pub(crate) use self::experiment::Beginning;
 use self::feed::Feed;
-use self::flights::Flights;
-use self::geometry::{Geometry, Room};
-use self::held::{Held, Turn};
-use self::live::Live;
-use self::marks::Marks;
-pub(crate) use self::notices::Notice;
-use self::past::Past;
+use self::playback::flights::Flights;
+use self::playback::held::{Held, Turn};
+use self::playback::marks::Marks;
+use self::playback::past::Past;
 use self::presets::Playing;
-pub(crate) use self::reduce::Msg;
 use self::runs::Runs;
 use self::scenarios::Guide;
-pub use self::selection::{Popover, Selection};
-pub(crate) use self::workspace::Tab;
 use self::workspace::Workspace;
-use crate::classroom::state::Classroom;
+use crate::cluster_view::layout::geometry::{Geometry, Room};
+use crate::cluster_view::live::Live;
 use crate::pictures::contents::Contents;
+pub(crate) use coracle_lessons::play::moment;
+
+pub(crate) use self::experiment::Beginning;
+pub(crate) use self::reduce::Msg;
+pub(crate) use self::workspace::Tab;
+pub(crate) use crate::cluster_view::notices::Notice;
+pub use crate::cluster_view::selection::{Popover, Selection};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Theme {
@@ -110,7 +93,7 @@ pub struct State {
     /// Set in the console, where `lab` describes a real cluster.
     pub(crate) live: Option<Live>,
     /// The present and its messages, while an earlier or a held moment is visible.
-    present: Option<(Lab, Flights)>,
+    pub(crate) present: Option<(Lab, Flights)>,
     pub(crate) past: Past,
     pub(crate) marks: Marks,
     /// The time that the visitor has chosen on the timeline. The visible moment can be earlier.
@@ -156,7 +139,7 @@ pub struct State {
     pub(crate) storage: Option<StorageReason>,
     pub(crate) fatal: Option<String>,
     pub(crate) notices: Vec<Notice>,
-    notice_number: u64,
+    pub(crate) notice_number: u64,
     /// The room for the ring, and for the whole site.
     room: Room,
     pub(crate) window: Room,

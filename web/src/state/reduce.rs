@@ -5,16 +5,16 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Flight, Lab, Nanos, NodeNumber, PacketId, Report, Speed};
 use coracle_lessons::lesson::Picture;
 
+use super::classroom::{Change, View};
 use super::display::Display;
-use super::geometry::{Call, Geometry, Plan, Room};
-use super::held::Hold;
-use super::live::Live;
+use super::playback::held::Hold;
 use super::presets::Playing;
 use super::runs::{self, Source};
 use super::scenarios::{self, Guide};
 use super::workspace::{self, Workspace};
 use super::{Beginning, Popover, Selection, State, Theme};
-use crate::classroom::state::{Change, View};
+use crate::cluster_view::layout::geometry::{Call, Geometry, Plan, Room};
+use crate::cluster_view::live::Live;
 use crate::pictures::contents::Contents;
 
 #[derive(Clone, Debug, PartialEq)]

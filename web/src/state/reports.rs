@@ -5,7 +5,7 @@ use coracle_lab::protocol::{Answer, Frame, Outcome, Record, Report, Speed, Stora
 use super::runs::Source;
 use super::scenarios::Phase;
 use super::{Selection, State, feed};
-use crate::classroom::director;
+use crate::control::director;
 use crate::words::{engine, moments, raft};
 
 impl State {

@@ -3,9 +3,10 @@
 use coracle_lab::protocol::{CLIENT, Flight, Lab, MessageKind};
 use coracle_lessons::symbol::{Focus, Symbol};
 
-use super::flights::Dot;
-use super::{Selection, State, Tab, logs};
-use crate::classroom::state::View;
+use super::classroom::View;
+use super::playback::flights::Dot;
+use super::{Selection, State, Tab};
+use crate::model::logs;
 use crate::pictures::scene::prepared_at;
 use crate::words::raft;
 

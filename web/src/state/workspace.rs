@@ -3,8 +3,8 @@
 use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::lesson::Picture;
 
-use super::geometry::Room;
 use super::{Selection, State};
+use crate::cluster_view::layout::geometry::Room;
 use crate::laboratory::forms::Operation;
 
 /// A smaller window gets the layout for phones. Sizes are in `rem`.

@@ -1,7 +1,7 @@
 //! The texts of the course.
 
 use super::{decide, plural};
-use crate::components::icon::Icon;
+use crate::icon::Icon;
 
 pub(crate) const TITLE: &str = "Learn Raft and etcd on a real cluster.";
 pub(crate) const ABOUT: &str =

@@ -3,7 +3,7 @@
 use coracle_lab::protocol::NodeNumber;
 
 use super::{node, node_first};
-use crate::state::logs::{Entry, Fate};
+use crate::model::logs::{Entry, Fate};
 
 pub(crate) const TITLE: &str = "The logs";
 pub(crate) const INDEX: &str = "Index";

@@ -9,7 +9,7 @@ use coracle_lab::protocol::{
 use super::logs::EMPTY_ENTRY;
 use super::pictures::clipped;
 use super::plural;
-use crate::state::logs::{Pending, Replication};
+use crate::model::logs::{Pending, Replication};
 
 pub(crate) const YOU: &str = "you";
 pub(crate) const HEARTBEAT: &str = "heartbeat";

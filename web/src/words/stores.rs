@@ -4,7 +4,7 @@ use coracle_lab::looks::{Key, Lease, LookError};
 use coracle_lab::protocol::NodeNumber;
 
 use super::{bytes, node_first};
-use crate::state::stores::Cell;
+use crate::model::stores::Cell;
 
 pub(crate) const TITLE: &str = "The keys of all nodes";
 pub(crate) const ABOUT: &str = "Each node has a copy of all keys. A red value differs from the \

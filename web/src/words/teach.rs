@@ -2,7 +2,7 @@
 
 use super::course::Link;
 use super::{grading, homework};
-use crate::components::icon::Icon;
+use crate::icon::Icon;
 
 pub(crate) const FOR_TEACHERS: &str = "For teachers";
 pub(crate) const ONLY_A_LINK: &str = "All your class needs is a link.";

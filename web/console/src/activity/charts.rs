@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use coracle_api::console::{GetTimeline, Occurrence};
-use coracle_web::components::icon::{Icon, icon};
 use coracle_web::dom;
+use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::axis::{Axis, left};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use coracle_api::console::{Deletion, Gathered, Occurrence, OccurrenceKind, Timeline};
-use coracle_web::components::icon::{Icon, icon};
+use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use crate::parts;

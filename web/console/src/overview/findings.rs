@@ -2,9 +2,9 @@
 
 use coracle_ctl::Invocation;
 use coracle_ctl::findings::observation::Observation;
-use coracle_web::components::icon::{Icon, icon};
+use coracle_web::control::{Visitor, use_visitor};
 use coracle_web::dom;
-use coracle_web::hooks::{Visitor, use_visitor};
+use coracle_web::icon::{Icon, icon};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

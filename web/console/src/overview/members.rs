@@ -4,9 +4,9 @@ use coracle_api::console::{Member, Report};
 use coracle_core::trace::Role;
 use coracle_ctl::findings::observation::{Observation, Trend};
 use coracle_lab::protocol::Action;
-use coracle_web::components::icon::{Icon, icon};
-use coracle_web::components::ring::RingArea;
-use coracle_web::hooks::Visitor;
+use coracle_web::cluster_view::components::ring::RingArea;
+use coracle_web::control::Visitor;
+use coracle_web::icon::{Icon, icon};
 use coracle_web::words::labels::faults::HEAL;
 use yew::prelude::*;
 

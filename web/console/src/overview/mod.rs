@@ -21,10 +21,10 @@ use std::rc::Rc;
 
 use coracle_api::console::{Gathered, GetTimeline, Session, Timeline};
 use coracle_ctl::findings::observation::Observation;
-use coracle_web::components::log_table::LogTable;
-use coracle_web::components::popover::{Placer, Popover};
+use coracle_web::cluster_view::components::log_table::LogTable;
+use coracle_web::cluster_view::components::popover::{Placer, Popover};
+use coracle_web::control::{use_slice, use_visitor};
 use coracle_web::dom;
-use coracle_web::hooks::{use_slice, use_visitor};
 use coracle_web::state::Popover as Extent;
 use yew::prelude::*;
 

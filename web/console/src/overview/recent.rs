@@ -1,7 +1,7 @@
 //! The latest events, beside the members.
 
 use coracle_api::console::{Gathered, Occurrence, Timeline};
-use coracle_web::components::icon::{Icon, icon};
+use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::trends;

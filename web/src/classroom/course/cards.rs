@@ -3,10 +3,10 @@
 use coracle_lessons::lesson::Entry;
 use yew::prelude::*;
 
-use crate::classroom::load;
-use crate::classroom::record::Solved;
-use crate::components::icon::icon;
 use crate::components::progress::{self, Progress};
+use crate::icon::icon;
+use crate::library::load;
+use crate::library::record::Solved;
 use crate::words::course::{self as words, Link};
 
 /// A lesson, and how far the visitor has come in it.

@@ -15,14 +15,14 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use self::cards::Standing;
-use super::load::link;
+use super::actions::HEADING;
 use super::reading;
 use super::report::{self, OpenedReport};
-use super::verbs::HEADING;
-use crate::components::icon::{Icon, icon};
 use crate::components::progress::{self, Progress};
+use crate::control::{use_slice, use_visitor};
 use crate::dom;
-use crate::hooks::{use_slice, use_visitor};
+use crate::icon::{Icon, icon};
+use crate::library::load::link;
 use crate::words::classroom;
 use crate::words::course::{self as words, Track};
 

@@ -3,8 +3,8 @@
 use yew::prelude::*;
 
 use super::cards;
-use crate::classroom::verbs::HEADING;
-use crate::components::icon::{Icon, icon};
+use crate::classroom::actions::HEADING;
+use crate::icon::{Icon, icon};
 use crate::words::teach::{self as words, Activity};
 
 /// The end of the course, which leads to this view.

@@ -5,8 +5,8 @@ use coracle_lessons::discover::election::{CRASHED, Election, LIMIT_MS, NODES, Ro
 use yew::prelude::*;
 
 use super::separate;
-use crate::components::icon::{Icon, icon};
-use crate::components::node::term_class;
+use crate::cluster_view::components::node::term_class;
+use crate::icon::{Icon, icon};
 use crate::shapes::CROSS;
 use crate::words::discover::timeouts as words;
 use crate::words::raft::short_term;

@@ -8,7 +8,7 @@ use coracle_lessons::discover::majorities::{CLUSTERS, Puzzle, Side, Verdict};
 use yew::prelude::*;
 
 use super::{ExperimentProps, prediction};
-use crate::components::icon::{Icon, icon};
+use crate::icon::{Icon, icon};
 use crate::words::discover::majorities as words;
 
 #[derive(Clone, PartialEq)]

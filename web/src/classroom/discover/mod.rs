@@ -19,14 +19,14 @@ use yew::prelude::*;
 use self::majorities::Majorities;
 use self::timeouts::Timeouts;
 pub use self::trials::work;
+use super::actions::{HEADING, PANE};
 use super::lesson::{End, Props, hints, state};
 use super::pane::MoreBelow;
 use super::text::texts;
-use super::verbs::{HEADING, PANE};
 use super::{prediction, predictions};
 use crate::components::progress::{self, Progress};
+use crate::control::use_visitor;
 use crate::dom::layout;
-use crate::hooks::use_visitor;
 use crate::words::{classroom, discover as words};
 
 /// Whether each of an experiment's two goals is reached.

@@ -1,0 +1,102 @@
+//! The head of the page: its name, the other views or the place in a lesson, and the settings.
+
+use coracle_lab::protocol::{StorageKind, StorageReason};
+use yew::prelude::*;
+
+use crate::classroom::crumbs::Crumbs;
+use crate::components::ways::Ways;
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::dom;
+use crate::icon::{Icon, icon};
+use crate::laboratory::menus::Menus;
+use crate::state::classroom::View;
+use crate::state::{Msg, State, Theme};
+use crate::widgets::dropdown::Dropdown;
+use crate::words::engine;
+use crate::words::labels::header as text;
+
+#[component]
+pub(crate) fn Header() -> Html {
+    let visitor = use_visitor();
+    let (is_laboratory, is_compact) =
+        use_slice((), |state, ()| (state.is_laboratory(), state.is_compact()));
+    let is_lesson = use_slice((), |state, ()| {
+        matches!(state.classroom.view, View::Lesson(_) | View::Ending(_) | View::Loading)
+    });
+    let can_switch = use_slice((), |state, ()| state.offers_laboratory());
+    let lacks_cluster = use_slice((), |state, ()| {
+        matches!(state.classroom.view, View::Ending(_)) || state.classroom.is_discovery()
+    });
+    let unsaved = use_slice((), |state, ()| unsaved(state));
+    let theme = use_slice((), |state, ()| state.theme);
+    use_effect_with(theme, |theme| dom::apply_theme(*theme));
+    let is_small = is_laboratory && is_compact;
+    html! {
+        <header class="header">
+            { logo() }
+            <h1>{ if is_small { text::LABORATORY } else { "Coracle" } }</h1>
+            if is_lesson { <Crumbs /> } else if !is_small { <Ways /> }
+            if let Some(reason) = unsaved {
+                <Dropdown id="unsaved" class="storage" label={html! { { text::UNSAVED } }}>
+                    <p class="options-note">{ engine::storage(&reason) }</p>
+                </Dropdown>
+            }
+            if can_switch { { switch(&visitor, is_laboratory) } }
+            if lacks_cluster && !dom::is_embedded() {
+                <a class="button quiet switch" href="./#laboratory" target="_blank"
+                    title={text::OWN_LABORATORY_ABOUT} data-testid="own-laboratory">
+                    { icon(Icon::Tools) }<span>{ text::OWN_LABORATORY }</span>
+                </a>
+            }
+            if is_laboratory { <Menus /> }
+        </header>
+    }
+}
+
+/// The reason why the visitor's own cluster is not saved, unless the visitor has chosen that.
+fn unsaved(state: &State) -> Option<StorageReason> {
+    let is_own = matches!(state.classroom.view, View::Closed | View::Tour);
+    let is_unwanted =
+        |it: &StorageReason| it.kind() == StorageKind::Memory && *it != StorageReason::Asked;
+    state.storage.clone().filter(|reason| is_own && is_unwanted(reason))
+}
+
+/// Switches between a lesson and the laboratory. It is one element, so that it keeps the focus.
+fn switch(visitor: &Visitor, is_laboratory: bool) -> Html {
+    let (id, sign, label) = match is_laboratory {
+        true => ("back-to-lesson", Icon::Back, text::BACK_TO_LESSON),
+        false => ("open-laboratory", Icon::Tools, text::OPEN_LABORATORY),
+    };
+    html! {
+        <button class={classes!("quiet", "switch", is_laboratory.then_some("is-chosen"))}
+            data-testid={id} title={label}
+            onclick={visitor.on(move |it| it.dispatch(Msg::InLaboratory(!is_laboratory)))}>
+            { icon(sign) }<span>{ label }</span>
+        </button>
+    }
+}
+
+pub fn logo() -> Html {
+    html! {
+        <svg class="logo" viewBox="0 0 32 32" aria-hidden="true">
+            <path class="logo-boat" d="M3 11h26a13 12 0 0 1-26 0z" />
+            <path class="logo-rib" d="M11 11q1 7 5 11.5M21 11q-1 7-5 11.5" />
+            <path class="logo-wave" d="M2 28q3.5-3 7 0t7 0 7 0 7 0" />
+        </svg>
+    }
+}
+
+pub fn theme_button(visitor: &Visitor, theme: Theme) -> Html {
+    let (next, sign, label) = match theme {
+        Theme::Auto => (Theme::Light, Icon::Auto, text::THEME_AUTO),
+        Theme::Light => (Theme::Dark, Icon::Sun, text::THEME_LIGHT),
+        Theme::Dark => (Theme::Auto, Icon::Moon, text::THEME_DARK),
+    };
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |_| visitor.dispatch(Msg::Theme(next)));
+    html! {
+        <button class="quiet" data-testid="theme" {onclick} title={label} aria-label={label}>
+            { icon(sign) }
+        </button>
+    }
+}

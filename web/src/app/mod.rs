@@ -1,0 +1,170 @@
+//! The structure of the page, and the listeners of the whole window.
+
+pub mod header;
+pub(crate) mod stage;
+
+use yew::prelude::*;
+
+use self::header::Header;
+use self::stage::Stage;
+use crate::classroom::Classroom;
+use crate::classroom::goals::GoalBar;
+use crate::classroom::homework::Recording;
+use crate::cluster_view::components::popover::Popover;
+use crate::components::banners::Banners;
+use crate::components::consent::Consent;
+use crate::components::explained::Explanation;
+use crate::components::help::Help;
+use crate::components::replaying::Replaying;
+use crate::components::terminal::Terminal;
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::dom::{self, layout};
+use crate::laboratory::client::{ActionBar, ClientBar};
+use crate::laboratory::guide::GuidePanel;
+use crate::laboratory::side_panel::SidePanel;
+use crate::laboratory::time_bar::TimeBar;
+use crate::laboratory::views::Views;
+use crate::laboratory::{self, NeedsCluster};
+use crate::state::{Msg, State};
+use crate::words::labels;
+use crate::{paint, pictures};
+
+const PAGE: &str = "page";
+/// On this event of the window, the site discards all its state except the cluster and the stored
+/// preferences, and shows its address anew. Browser tests share one loaded page that way.
+const RESET: &str = "coracle-reset";
+const ROOT: &str = "app";
+
+/// Shows the laboratory.
+pub fn start() {
+    render::<App>();
+}
+
+/// Replaces the placeholder of `index.html` with a component.
+pub fn render<C: BaseComponent<Properties = ()>>() {
+    match dom::element(ROOT) {
+        Some(root) => yew::Renderer::<C>::with_root(root).render(),
+        None => yew::Renderer::<C>::new().render(),
+    };
+}
+
+#[component]
+fn App() -> Html {
+    let visitor = use_state(|| {
+        let visitor = Visitor::new();
+        visitor.choose_first_view();
+        visitor
+    });
+    let resets = use_state(|| 0);
+    use_effect_with(*resets, {
+        let (visitor, resets) = ((*visitor).clone(), resets.clone());
+        move |&count| {
+            let listener = dom::Listener::new(dom::window().into(), RESET, move |_| {
+                visitor.reset();
+                resets.set(count + 1);
+            });
+            move || drop(listener)
+        }
+    });
+    use_effect_with((), {
+        let visitor = (*visitor).clone();
+        move |()| {
+            paint::start(visitor.clone());
+            pictures::contents::follow(visitor.clone());
+            visitor.open_link(true);
+            let moments = {
+                let visitor = visitor.clone();
+                dom::address::on_change(move || visitor.open_link(false))
+            };
+            let keys = dom::on_key(move |key| visitor.key(key));
+            move || drop((keys, moments))
+        }
+    });
+    html! {
+        <ContextProvider<Visitor> context={(*visitor).clone()}>
+            <Page key={*resets} />
+        </ContextProvider<Visitor>>
+    }
+}
+
+/// A lesson and the laboratory share this structure, so that the terminal keeps its history and its
+/// queue when the learner switches between them.
+#[component]
+fn Page() -> Html {
+    let visitor = use_visitor();
+    let class = use_slice((), |state, ()| layout_classes(state));
+    let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
+    // With each step of a lesson, the terminal forgets its input.
+    let attempt = use_slice((), |state, ()| state.classroom.attempt);
+    let rows = use_slice((), |state, ()| state.ring().len());
+    use_window_size();
+    html! {
+        <div id={PAGE} {class} style={format!("--rows:{rows}")}>
+            if is_laboratory { { skip_link(&visitor) } }
+            <Header />
+            <Banners />
+            <Recording />
+            <Replaying />
+            if is_laboratory { <GoalBar /> }
+            <main class="bench">
+                <Classroom />
+                <Stage />
+                <section id="panel-inspect" class="panel panel-inspect" tabindex="-1"
+                    aria-label={labels::stage::ACTIONS}>
+                    <Popover />
+                </section>
+                if is_laboratory { <Views /><GuidePanel /> }
+                <section key={attempt} class="panel panel-terminal"
+                    aria-label={labels::terminal::TITLE}>
+                    <NeedsCluster>
+                        if is_laboratory { <ClientBar /> }
+                        <Terminal />
+                    </NeedsCluster>
+                </section>
+                if is_laboratory { <SidePanel /> }
+                <Explanation />
+            </main>
+            if is_laboratory { <TimeBar /><ActionBar /> }
+            <Help />
+            <Consent />
+        </div>
+    }
+}
+
+fn layout_classes(state: &State) -> Vec<&'static str> {
+    if state.is_laboratory() {
+        return laboratory::layout_classes(state);
+    }
+    let terminal = state.controls().terminal.then_some("has-terminal");
+    let view = state.classroom.layout().iter().copied();
+    ["page", "is-focused"].into_iter().chain(view).chain(terminal).collect()
+}
+
+/// Keeps [`State::window`] up to date.
+#[hook]
+fn use_window_size() {
+    let visitor = use_visitor();
+    // A projector changes the size of the text.
+    let is_projected = use_slice((), |state, ()| state.is_projected);
+    use_effect_with(is_projected, move |is_projected| {
+        dom::project(*is_projected);
+        let watch = dom::SizeWatch::new(PAGE, move |_, _| {
+            let (before, now) = (visitor.store.read().window, layout::window_room());
+            // An on-screen keyboard must not hide the field that has opened it.
+            let is_keyboard = now.width == before.width && now.height < before.height;
+            if now != before && !(is_keyboard && dom::is_at("textarea, input")) {
+                visitor.dispatch(Msg::WindowResized(now));
+            }
+        });
+        move || drop(watch)
+    });
+}
+
+fn skip_link(visitor: &Visitor) -> Html {
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |event: MouseEvent| {
+        event.prevent_default();
+        visitor.focus_terminal();
+    });
+    html! { <a class="skip" href="#terminal-input" {onclick}>{ labels::header::SKIP }</a> }
+}

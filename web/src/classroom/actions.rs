@@ -1,0 +1,457 @@
+//! The learner's actions, which send requests to the engine and change the state.
+
+use std::rc::Rc;
+
+use coracle_lab::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
+use coracle_lessons::play::challenge::MOVES_MAX;
+use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::{self, Facts, Laboratory, Player};
+use coracle_lessons::script::Instruction;
+use yew::platform::spawn_local;
+
+use super::check::CHECK;
+use super::ending::END;
+use super::{homework, incident, predictions};
+use crate::control::Visitor;
+use crate::control::step_cluster::StepCluster;
+use crate::dom;
+use crate::library::load::{self, Place};
+use crate::library::record::{self, Solved};
+use crate::state::classroom::{Change, Open, View};
+use crate::state::playback::held::Hold;
+use crate::state::typed::typed;
+use crate::state::{Msg, moment};
+use crate::words::moments;
+
+/// The lesson whose introduction compares etcd with other stores.
+pub(super) const COMPARED: &str = "others";
+pub(super) const HEADING: &str = "classroom-heading";
+/// The part of a lesson that scrolls.
+pub(super) const PANE: &str = "lesson-pane";
+
+impl Visitor {
+    /// Selects the view of the first drawing. The default, the whole laboratory, would take long to
+    /// draw, and would be visible until [`Visitor::follow_address`] replaces it.
+    pub(crate) fn choose_first_view(&self) {
+        self.change(Change::View(match Place::now() {
+            Place::Laboratory => View::Closed,
+            Place::Tour => View::Tour,
+            Place::Course => View::Course,
+            Place::Teach => View::Teach,
+            _ => View::Loading,
+        }));
+    }
+
+    /// Shows the content that the page's address selects, now and after each change.
+    pub(crate) fn follow_address(&self) -> dom::Listener {
+        self.change(Change::Done(record::stored()));
+        let place = Place::now();
+        if matches!(place, Place::Lesson { .. }) {
+            // In this case, the page has not opened the visitor's own disks (`www/boot.js`).
+            self.change(Change::Borrowed);
+        }
+        self.go(place);
+        let visitor = self.clone();
+        dom::address::on_fragment(move || visitor.go(Place::now()))
+    }
+
+    pub(crate) fn change(&self, change: Change) {
+        self.dispatch(Msg::Classroom(change));
+    }
+
+    fn go(&self, place: Place) {
+        if !matches!(place, Place::Lesson { .. } | Place::Laboratory) {
+            self.leave_lesson();
+        }
+        match place {
+            Place::Laboratory => self.leave(),
+            Place::Tour => {
+                self.change(Change::View(View::Tour));
+                self.fetch_course();
+            }
+            Place::Course => {
+                self.change(Change::View(View::Course));
+                self.fetch_course();
+            }
+            Place::Teach => {
+                self.change(Change::View(View::Teach));
+                // The link to this view is at the end of the course.
+                dom::window().scroll_to_with_x_and_y(0.0, 0.0);
+                dom::after_rendering(|| dom::focus(HEADING));
+            }
+            Place::Comparison => self.fetch_lesson(COMPARED.to_owned(), None),
+            Place::Server => {
+                self.change(Change::View(View::Server));
+                dom::after_rendering(|| dom::focus(HEADING));
+            }
+            Place::Lesson { name, step } if name.is_empty() => {
+                let file = self.store.read().classroom.file.clone();
+                match file {
+                    Some(Ok(lesson)) => self.show(name, lesson, &step),
+                    Some(Err(problems)) => self.change(Change::View(View::Trouble(problems))),
+                    // The page was reloaded, and no longer has the file.
+                    None => {
+                        self.go(Place::Course);
+                        self.notice(crate::words::classroom::FILE_GONE);
+                    }
+                }
+            }
+            Place::Lesson { name, step } => {
+                let open = self.store.read().classroom.lesson_or_ending().cloned();
+                match open.filter(|open| open.name == name) {
+                    Some(open) => self.show(open.name, open.lesson, &step),
+                    None => self.fetch_lesson(name, Some(step)),
+                }
+            }
+        }
+    }
+
+    /// Replaces the cluster of a lesson, which may be broken on purpose, with a new one.
+    pub(super) fn leave_lesson(&self) {
+        let view = self.store.read().classroom.view.clone();
+        if matches!(view, View::Lesson(_) | View::Ending(_) | View::Check(_)) {
+            self.replace_cluster(Speed::Rate(1.0));
+        }
+    }
+
+    fn replace_cluster(&self, speed: Speed) {
+        self.change(Change::Left);
+        self.dispatch(Msg::Restarted);
+        self.dispatch(Msg::ClearRuns);
+        let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
+        self.engine().send(Request::Start { settings });
+        self.speed(speed);
+    }
+
+    /// Returns to the visitor's own cluster, which the lesson has not changed.
+    fn leave(&self) {
+        let is_borrowed = self.store.read().classroom.is_borrowed;
+        self.change(Change::View(View::Closed));
+        if is_borrowed {
+            dom::reload();
+        }
+    }
+
+    fn fetch_course(&self) {
+        if !self.store.read().classroom.course.is_empty() {
+            return;
+        }
+        let visitor = self.clone();
+        spawn_local(async move {
+            match load::course().await {
+                Ok(course) => visitor.change(Change::Course(course)),
+                Err(reason) => visitor.notice(&reason),
+            }
+        });
+    }
+
+    /// Loads a lesson and shows this step, or without one only the introduction.
+    fn fetch_lesson(&self, name: String, step: Option<String>) {
+        self.change(Change::Left);
+        self.change(Change::View(View::Loading));
+        let (visitor, address) = (self.clone(), dom::address::fragment());
+        spawn_local(async move {
+            let lesson = load::lesson(&name).await;
+            let recording = match &lesson {
+                Ok(lesson) => load::recording(&name, lesson).await.map(Rc::new),
+                Err(_) => None,
+            };
+            // The learner may have left in the meantime.
+            if visitor.store.read().classroom.view == View::Loading
+                && dom::address::fragment() == address
+            {
+                visitor.dispatch(Msg::Hold(Hold::Loaded(recording)));
+                match (lesson, step) {
+                    (Ok(lesson), Some(step)) => visitor.show(name, Rc::new(lesson), &step),
+                    (Ok(lesson), None) => visitor.introduce(name, Rc::new(lesson)),
+                    (Err(problems), _) => {
+                        visitor.change(Change::View(View::Trouble(problems)));
+                        visitor.engine().end_replay();
+                    }
+                }
+            }
+        });
+    }
+
+    fn introduce(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
+        self.change(Change::View(View::Comparison(Open::new(name, lesson, 0).into())));
+        dom::after_rendering(|| dom::focus(HEADING));
+    }
+
+    /// Opens a lesson from a file. It gets an address of its own, so that links and the browser's
+    /// Back button lead away from it.
+    pub(super) fn open_file(&self, markdown: String) {
+        let visitor = self.clone();
+        spawn_local(async move {
+            visitor.change(Change::File(load::read(&markdown).await.map(Rc::new)));
+            match dom::address::fragment() == load::link("", "") {
+                true => visitor.go(Place::now()),
+                false => dom::address::go(&load::link("", "")),
+            }
+        });
+    }
+
+    fn show(&self, name: String, lesson: Rc<coracle_lessons::Lesson>, step: &str) {
+        if step == CHECK {
+            return self.check_lesson(name, lesson);
+        }
+        if step == END {
+            return self.end_lesson(name, lesson);
+        }
+        let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
+        if self.open().is_none_or(|open| open.name != name) {
+            // A recorded stop starts no cluster, which would end a scenario of the laboratory.
+            self.dispatch(Msg::Restarted);
+        }
+        let is_back = self.open().is_some_and(|open| open.name == name && step < open.step);
+        let task = lesson.steps[step].task.clone();
+        self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
+        let fragment = dom::address::fragment();
+        let run = moment::from_fragment(&fragment);
+        if moment::is_run(&fragment) && run.is_none() {
+            self.notice(moments::BROKEN);
+        }
+        if task.stop.is_some() && run.is_none() {
+            self.change(Change::Step(step));
+            return self.begin_stop(is_back);
+        }
+        self.begin_step(step, run);
+        if let (Some((_, moves)), Some(_)) = (fragment.split_once("&moves="), task.challenge) {
+            let moves = dom::address::decode(moves.split('&').next().unwrap_or_default());
+            self.change(Change::Linked);
+            self.replay(
+                moves.split_terminator(',').take(MOVES_MAX).map(Into::into).collect(),
+                false,
+                true,
+            );
+        }
+    }
+
+    fn end_lesson(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
+        self.change(Change::Borrowed);
+        self.replace_cluster(Speed::Paused);
+        self.engine().end_replay();
+        if !dom::is_embedded() {
+            self.fetch_course();
+        }
+        let last = lesson.steps.len() - 1;
+        self.change(Change::View(View::Ending(Open::new(name, lesson, last).into())));
+        dom::after_rendering(|| dom::focus(HEADING));
+    }
+
+    /// Begins a step with a new cluster. With the `run` of a link, continues from its end.
+    pub(super) fn begin_step(&self, step: usize, run: Option<String>) {
+        dom::close_details();
+        self.dispatch(Msg::Restarted);
+        // What the commands of another step printed is not true here.
+        self.dispatch(Msg::ClearRuns);
+        self.change(Change::Step(step));
+        if run.is_some() {
+            self.change(Change::Linked);
+        }
+        let (attempt, task) = {
+            let state = self.store.read();
+            let Some(open) = state.classroom.lesson() else { return };
+            let task = match open.task().incident {
+                Some(_) => play::with_seed(open.task(), incident::seed(open, run.as_deref())),
+                None => open.task().clone(),
+            };
+            (state.classroom.attempt, task)
+        };
+        dom::after_rendering(|| {
+            dom::focus(HEADING);
+            // A lesson's introduction stands before the heading of its first step.
+            dom::element(PANE).inspect(|pane| pane.set_scroll_top(0));
+        });
+        match run {
+            None if task.stop.is_some() => return self.begin_stop(false),
+            None if task.challenge.is_some() => return self.replay(Vec::new(), false, false),
+            _ => {}
+        }
+        let cluster = StepCluster { visitor: self.clone(), attempt };
+        spawn_local(async move {
+            let mut result = play::prepare(&cluster, &task).await;
+            let found = match task.incident {
+                Some(_) => cluster.state().await.ok().map(incident::as_found),
+                None => None,
+            };
+            let is_linked = run.is_some();
+            if let (Some(experiment), Ok(engine)) = (run, cluster.engine()) {
+                let loaded = engine.ask(|id| Request::Load { id, experiment }).await;
+                result = loaded.and(result);
+            }
+            if !cluster.is_current() {
+                return;
+            }
+            let visitor = cluster.visitor;
+            if is_linked {
+                // The run begins with the commands of the preparation.
+                let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
+                visitor.dispatch(Msg::ForgetRuns(prepared.count()));
+            }
+            // Exercises and discovery steps hide this cluster, and need the CPU for their own.
+            let is_paused = is_linked || task.exercise.is_some() || task.discovery.is_some();
+            visitor.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
+            visitor.dispatch(Msg::Found(found));
+            visitor.change(Change::Prepared { attempt, result });
+            visitor.engine().end_replay();
+        });
+    }
+
+    pub(super) fn predict(&self, choice: usize) {
+        self.change(Change::Predict(choice));
+    }
+
+    /// Lets time run at a goal at which it would wait for the learner.
+    pub(crate) fn let_time_run(&self) {
+        self.change(Change::Hurry);
+    }
+
+    /// Shows the next hint, or after the last one the solution.
+    pub(super) fn hint(&self) {
+        self.change(Change::Hint);
+    }
+
+    /// Checks whether the learner has reached a goal. It is called before each repaint.
+    pub(crate) fn look_for_goals(&self) {
+        // An earlier moment may match the goal although the cluster itself has not reached it.
+        if self.store.read().is_looking_back() {
+            return;
+        }
+        self.look_for_facts();
+        let change = {
+            let state = self.store.read();
+            let classroom = &state.classroom;
+            let look = |open: &Open| open.look(&state.lab, &state.runs, &classroom.facts);
+            classroom.lesson().and_then(look)
+        };
+        let Some(change) = change else { return };
+        self.change(change);
+        let open = self.store.read().classroom.lesson().cloned();
+        if let Some(open) = open.filter(Open::is_done) {
+            self.note_homework(&open, None);
+            predictions::note(&open);
+            if open.earns_credit() {
+                self.credit(&open);
+            }
+            self.dispatch(Msg::Reveal);
+        }
+    }
+
+    /// Records a solved step at once, and its run as soon as the engine has answered.
+    pub(crate) fn credit(&self, open: &Open) {
+        let (visitor, place) = (self.clone(), open.place());
+        self.keep(vec![Solved::new(&place, "")]);
+        predictions::note(open);
+        dom::tell_frame(&open.name, &open.step().id);
+        let open = open.clone();
+        spawn_local(async move {
+            if let Ok(link) = visitor.engine().link(None).await {
+                visitor.note_homework(&open, homework::answer(&open, &link));
+                visitor.keep(vec![Solved::new(&place, &link)]);
+            }
+        });
+    }
+
+    /// Asks the nodes about the conditions of the next goal on keys, leases and watches.
+    fn look_for_facts(&self) {
+        let (time, attempt, questions) = {
+            let state = self.store.read();
+            let questions = state.classroom.questions(&state.lab);
+            (state.lab.time, state.classroom.attempt, questions)
+        };
+        if questions.is_empty() {
+            return;
+        }
+        self.change(Change::Asked(time));
+        let cluster = StepCluster { visitor: self.clone(), attempt };
+        spawn_local(async move {
+            // An invalid question has no answer, and "Check this lesson" names it.
+            let facts = Facts::ask(&cluster, time, questions).await.unwrap_or_default();
+            cluster.visitor.change(Change::Facts { attempt, facts });
+        });
+    }
+
+    /// The player of scripts, which knows the output of the learner's commands.
+    fn player(&self) -> Player {
+        let state = self.store.read();
+        let Some(open) = state.classroom.lesson() else { return Player::default() };
+        let mut player = open.player.clone();
+        for run in typed(&state.runs, open.first_run) {
+            player.hear(&run.printed(false));
+        }
+        player
+    }
+
+    /// Runs the script of a button in a lesson. If the effect of the button before it is still
+    /// shown in slow motion, that ends first.
+    pub(super) fn carry_out(&self, instructions: Vec<Instruction>) {
+        let (lab, is_slow, attempt) = {
+            let state = self.store.read();
+            (state.lab.clone(), state.slow_rate.is_some(), state.classroom.attempt)
+        };
+        if !is_slow {
+            return self.instruct_all(&lab, &instructions);
+        }
+        let cluster = StepCluster { visitor: self.clone(), attempt };
+        self.engine().send(Request::CatchUp);
+        spawn_local(async move {
+            let answer = cluster.visitor.engine().ask_quietly(|id| Request::State { id }).await;
+            if let (Ok(Answer::State(lab)), true) = (answer, cluster.is_current()) {
+                cluster.visitor.instruct_all(&lab, &instructions);
+            }
+        });
+    }
+
+    fn instruct_all(&self, lab: &Lab, instructions: &[Instruction]) {
+        let player = self.player();
+        for instruction in instructions {
+            if let Err(reason) = self.instruct(&player, lab, instruction) {
+                self.notice(&reason);
+            }
+        }
+    }
+
+    fn instruct(
+        &self,
+        player: &Player,
+        lab: &Lab,
+        instruction: &Instruction,
+    ) -> Result<(), String> {
+        match instruction {
+            Instruction::Exec(command) => {
+                let node = command.node.as_ref().map(|name| player.find(lab, name)).transpose()?;
+                self.exec(&player.line(&command.line), node, &command.input);
+            }
+            Instruction::Act(text) => self.act(player.action(lab, text)?),
+            Instruction::Acts(texts) => {
+                for text in texts {
+                    self.act(player.action(lab, text)?);
+                }
+            }
+            Instruction::Stop(line) => {
+                let runs = typed(&self.store.read().runs, 0);
+                if let Some(run) = play::to_stop(&runs, line) {
+                    self.interrupt(run);
+                }
+            }
+            Instruction::Run(millis) => self.pass(*millis),
+            // The learner can watch it happen.
+            Instruction::Until(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Advances time at full speed by this duration, and then continues at the former speed.
+    fn pass(&self, millis: u32) {
+        let visitor = self.clone();
+        let (speed, attempt) = (self.store.read().speed, self.store.read().attempt);
+        spawn_local(async move {
+            // If another run has replaced this one, that one restores the speed.
+            let run = visitor.engine().ask_quietly(|id| Request::Run { id, millis: millis.into() });
+            if run.await.is_ok() && visitor.store.read().attempt == attempt {
+                visitor.speed(speed);
+            }
+        });
+    }
+}

@@ -1,0 +1,86 @@
+//! A client in the picture.
+
+use coracle_lab::protocol::{ClientView, Condition};
+use yew::prelude::*;
+
+use super::node::badge;
+use crate::cluster_view::layout::geometry::Stand;
+use crate::control::{use_slice, use_visitor};
+use crate::state::Selection;
+use crate::words::classroom;
+
+/// Longer names are shortened in the picture. The panel shows the whole name.
+const NAME_MAX: usize = 12;
+/// The distance of the badge from the centre.
+const BADGE: f64 = 20.0;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) stand: Stand,
+}
+
+#[component]
+pub(crate) fn ClientShape(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let Stand { client, at, has_details, .. } = props.stand;
+    let (view, is_selected) = use_slice(client, |state, client| {
+        let view = state.lab.clients.iter().find(|view| view.id == *client);
+        // Without its output, which changes more often.
+        let view = view.map(|view| ClientView { lines: Vec::new(), ..view.clone() });
+        (view, state.selection == Some(Selection::Client(*client)))
+    });
+    let is_focused = use_slice((), |state, ()| state.is_focused());
+    let geometry = use_slice((), |state, ()| state.geometry.clone());
+    let transform = format!("translate({} {})", at.x, at.y);
+    let Some(view) = view else { return html! {} };
+    let onkeydown = Callback::from(move |event: KeyboardEvent| {
+        if event.key() == "Enter" {
+            visitor.open_actions(Selection::Client(client));
+        }
+    });
+    let name = shortened(&if is_focused { view.name.clone() } else { named(&view) });
+    let doing = classroom::doing(&view);
+    let mut class = classes!("client", "is-program", format!("is-{}", view.condition.name()));
+    class.extend(is_selected.then_some("is-selected"));
+    html! {
+        <g {class} {transform} role="button" tabindex="0" aria-pressed={is_selected.to_string()}
+            aria-label={format!("{name} {doing}")} {onkeydown}
+            data-client={client.to_string()} data-testid={format!("client-{client}")}
+            data-condition={view.condition.name()}>
+            <rect x="-16" y="-16" width="32" height="32" rx="8" />
+            <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
+            if view.condition != Condition::Up { { badge(&view.condition, BADGE) } }
+            <text x={geometry.inset(at.x, &name).to_string()} y="27">{ &name }{ " " }</text>
+            if has_details {
+                <text x={geometry.inset(at.x, doing).to_string()} y="42">{ doing }{ " " }</text>
+            }
+        </g>
+    }
+}
+
+/// The name with the number, which the list of events uses.
+fn named(view: &ClientView) -> String {
+    let number = view.id.to_string();
+    match view.name.contains(&number) {
+        true => view.name.clone(),
+        false => format!("{number} {}", view.name),
+    }
+}
+
+fn shortened(name: &str) -> String {
+    match name.chars().count() > NAME_MAX {
+        true => name.chars().take(NAME_MAX - 1).chain(['…']).collect(),
+        false => name.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_are_shortened() {
+        assert_eq!(shortened("ada"), "ada");
+        assert_eq!(shortened("a very long name"), "a very long…");
+    }
+}

@@ -1,0 +1,109 @@
+//! A partitioned network: each group on a shaded area, and the line between two groups.
+
+use coracle_core::trace::Role;
+use coracle_lab::protocol::{Condition, NodeNumber};
+use yew::prelude::*;
+
+use super::terminal_shape::call_line;
+use crate::cluster_view::layout::cut::{self, Cut, along};
+use crate::cluster_view::layout::geometry::{Geometry, Labels, Point, Rect};
+use crate::cluster_view::layout::groups;
+use crate::control::use_slice;
+use crate::words::raft as text;
+
+#[component]
+pub(crate) fn Division() -> Html {
+    let ring = use_slice((), |state, ()| state.geometry.clone());
+    let groups = use_slice((), |state, ()| {
+        let groups = state.groups();
+        if groups::are_side_by_side(&state.ring(), &groups) { groups } else { Vec::new() }
+    });
+    // The size of a group says what it can do only if all nodes run and vote.
+    let has_names = use_slice((), |state, ()| {
+        let mut nodes = state.lab.nodes.iter();
+        state.is_focused()
+            && nodes.all(|it| it.condition == Condition::Up && it.role != Role::Learner)
+    });
+    let cut = ring.cut;
+    let reach = cut.map_or(ring.reach, |cut| ring.reach.min(cut.clearance - 4.0));
+    let name = cut.and_then(|cut| cut.name);
+    let cut_line = cut.map(|cut| (cut.start, cut.end));
+    let lines = cut_line.into_iter().chain(use_slice((), call_line));
+    // A leader's tally keeps its room, so that a name does not move with every write.
+    let tallies = use_slice((), |state, ()| {
+        let leaders = state.lab.nodes.iter().filter(|node| node.role == Role::Leader);
+        leaders.filter_map(|node| state.geometry.tally(node.id)).collect::<Vec<_>>()
+    });
+    let lines = lines.flat_map(|(start, end)| along(start, end, 20.0));
+    let taken: Vec<Rect> = lines.chain(name).chain(tallies).collect();
+    let outline = |group: &Vec<NodeNumber>| {
+        let places = group.iter().filter_map(|node| ring.place(*node));
+        let corners: Vec<_> = places.map(|place| format!("{} {}", place.x, place.y)).collect();
+        // A line without a length is still drawn with its round ends.
+        let path = format!("M{}Z", corners.join("L"));
+        html! {
+            <g class="group" data-testid="group" data-nodes={group_id(group)}>
+                <path class="group-area" d={path} stroke-width={(2.0 * reach).to_string()} />
+                if let Some(cut) = cut.filter(|_| has_names) {
+                    { group_name(&ring, group, cut, &taken) }
+                }
+            </g>
+        }
+    };
+    html! {
+        <g class="division">
+            { for groups.iter().map(outline) }
+            if let Some(Cut { start, end, .. }) = cut {
+                <path class="cut-line" data-testid="cut"
+                    d={format!("M{} {}L{} {}", start.x, start.y, end.x, end.y)} />
+                { for [start, end].map(|it| html! {
+                    <circle class="cut-end" r="4.5" cx={it.x.to_string()} cy={it.y.to_string()} />
+                }) }
+            }
+            if let Some(Point { x, y }) = name.map(Rect::centre) {
+                <text class="cut-name" x={x.to_string()} y={y.to_string()}>
+                    { text::PARTITION }{ " " }
+                </text>
+            }
+        </g>
+    }
+}
+
+/// The size of a group in words, on its side of the cut, if there is room.
+fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: &[Rect]) -> Html {
+    let count = ring.seats.len();
+    let middle = cut::middle(ring, group);
+    let is_above = middle.y < cut.start.towards(cut.end, 0.5).y;
+    let outwards = cut.start.towards(cut.end, 0.5).heading(middle);
+    // The label of a single node is on its outer side, so the name stands above or below that.
+    let wanted = match group {
+        [_] if outwards.cos().abs() < 0.3 => Point { x: middle.x + ring.reach + 70.0, ..middle },
+        [_] => {
+            let rise = if is_above { -20.0 } else { ring.reach + 30.0 };
+            Point { x: middle.x + 36.0 * outwards.cos().signum(), y: middle.y - rise }
+        }
+        _ => middle.ahead(outwards, ring.reach + 70.0),
+    };
+    let ends = group.first().zip(group.last());
+    let shade = ends.and_then(|(first, last)| ring.place(*first).zip(ring.place(*last)));
+    let shade = shade.into_iter().flat_map(|(start, end)| along(start, end, 1.5 * ring.reach));
+    let taken: Vec<Rect> = shade.chain(taken.iter().copied()).collect();
+    let has_room = count <= 3 && ring.labels == Labels::Full && ring.radius >= 30.0;
+    let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 80, &taken));
+    let Some(Point { x, y }) = place.flatten().map(Rect::centre) else { return html! {} };
+    let line = |y: f64, text: String| {
+        html! {
+            <text class="group-name" x={x.to_string()} y={y.to_string()}>{ text }{ " " }</text>
+        }
+    };
+    html! {
+        <>
+            { line(y - 10.0, text::group(group.len(), count).to_owned()) }
+            { line(y + 10.0, text::group_size(group.len(), count)) }
+        </>
+    }
+}
+
+fn group_id(group: &[NodeNumber]) -> String {
+    group.iter().map(ToString::to_string).collect::<Vec<_>>().join("-")
+}

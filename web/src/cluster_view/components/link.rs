@@ -1,0 +1,146 @@
+//! A link between two nodes. It can be cut in one or both directions, or have its own settings.
+
+use std::f64::consts::FRAC_PI_2;
+
+use coracle_lab::protocol::{LinkView, NodeNumber};
+use yew::prelude::*;
+
+use crate::cluster_view::layout::geometry::{Geometry, LETTER, Point};
+use crate::control::{use_slice, use_visitor};
+use crate::shapes;
+use crate::state::Selection;
+use crate::words::{panels, raft};
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    /// The node with the lower number.
+    pub(crate) a: NodeNumber,
+    pub(crate) b: NodeNumber,
+    pub(crate) start: Point,
+    pub(crate) end: Point,
+    /// Where it meets the line of a partition, which then stands for its cut.
+    pub(crate) crossing: Option<Point>,
+    /// Its ends at nodes that lead.
+    pub(crate) leaders: Vec<Point>,
+    /// Whether one of its nodes has crashed.
+    pub(crate) is_idle: bool,
+}
+
+#[component]
+pub(crate) fn LinkShape(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let Props { a, b, start, end, crossing, ref leaders, is_idle } = *props;
+    let is_between = crossing.is_some();
+    let (there, back, is_selected) = use_slice((a, b), |state, (a, b)| {
+        let is_selected = state.selection == Some(Selection::Link(*a, *b));
+        (state.way(*a, *b), state.way(*b, *a), is_selected)
+    });
+    let network = use_slice((), |state, ()| state.lab.network);
+    let (measured, is_slow) = use_slice((a, b), |state, link| state.round_trip(*link)).unzip();
+    let condition = condition(there, back);
+    let own = there.own.or(back.own);
+    let mut class = classes!("link", format!("is-{condition}"));
+    class.extend(own.map(|_| "is-own"));
+    class.extend(is_slow.map(|is_slow| if is_slow { "is-distant" } else { "is-near" }));
+    class.extend(is_between.then_some("is-between"));
+    class.extend((!leaders.is_empty()).then_some("is-led"));
+    class.extend(is_idle.then_some("is-idle"));
+    class.extend(is_selected.then_some("is-selected"));
+    let onkeydown = Callback::from(move |event: KeyboardEvent| {
+        if event.key() == "Enter" {
+            visitor.open_actions(Selection::Link(a, b));
+        }
+    });
+    let middle = start.towards(end, 0.5);
+    let line = |class: &'static str, from: Point, to: Point| {
+        let [x1, y1, x2, y2] = [from.x, from.y, to.x, to.y].map(|value| value.to_string());
+        html! { <line {class} {x1} {y1} {x2} {y2} /> }
+    };
+    let network = own.unwrap_or(network);
+    let place =
+        use_slice((start, end, measured.clone()), |state, (start, end, measured)| match measured {
+            Some(text) => beside(&state.geometry, *start, *end, text),
+            None => Some(start.towards(*end, 0.5)),
+        });
+    let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
+    let quality = quality.filter(|_| condition == "whole");
+    let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let label = panels::link_label(&ends, there, back, quality.as_deref());
+    html! {
+        <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}
+            data-testid={format!("link-{a}-{b}")} data-condition={condition} {onkeydown}>
+            { line("link-hit", start, end) }
+            if there.cut && back.cut && !is_between {
+                { line("link-line", start, start.towards(end, 0.44)) }
+                { line("link-line", end, end.towards(start, 0.44)) }
+            } else {
+                { line("link-line", start, end) }
+            }
+            if let Some(at) = crossing {
+                { for leaders.iter().map(|leader| line("link-stub", *leader, at)) }
+                if !leaders.is_empty() {
+                    <circle class="link-gap" r="9" cx={at.x.to_string()} cy={at.y.to_string()} />
+                    { mark(there, back, at, at) }
+                }
+            } else {
+                { mark(there, back, start, end) }
+            }
+            if let Some((quality, at)) = quality.zip(place) {
+                <text class="link-quality" x={at.x.to_string()} y={at.y.to_string()}>
+                    { quality }
+                </text>
+            } else if condition == "one-way" {
+                <text class="link-quality" x={middle.x.to_string()}
+                    y={(middle.y + 20.0).to_string()} aria-hidden="true">
+                    { raft::ONE_WAY }
+                </text>
+            } else if own.is_some() {
+                <circle class="link-own" r="5" cx={middle.x.to_string()}
+                    cy={middle.y.to_string()} />
+            }
+        </g>
+    }
+}
+
+/// The place of a round trip's label, outside of the ring. With more than three nodes, it would
+/// cover other links or labels, so there is none.
+fn beside(ring: &Geometry, start: Point, end: Point, text: &str) -> Option<Point> {
+    let middle = start.towards(end, 0.5);
+    let heading = start.heading(end) + FRAC_PI_2;
+    let half_width = text.chars().count() as f64 * LETTER / 2.0;
+    let distance = 6.0 + half_width * heading.cos().abs() + 7.0 * heading.sin().abs();
+    let remoteness = |at: &Point| ring.seats.iter().map(|seat| seat.at.distance(*at)).sum::<f64>();
+    let sides = [distance, -distance].map(|distance| middle.ahead(heading, distance));
+    let outer =
+        sides.into_iter().max_by(|one, other| remoteness(one).total_cmp(&remoteness(other)));
+    outer.filter(|_| ring.seats.len() <= 3)
+}
+
+/// The name for style sheets and tests.
+fn condition(there: LinkView, back: LinkView) -> &'static str {
+    match (there.cut, back.cut) {
+        (true, true) => "cut",
+        (true, false) | (false, true) => "one-way",
+        (false, false) => "whole",
+    }
+}
+
+/// A cross in the middle of a cut link, or an arrow if one direction works.
+fn mark(there: LinkView, back: LinkView, start: Point, end: Point) -> Html {
+    let middle = start.towards(end, 0.5);
+    let turn = (end.y - start.y).atan2(end.x - start.x).to_degrees();
+    let place = |turn: f64, size: f64| {
+        format!("translate({} {}) rotate({turn}) scale({size})", middle.x, middle.y)
+    };
+    match (there.cut, back.cut) {
+        (true, true) => {
+            html! { <path class="link-cross" d={shapes::CROSS} transform={place(0.0, 6.0)} /> }
+        }
+        (false, false) => html! {},
+        (is_back_only, _) => {
+            let turn = if is_back_only { turn + 180.0 } else { turn };
+            let arrow = "M-.8 -.9L1 0L-.8 .9";
+            html! { <path class="link-arrow" d={arrow} transform={place(turn, 7.0)} /> }
+        }
+    }
+}

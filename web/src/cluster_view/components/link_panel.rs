@@ -1,0 +1,66 @@
+//! The panel of a link: cut it, make it slow or lossy, mend it.
+
+use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
+use yew::prelude::*;
+
+use crate::control::{use_slice, use_visitor};
+use crate::widgets::dropdown::{option, row};
+use crate::words::labels::link as text;
+use crate::words::{live, panels};
+
+#[derive(Properties, PartialEq)]
+pub struct Props {
+    pub a: NodeNumber,
+    pub b: NodeNumber,
+}
+
+#[component]
+pub fn LinkPanel(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let Props { a, b } = *props;
+    let (there, back) = use_slice((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
+    let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let is_live = use_slice((), |state, ()| state.live.is_some());
+    let button = |id: &'static str, label: String, name: String, action: Action| {
+        html! {
+            <button data-testid={format!("action-{id}")} aria-label={name}
+                onclick={visitor.on_act(action)}>{ label }</button>
+        }
+    };
+    let one_way = |id, from, to| {
+        let label = panels::way(from, to);
+        button(id, label.clone(), format!("{} {label}", text::CUT), Action::CutOneWay(from, to))
+    };
+    let slow = |id, label: &str, delay_ms| {
+        let change = NetworkChange { delay_ms: Some(delay_ms), ..NetworkChange::default() };
+        button(id, label.into(), format!("{} {label}", text::SLOW), Action::Link(a, b, change))
+    };
+    let cuts = html! {
+        <>
+            { button("cut", text::BOTH.into(), text::CUT_BOTH.into(), Action::Cut(a, b)) }
+            if !is_live { { one_way("cut-there", a, b) }{ one_way("cut-back", b, a) } }
+        </>
+    };
+    let delays =
+        html! { <>{ slow("slow-link", "200 ms", 200.0) }{ slow("very-slow-link", "2 s", 2e3) }</> };
+    let lossy = Action::Link(a, b, NetworkChange { loss: Some(0.3), ..NetworkChange::default() });
+    let is_changed = there.cut || back.cut || there.own.is_some() || back.own.is_some();
+    html! {
+        <div class="options" data-testid="link-panel">
+            <h2 class="options-heading">{ panels::link(&ends) }</h2>
+            if is_live {
+                <p class="options-note">{ live::about_relay(there) }</p>
+            } else if is_changed {
+                <p class="options-note">{ panels::about_link(there, back) }</p>
+            }
+            { row(text::CUT, cuts) }
+            { row(text::SLOW, delays) }
+            if !is_live {
+                { option("action-lossy-link", text::LOSSY, html! {}, visitor.on_act(lossy)) }
+            }
+            if is_changed {
+                { option("action-mend", text::MEND, html! {}, visitor.on_act(Action::Mend(a, b))) }
+            }
+        </div>
+    }
+}

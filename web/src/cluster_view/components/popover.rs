@@ -1,0 +1,146 @@
+//! The actions of the selected node, link, client or message, beside it.
+
+use yew::prelude::*;
+
+use super::link_panel::LinkPanel;
+use super::node_menu::NodeActions;
+use super::ring::AREA;
+use crate::classroom::moves::MovesOf;
+use crate::cluster_view::layout::geometry::Rect;
+use crate::cluster_view::layout::placement;
+use crate::components::clients::ClientDetails;
+use crate::components::message_panel::MessagePanel;
+use crate::components::node_panel::NodePanel;
+use crate::control::{use_slice, use_visitor};
+use crate::dom::{self, layout};
+use crate::icon::{Icon, icon};
+use crate::state::{Popover as Extent, Selection, State};
+use crate::words::labels::{CLOSE, stage as text};
+
+pub(crate) const POPOVER: &str = "popover";
+/// The classes of what the popover should not cover, each with the cost of one covered pixel.
+/// The stage has a negative cost, so that the popover stays within it.
+const OBSTACLES: [(&str, f64); 8] = [
+    ("stage", -0.2),
+    ("node-body", 20.0),
+    ("log-table", 0.5),
+    ("node-role", 3.0),
+    ("client", 3.0),
+    ("classroom", 0.6),
+    ("situation", 0.3),
+    ("panel-terminal", 0.5),
+];
+
+#[derive(Properties, PartialEq)]
+pub struct Props {
+    /// Draws the content instead of the laboratory's panels.
+    #[prop_or_default]
+    pub content: Option<Callback<Selection, Html>>,
+}
+
+#[component]
+pub fn Popover(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let (selection, extent) = use_slice((), |state, ()| {
+        let exists = |it: &Selection| match it {
+            Selection::Client(id) => state.lab.clients.iter().any(|client| client.id == *id),
+            _ => true,
+        };
+        (state.selection.clone().filter(exists), state.popover)
+    });
+    let disabled = use_slice((), |state, ()| state.fatal.is_some());
+    let has_moves = use_slice((), |state, ()| state.classroom.takes_moves());
+    let content = match selection.filter(|_| extent != Extent::Closed) {
+        Some(selection) if let Some(content) = &props.content => content.emit(selection),
+        Some(selection @ (Selection::Node(_) | Selection::Link(..) | Selection::Client(_)))
+            if has_moves =>
+        {
+            html! { <MovesOf {selection} /> }
+        }
+        Some(Selection::Node(node)) => html! {
+            <>
+                <NodeActions {node} />
+                if extent == Extent::Details { <NodePanel {node} /> }
+            </>
+        },
+        Some(Selection::Link(a, b)) => html! { <LinkPanel {a} {b} /> },
+        Some(Selection::Message(flight)) => html! { <MessagePanel {flight} /> },
+        Some(Selection::Client(id)) => html! { <ClientDetails {id} /> },
+        _ => return html! {},
+    };
+    let onclick = Callback::from(move |_| visitor.close_popover());
+    html! {
+        <div id={POPOVER} class="popover" data-testid="popover" role="group"
+            aria-label={text::ACTIONS}>
+            <fieldset class="popover-content" {disabled}>{ content }</fieldset>
+            <button class="popover-close" data-testid="popover-close" aria-label={CLOSE} {onclick}>
+                { icon(Icon::Close) }
+            </button>
+        </div>
+    }
+}
+
+/// The selector of the selected element.
+pub(crate) fn selector(selection: &Selection) -> Option<String> {
+    match selection {
+        Selection::Node(node) => Some(format!(".ring [data-node='{node}']")),
+        Selection::Link(a, b) => Some(format!("[data-link='{a}-{b}']")),
+        Selection::Client(client) => Some(format!("[data-client='{client}']")),
+        Selection::Message(_) | Selection::Command(_) => None,
+    }
+}
+
+fn anchor(state: &State) -> Option<Rect> {
+    let selection = state.selection.as_ref()?;
+    let (area, ring) = (layout::rect(&dom::element(AREA)?), &state.geometry);
+    let (at, radius) = match selection {
+        Selection::Node(node) => (ring.place(*node)?, ring.radius + 12.0),
+        Selection::Link(a, b) => (ring.place(*a)?.towards(ring.place(*b)?, 0.5), 8.0),
+        Selection::Message(flight) => {
+            let placed = state.flights.place(flight.id, state.now(dom::now()), ring);
+            let lane = ring.lane(flight.from, flight.to).map(|(from, to)| from.towards(to, 0.5));
+            (placed.or(lane).unwrap_or_default(), 14.0)
+        }
+        _ => {
+            // Several pictures can show one client.
+            let selector = selector(selection)?;
+            let used = layout::find(&format!("{selector}:is(:focus, :hover)"));
+            return Some(layout::rect(&used.or_else(|| layout::find(&selector))?));
+        }
+    };
+    let (x, y) = (area.x + (at.x - radius) * ring.zoom, area.y + (at.y - radius) * ring.zoom);
+    Some(Rect { x, y, width: 2.0 * radius * ring.zoom, height: 2.0 * radius * ring.zoom })
+}
+
+/// The place of the popover. It is checked before each repaint, because its content can change its
+/// size, and the page can scroll or rearrange its pictures.
+#[derive(Default)]
+pub struct Placer(Option<(Rect, (f64, f64))>);
+
+impl Placer {
+    pub fn place(&mut self, state: &State) {
+        let Some(popover) = dom::element(POPOVER) else { return self.0 = None };
+        let Some(anchor) = anchor(state) else { return };
+        let own = layout::rect(&popover);
+        let size = (own.width.round(), own.height.round());
+        if self.0.replace((anchor, size)) == Some((anchor, size)) && popover.has_attribute("style")
+        {
+            return;
+        }
+        let boxes = |(class, cost): (&str, f64)| {
+            layout::all(class).into_iter().map(move |it| (layout::rect(&it), cost))
+        };
+        let obstacles: Vec<_> = OBSTACLES.into_iter().flat_map(boxes).collect();
+        let at = placement::beside(anchor, size, layout::window_size(), &obstacles);
+        let arrow = anchor.centre().y - at.y;
+        let side = match () {
+            () if !(16.0..size.1 - 16.0).contains(&arrow) => "none",
+            () if at.x >= anchor.right() => "left",
+            () if at.x + size.0 <= anchor.x => "right",
+            () => "none",
+        };
+        dom::set_attribute(&popover, "data-arrow", side);
+        let style = format!("left:{:.0}px;top:{:.0}px;--arrow:{arrow:.0}px", at.x, at.y);
+        dom::set_attribute(&popover, "style", &style);
+    }
+}

@@ -1,0 +1,260 @@
+//! The ring: nodes, links, clients, and the canvas on which messages move.
+//!
+//! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
+//! another node than it began.
+
+use coracle_core::trace::Role;
+use coracle_lab::protocol::{Action, CLIENT, Condition, NodeNumber};
+use coracle_lessons::symbol::{Part, Symbol};
+use yew::prelude::*;
+
+use super::client_shape::ClientShape;
+use super::division::Division;
+use super::link::LinkShape;
+use super::node::NodeShape;
+use super::tally::Tallies;
+use super::terminal_shape::TerminalShape;
+use crate::cluster_view::layout::geometry::{Geometry, Point, Room};
+use crate::cluster_view::layout::stroke;
+use crate::control::{Visitor, use_slice, use_visitor};
+use crate::dom;
+use crate::paint::CANVAS;
+use crate::paint::tags::{TAGS, TAGS_MAX};
+use crate::state::playback::flights;
+use crate::state::{Msg, Selection};
+use crate::words::labels::faults::DRAW_ACROSS;
+
+pub(super) const AREA: &str = "stage-area";
+const RUBBER: &str = "rubber";
+/// A pointer that moves less than this is clicking, not dragging.
+const DRAG_MIN: f64 = 12.0;
+/// The maximum distance between a click and a dot, for a mouse and for a finger.
+const REACH: (f64, f64) = (12.0, 24.0);
+
+/// The least distance between two points of a stroke, and their maximum number.
+const POINTS_APART: f64 = 4.0;
+const POINTS_MAX: usize = 1_000;
+
+/// From a node, a drag cuts or mends a link. From elsewhere, it draws a partition.
+#[derive(Default)]
+struct Drag {
+    from: Option<NodeNumber>,
+    /// The path of the pointer. It is empty unless a drag is in progress.
+    points: Vec<Point>,
+    is_moved: bool,
+    is_touch: bool,
+}
+
+#[component]
+pub fn RingArea() -> Html {
+    let visitor = use_visitor();
+    let zoom = use_slice((), |state, ()| state.geometry.zoom);
+    use_effect_with((), {
+        let visitor = visitor.clone();
+        move |()| {
+            let tell = move |width, height| {
+                visitor.dispatch(Msg::Resized(Room { width, height, rem: dom::layout::rem() }));
+            };
+            let watch = dom::SizeWatch::new(AREA, tell);
+            move || drop(watch)
+        }
+    });
+    let drag = use_mut_ref(Drag::default);
+    let down = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = begin(&visitor, &event))
+    };
+    let moved = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| follow(&visitor, &mut drag.borrow_mut(), &event))
+    };
+    let up = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| end(&visitor, &mut drag.borrow_mut(), &event))
+    };
+    // The browser scrolls or shows a menu, which ends the drag.
+    let cancel = {
+        let drag = drag.clone();
+        Callback::from(move |_: PointerEvent| {
+            drag.take();
+            draw_rubber(&[]);
+        })
+    };
+    let click = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: MouseEvent| {
+            let Drag { is_moved, is_touch, .. } = drag.take();
+            if !is_moved {
+                clicked(&visitor, &event, is_touch);
+            }
+        })
+    };
+    html! {
+        <div id={AREA} class="stage-area" onpointerdown={down} onpointermove={moved}
+            onpointerup={up} onpointercancel={cancel} onclick={click}>
+            <Ring />
+            <canvas id={CANVAS} data-testid="message-canvas" aria-hidden="true" />
+            <div id={TAGS} class="tags" aria-hidden="true" style={format!("--zoom:{zoom}")}>
+                { for (0..TAGS_MAX).map(|_| html! { <span /> }) }
+            </div>
+        </div>
+    }
+}
+
+fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
+    let (start, is_touch) = dom::pointer(event, AREA);
+    let state = visitor.store.read();
+    let start = state.geometry.unzoomed(start);
+    let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
+    if from.is_some() {
+        dom::capture(event, AREA);
+    }
+    // In a lesson, a finger scrolls or turns the page.
+    let may_draw =
+        state.is_laboratory() || state.is_focused() && !is_touch && !state.geometry.plan.is_row;
+    let is_drag = (from.is_some() || may_draw) && event.button() == 0;
+    Drag { from, points: Vec::from_iter(is_drag.then_some(start)), is_moved: false, is_touch }
+}
+
+fn follow(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
+    let Some((&start, &last)) = drag.points.first().zip(drag.points.last()) else { return };
+    // The button was released outside of the picture, before the pointer was captured.
+    if event.buttons() == 0 {
+        return drag.points.clear();
+    }
+    let ring = visitor.store.read().geometry.clone();
+    let point = ring.unzoomed(dom::pointer(event, AREA).0);
+    if point.distance(last) >= POINTS_APART && drag.points.len() < POINTS_MAX {
+        drag.points.push(point);
+    }
+    drag.is_moved |= point.distance(start) > DRAG_MIN;
+    if drag.is_moved {
+        // An earlier capture would take a click away from its link.
+        dom::capture(event, AREA);
+        match drag.from.and_then(|node| ring.place(node)) {
+            Some(centre) => draw_rubber(&[centre, point]),
+            None => draw_rubber(&drag.points),
+        }
+    }
+}
+
+/// Draws the line of a drag. Without points, removes it.
+fn draw_rubber(points: &[Point]) {
+    let Some(line) = dom::element(RUBBER) else { return };
+    let points: Vec<_> = points.iter().map(|it| format!("{:.0},{:.0}", it.x, it.y)).collect();
+    dom::set_attribute(&line, "points", &points.join(" "));
+}
+
+fn end(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
+    let mut points = std::mem::take(&mut drag.points);
+    draw_rubber(&[]);
+    if points.is_empty() || !drag.is_moved {
+        return;
+    }
+    let ring = visitor.store.read().geometry.clone();
+    let point = ring.unzoomed(dom::pointer(event, AREA).0);
+    points.push(point);
+    let Some(from) = drag.from else {
+        return match stroke::groups(&ring, &points) {
+            Some(groups) => visitor.act(Action::Partition(groups)),
+            None => visitor.notice(DRAW_ACROSS),
+        };
+    };
+    if let Some(to) = ring.node_at(point).filter(|to| *to != from) {
+        let is_cut = |from, to| visitor.store.read().way(from, to).cut;
+        let is_cut = is_cut(from, to) || is_cut(to, from);
+        visitor.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
+    }
+}
+
+fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
+    let reach = if is_touch { REACH.1 } else { REACH.0 };
+    let (node, message) = {
+        let state = visitor.store.read();
+        let point = state.geometry.unzoomed(dom::mouse(event, AREA));
+        let ring = &state.geometry;
+        let now = state.now(dom::now());
+        (ring.node_at(point), flights::nearest(&state.dots(), point, reach, now, ring))
+    };
+    let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
+    let tagged = dom::marked(event, "data-message").and_then(|id| id.parse().ok());
+    if let Some(node) = node {
+        visitor.select(Some(Selection::Node(node)));
+    } else if let Some(message) = tagged.or(message) {
+        visitor.select_message(message);
+    } else if let Some(client) = marked("data-client") {
+        visitor.select(Some(Selection::Client(client)));
+    } else if dom::marked(event, "data-terminal").is_some() {
+        visitor.focus_terminal();
+    } else if let Some(node) = marked("data-node") {
+        visitor.select(Some(Selection::Node(node)));
+    } else if let Some(link) = dom::marked(event, "data-link").and_then(|link| parse_link(&link)) {
+        visitor.select(Some(link));
+    } else {
+        visitor.select(None);
+    }
+}
+
+fn parse_link(text: &str) -> Option<Selection> {
+    let (a, b) = text.split_once('-')?;
+    Some(Selection::Link(a.parse().ok()?, b.parse().ok()?))
+}
+
+#[component]
+fn Ring() -> Html {
+    let (ring, nodes) = use_slice((), |state, ()| (state.geometry.clone(), state.ring()));
+    let leaders = use_slice((), |state, ()| {
+        let nodes = state.lab.nodes.iter().filter(|_| state.shows(Symbol::Roles));
+        nodes.filter(|node| node.role == Role::Leader).map(|node| node.id).collect::<Vec<_>>()
+    });
+    let unknown = use_slice((), |state, ()| state.unknown_nodes());
+    let down = use_slice((), |state, ()| {
+        let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
+        down.map(|node| node.id).collect::<Vec<_>>()
+    });
+    // A scenario highlights rows of the logs instead.
+    let focus = use_slice((), |state, ()| state.is_focused().then(|| state.focus()));
+    let focus = focus.unwrap_or_default();
+    let is_receded = |node| !focus.nodes.is_empty() && !focus.nodes.contains(&node);
+    let about = match focus.part {
+        Some(Part::Timers) => Some("is-about-timers"),
+        Some(Part::Terms) => Some("is-about-terms"),
+        Some(Part::Logs) | None => None,
+    };
+    let Geometry { width, height, .. } = *ring;
+    let pairs = nodes
+        .iter()
+        .enumerate()
+        .flat_map(|(index, a)| nodes[index + 1..].iter().map(move |b| (*a.min(b), *a.max(b))));
+    let is_known = |(a, b): &(_, _)| !(unknown.contains(a) && unknown.contains(b));
+    let links = pairs.filter(|pair| !ring.plan.is_row && is_known(pair)).filter_map(|(a, b)| {
+        let (start, end) = (ring.place(a)?, ring.place(b)?);
+        let rim = (ring.timer_radius() + 3.0) / start.distance(end).max(1.0);
+        let (start, end) = (start.towards(end, rim), end.towards(start, rim));
+        let crossing = ring.crossing(start, end).map(|part| start.towards(end, part));
+        let ends = [(a, start), (b, end)].into_iter();
+        let leaders: Vec<_> = ends.filter(|it| leaders.contains(&it.0)).map(|it| it.1).collect();
+        let is_idle = down.contains(&a) || down.contains(&b);
+        Some(html! {
+            <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {crossing} {leaders}
+                {is_idle} />
+        })
+    });
+    let shapes = ring.seats.iter().map(|seat| {
+        html! { <NodeShape key={seat.node} seat={*seat} is_receded={is_receded(seat.node)} /> }
+    });
+    let programs = ring.stands.iter().filter(|stand| stand.client != CLIENT);
+    let clients = programs.map(|it| html! { <ClientShape key={it.client} stand={*it} /> });
+    html! {
+        <svg class={classes!("ring", about, ring.is_crowded().then_some("is-crowded"))}
+            viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
+            <TerminalShape />
+            <Division />
+            <g class="links">{ for links }</g>
+            <polyline id={RUBBER} class="rubber" />
+            <g>{ for clients }</g>
+            <g>{ for shapes }</g>
+            <Tallies />
+        </svg>
+    }
+}

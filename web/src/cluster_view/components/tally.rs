@@ -1,0 +1,63 @@
+//! The box beside a leader that counts the stored copies of its oldest pending entry.
+
+use coracle_lessons::symbol::Symbol;
+use yew::prelude::*;
+
+use super::node::term_class;
+use crate::cluster_view::layout::geometry::Rect;
+use crate::control::use_slice;
+use crate::model::logs::Pending;
+use crate::words::raft as text;
+
+/// A lower box has only the count.
+pub(super) const TWO_LINES_MIN: f64 = 40.0;
+const PADDING: f64 = 10.0;
+/// The width of a character of the entry, and the distance between two dots.
+const LETTER: f64 = 7.3;
+const DOT: f64 = 11.0;
+/// With more voters, the dots would leave no room for the entry.
+const DOTS_MAX: usize = 5;
+
+#[component]
+pub(super) fn Tallies() -> Html {
+    let (pending, ring) = use_slice((), |state, ()| (state.pending(), state.geometry.clone()));
+    let has_terms = use_slice((), |state, ()| state.shows(Symbol::Terms));
+    let placed = |entry: &Pending| Some(tally(entry, ring.tally(entry.leader)?, has_terms));
+    pending.iter().filter_map(placed).collect()
+}
+
+fn tally(entry: &Pending, area: Rect, has_terms: bool) -> Html {
+    let Rect { x, y, width, height } = area;
+    let has_entry = height >= TWO_LINES_MIN;
+    // Dots would suggest that a majority commits the entry.
+    let has_dots = has_entry && entry.voters <= DOTS_MAX && !entry.is_of_earlier_term;
+    let dots = if has_dots { entry.voters } else { 0 };
+    let letters = ((width - 2.0 * PADDING - dots as f64 * DOT) / LETTER) as usize;
+    let dot = |index: usize| {
+        let cx = width - PADDING + 2.0 - DOT * ((dots - index) as f64 - 0.5);
+        html! {
+            <circle class={classes!((index < entry.stored).then_some("is-stored"))}
+                cx={cx.to_string()} cy="14" r="3.5" />
+        }
+    };
+    let line = |class: &'static str, y: f64, text: String| {
+        html! { <text {class} x={PADDING.to_string()} y={y.to_string()}>{ text }{ " " }</text> }
+    };
+    html! {
+        <g class={classes!("tally", term_class(entry.term, has_terms))} data-testid="tally"
+            data-of={entry.leader.to_string()} transform={format!("translate({x} {y})")}>
+            <rect width={width.to_string()} height={height.to_string()} rx="7" />
+            if has_entry {
+                if entry.is_of_earlier_term {
+                    { line("tally-term", 14.0, text::earlier_term(entry.term)) }
+                } else {
+                    { line("tally-entry", 14.0, text::pending(entry, letters)) }
+                }
+                { for (0..dots).map(dot) }
+                { line("", height - 14.0, text::stored(entry)) }
+            } else {
+                { line("", height / 2.0, text::stored(entry)) }
+            }
+        </g>
+    }
+}

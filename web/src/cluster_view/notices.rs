@@ -1,0 +1,25 @@
+//! The latest messages to the visitor, which the page shows as banners.
+
+use crate::state::State;
+
+const NOTICES_MAX: usize = 3;
+
+/// A message that the visitor can close.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Notice {
+    pub(crate) number: u64,
+    pub(crate) text: String,
+    /// Whether it disappears after some time.
+    pub(crate) expires: bool,
+}
+
+impl State {
+    pub(crate) fn notice(&mut self, text: String, expires: bool) {
+        self.notice_number += 1;
+        self.notices.retain(|notice| notice.text != text);
+        self.notices.push(Notice { number: self.notice_number, text, expires });
+        if self.notices.len() > NOTICES_MAX {
+            self.notices.remove(0);
+        }
+    }
+}

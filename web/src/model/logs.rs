@@ -1,0 +1,249 @@
+//! Compares the logs of the nodes: the entries of each node, and their states.
+
+use std::ops::Range;
+
+use coracle_core::trace::Role;
+use coracle_lab::outlook;
+use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
+
+use crate::words::raft;
+
+/// The number of visible indexes.
+const COLUMNS: u64 = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+    pub(crate) fate: Fate,
+}
+
+/// The state of an entry according to its node. Whether it will be overwritten follows from the
+/// other logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Applied,
+    Committed,
+    /// The node does not know yet whether the entry is committed.
+    Waiting,
+    /// Another entry is committed at its index or before it.
+    Overwritten,
+}
+
+/// The newest indexes of all logs.
+pub(crate) fn columns(lab: &Lab) -> Range<u64> {
+    let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
+    let end = nodes().map(|node| node.log.next()).max().unwrap_or(0);
+    // One column for the entries that snapshots replace is sufficient.
+    let kept = nodes().map(|node| node.log.first).min().unwrap_or(0).saturating_sub(1);
+    end.saturating_sub(COLUMNS).max(kept).min(end)..end
+}
+
+/// The entries of a node from an index on.
+fn entries(node: &NodeView, nodes: &[&NodeView], first: u64) -> Vec<Entry> {
+    let mut is_overwritten = false;
+    // During an election, the mark would tell a learner who can win.
+    let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
+    let entry = |index: u64| {
+        let term = node.log.term(index)?;
+        is_overwritten |= has_leader
+            && index > node.commit
+            && committed_term(nodes, index).is_some_and(|other| other != term);
+        let fate = match index {
+            _ if is_overwritten => Fate::Overwritten,
+            _ if index <= node.applied => Fate::Applied,
+            _ if index <= node.commit => Fate::Committed,
+            _ => Fate::Waiting,
+        };
+        Some(Entry { index, term, fate })
+    };
+    (first.max(node.log.first)..node.log.next()).filter_map(entry).collect()
+}
+
+/// A place in a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Slot {
+    pub(crate) index: u64,
+    /// `None` if only other nodes have an entry here.
+    pub(crate) entry: Option<Entry>,
+    pub(crate) label: String,
+}
+
+/// Whether the picture has the last entry of a node's log.
+pub(crate) fn ends_visibly(lab: &Lab, node: NodeNumber, has_internal: bool) -> bool {
+    lab.nodes.iter().find(|view| view.id == node).is_some_and(|view| {
+        let is_write = view.tail.last().is_some_and(|label| !raft::is_internal(label));
+        view.log.next() > lab.set_up && (has_internal || is_write)
+    })
+}
+
+/// The places of a node's log at these indexes.
+pub(crate) fn slots(lab: &Lab, node: &NodeView, indexes: Range<u64>) -> Vec<Slot> {
+    let entries = entries(node, &lab.nodes.iter().collect::<Vec<_>>(), indexes.start);
+    let slot = |index| {
+        let entry = entries.iter().find(|entry| entry.index == index).copied();
+        Slot { index, entry, label: label(node, index) }
+    };
+    indexes.map(slot).collect()
+}
+
+/// The label of an entry. It is empty unless the entry is one of the newest of its log.
+pub(crate) fn label(node: &NodeView, index: u64) -> String {
+    let place = (index + node.tail.len() as u64).checked_sub(node.log.next());
+    place.and_then(|place| node.tail.get(place as usize)).cloned().unwrap_or_default()
+}
+
+/// A leader's oldest entry that is not committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Pending {
+    pub(crate) leader: NodeNumber,
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+    pub(crate) label: String,
+    /// The number of the leader's voters that it knows to have synced the entry, and of all.
+    pub(crate) stored: usize,
+    pub(crate) voters: usize,
+    /// A leader commits such an entry only with one of its own term, whatever the count.
+    pub(crate) is_of_earlier_term: bool,
+}
+
+/// The pending entry of each node that considers itself the leader, newest term first.
+pub(crate) fn pending(lab: &Lab) -> Vec<Pending> {
+    let leads = |node: &&NodeView| node.role == Role::Leader;
+    let mut leaders: Vec<&NodeView> = lab.nodes.iter().filter(leads).collect();
+    leaders.sort_by_key(|leader| std::cmp::Reverse(leader.term));
+    leaders.into_iter().filter_map(|leader| pending_at(lab, leader)).collect()
+}
+
+fn pending_at(lab: &Lab, leader: &NodeView) -> Option<Pending> {
+    let index = (leader.commit + 1).max(lab.set_up);
+    let term = leader.log.term(index)?;
+    let has_stored = |node: &&NodeView| match node.id == leader.id {
+        true => index < leader.log.durable,
+        false => leader.followers.iter().any(|it| it.node == node.id && it.matched >= index),
+    };
+    let voters = lab.nodes.iter().filter(|node| leader.voters.contains(&node.member));
+    Some(Pending {
+        leader: leader.id,
+        index,
+        term,
+        label: label(leader, index),
+        stored: voters.filter(has_stored).count(),
+        voters: leader.voters.len(),
+        is_of_earlier_term: term < leader.term,
+    })
+}
+
+/// The leader's newest entry, on its way to being committed everywhere.
+pub(crate) struct Replication {
+    pub(crate) leader: NodeNumber,
+    pub(crate) label: String,
+    /// Whether a majority of the logs has it, synced or not.
+    pub(crate) has_arrived: bool,
+    pub(crate) is_committed: bool,
+}
+
+/// Returns `None` if all followers know that it is committed, or if it cannot be committed.
+pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
+    let outlook::Outlook::Commits { leader, .. } = outlook::outlook(lab) else { return None };
+    let view = lab.nodes.iter().find(|node| node.id == leader && node.role == Role::Leader)?;
+    let index = view.log.next().checked_sub(1)?;
+    let voters = outlook::voters(lab);
+    let has_it = |node: &&&NodeView| node.log.term(index) == Some(view.term);
+    let holders: Vec<_> = voters.nodes.iter().filter(has_it).collect();
+    let is_known = holders.iter().all(|it| it.commit >= index || it.condition != Condition::Up);
+    (!is_known).then(|| Replication {
+        leader,
+        label: label(view, index),
+        has_arrived: holders.len() >= voters.majority(),
+        is_committed: view.commit >= index,
+    })
+}
+
+/// The term of the committed entry at an index, if a node knows it and still has the entry.
+fn committed_term(nodes: &[&NodeView], index: u64) -> Option<u64> {
+    nodes.iter().filter(|node| index <= node.commit).find_map(|node| node.log.term(index))
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_lab::protocol::{FollowerView, LogView};
+
+    use super::*;
+
+    fn node(id: NodeNumber, first: u64, terms: &[(u64, u64)], commit: u64) -> NodeView {
+        let log = LogView { first, terms: terms.to_vec(), durable: 0 };
+        NodeView { id, log, commit, applied: commit.min(4), ..NodeView::default() }
+    }
+
+    fn fates(lab: &Lab, row: usize) -> String {
+        let letter = |entry: Entry| match entry.fate {
+            Fate::Applied => 'a',
+            Fate::Committed => 'c',
+            Fate::Waiting => 'w',
+            Fate::Overwritten => 'o',
+        };
+        let slots = slots(lab, &lab.nodes[row], columns(lab));
+        slots.iter().filter_map(|slot| slot.entry).map(letter).collect()
+    }
+
+    #[test]
+    fn entries_after_a_conflicting_committed_one_are_overwritten() {
+        let old_leader = node(1, 0, &[(1, 9)], 4);
+        let leader = NodeView { role: Role::Leader, ..node(2, 0, &[(1, 6), (2, 8)], 6) };
+        let behind = node(3, 0, &[(1, 6)], 4);
+        let lab = Lab { nodes: vec![old_leader, leader, behind], ..Lab::default() };
+        assert_eq!(columns(&lab), 0..9);
+        assert_eq!(fates(&lab, 0), "aaaaawooo");
+        assert_eq!(fates(&lab, 1), "aaaaaccw");
+        assert_eq!(fates(&lab, 2), "aaaaaw");
+    }
+
+    #[test]
+    fn a_row_has_labels_for_its_entries_and_places_for_the_missing_ones() {
+        let labels = ["a", "b", "c"].map(String::from).to_vec();
+        let leader = NodeView { tail: labels, ..node(1, 0, &[(1, 20)], 18) };
+        let lab = Lab { nodes: vec![leader, node(2, 0, &[(1, 19)], 18)], ..Lab::default() };
+        let row = |row: usize| -> Vec<_> {
+            let fate = |slot: &Slot| slot.entry.map(|entry| entry.fate);
+            let slots = slots(&lab, &lab.nodes[row], 18..20);
+            slots.iter().map(|it| (it.index, fate(it), it.label.clone())).collect()
+        };
+        let (committed, waiting) = (Some(Fate::Committed), Some(Fate::Waiting));
+        assert_eq!(row(0), [(18, committed, "b".into()), (19, waiting, "c".into())]);
+        assert_eq!(row(1), [(18, committed, String::new()), (19, None, String::new())]);
+    }
+
+    #[test]
+    fn a_leader_counts_the_synced_copies_of_its_voters_for_its_oldest_pending_entry() {
+        let member = |id: NodeNumber| NodeView { member: id.into(), ..node(id, 0, &[(2, 9)], 6) };
+        let follower = |node, matched| FollowerView { node, next: matched + 1, matched };
+        let leader = NodeView {
+            role: Role::Leader,
+            term: 3,
+            voters: vec![1, 2, 3],
+            // Node 3 has the entry but has not acknowledged it, and node 4 is a learner.
+            followers: vec![follower(2, 7), follower(3, 6), follower(4, 8)],
+            ..member(1)
+        };
+        let nodes = vec![leader, member(2), member(3), member(4)];
+        let mut lab = Lab { nodes, ..Lab::default() };
+        let [entry] = &pending(&lab)[..] else { panic!("one leader") };
+        assert_eq!((entry.index, entry.stored, entry.voters), (7, 1, 3));
+        assert!(entry.is_of_earlier_term);
+        lab.nodes[0].log.durable = 8;
+        assert_eq!(pending(&lab)[0].stored, 2);
+        lab.nodes[0].commit = 8;
+        assert_eq!(pending(&lab), []);
+    }
+
+    #[test]
+    fn a_snapshot_replaces_the_entries_before_the_log() {
+        let purged = node(1, 100, &[(3, 104)], 103);
+        let whole = node(2, 90, &[(2, 100), (3, 103)], 102);
+        let lab = Lab { nodes: vec![purged, whole], ..Lab::default() };
+        assert_eq!(columns(&lab), 89..104);
+        assert_eq!((fates(&lab, 0).len(), fates(&lab, 1).len()), (4, 13));
+        assert_eq!(columns(&Lab::default()), 0..0);
+    }
+}

@@ -1,0 +1,172 @@
+//! The messages that travel with a label. Each is a pill with an arrow in its direction.
+
+use coracle_lab::protocol::{CLIENT, Flight, LinkView, MessageKind};
+use coracle_lessons::symbol::Symbol;
+
+use crate::cluster_view::components::node::term_class;
+use crate::cluster_view::layout::geometry::{Geometry, LETTER, Point, Rect};
+use crate::state::State;
+use crate::state::playback::flights::{self, Moment, Placed};
+use crate::words::raft;
+use crate::{dom, shapes};
+
+/// The element whose children show the labels, and their number.
+pub(crate) const TAGS: &str = "message-tags";
+pub(crate) const TAGS_MAX: usize = 16;
+/// How far a label can be from its message.
+const DISTANCE_MAX: u32 = 140;
+/// The room for the dot of a message.
+const DOT: f64 = 14.0;
+/// The room that a label leaves at the start of its way, and at the end, where its arrow is.
+const BEHIND: f64 = 5.0;
+const AHEAD: f64 = 12.0;
+/// How far a label moves along its way to avoid something.
+const SHIFT_MAX: u32 = 60;
+
+/// A width and a height.
+type Size = (f64, f64);
+
+pub(crate) struct Tag<'a> {
+    flight: &'a Flight,
+    label: String,
+    class: String,
+    area: Rect,
+    /// The point of its way that it stands on, or beside.
+    pub(crate) at: Point,
+}
+
+impl<'a> Tag<'a> {
+    /// Returns `None` if the message has no label, or if the `newer` ones leave no room for it.
+    pub(crate) fn new(
+        state: &State,
+        flight: &'a Flight,
+        placed: Placed,
+        now: Moment,
+        newer: &[Tag],
+        texts: &[Rect],
+    ) -> Option<Tag<'a>> {
+        let has_lane = |tag: &Tag| tag.flight.from == flight.from && tag.flight.to == flight.to;
+        // In a recording, a lost message stays where it has ended.
+        let is_gone = placed.is_lost && state.playback().is_none();
+        if newer.len() == TAGS_MAX || newer.iter().any(has_lane) || is_gone || now.rate > 1.0 {
+            return None;
+        }
+        let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
+        // In the laboratory, an entry is known by its colour.
+        let is_append = flight.message.kind == MessageKind::Append;
+        let has_names = state.shows(Symbol::Names) && !(is_append && state.is_laboratory());
+        let label = match is_heartbeat && state.playback().is_some() {
+            true => raft::HEARTBEAT.to_owned(),
+            false => raft::tag(flight, &state.lab, has_names)?,
+        };
+        // The laboratory's ring has no terminal that would explain where these come from.
+        let label = match state.is_laboratory() {
+            true if flight.from == CLIENT => raft::from_client(&label),
+            true if flight.to == CLIENT => raft::to_client(&label),
+            _ => label,
+        };
+        let label = if placed.is_lost { raft::lost(&label) } else { label };
+        let (width, height) = size(&label);
+        let is_entry = is_append && !flight.message.answer;
+        let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
+        others.extend(texts);
+        let at = if is_heartbeat || placed.is_lost {
+            // The dot of a heartbeat and the cross stay visible beside their labels.
+            others.push(Rect::around(placed.at, DOT, DOT));
+            placed.at
+        } else {
+            let (start, end) = state.geometry.lane(flight.from, flight.to)?;
+            let lane = (start, start.towards(end, flights::reach(flight, &state.geometry)));
+            // Among many nodes, a message that has no room for its label remains a dot.
+            let is_crowded = state.geometry.is_crowded() || flight.lost && state.is_laboratory();
+            let middle = (!is_crowded).then(|| lane.0.towards(lane.1, 0.5));
+            on_lane(&state.geometry, lane, placed.at, (width, height), &others).or(middle)?
+        };
+        let wanted = Rect::around(at, width, height);
+        let area = state.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
+        let look = match state.node(flight.from) {
+            _ if placed.is_lost => "is-lost".to_owned(),
+            Some(leader) if is_entry => {
+                format!("is-entry {}", term_class(leader.term, state.shows(Symbol::Terms)))
+            }
+            _ if flight.message.answer => "is-answer".to_owned(),
+            _ => String::new(),
+        };
+        let class = format!("tag is-{} {look}", shapes::kind_id(flight.message.kind));
+        Some(Tag { flight, label, class, area, at })
+    }
+}
+
+/// The places of the texts that come and go in the ring: leaders' counts, and labels of links.
+pub(crate) fn texts(state: &State) -> Vec<Rect> {
+    let ring = &state.geometry;
+    let label = |link: &LinkView| {
+        let text = link.own.and_then(|own| raft::link(own.delay_us, own.loss_ppm))?;
+        let middle = ring.place(link.from)?.towards(ring.place(link.to)?, 0.5);
+        Some(Rect::around(middle, text.len() as f64 * LETTER, 12.0))
+    };
+    let tallies = state.pending().into_iter().filter_map(|entry| ring.tally(entry.leader));
+    tallies.chain(state.lab.links.iter().filter_map(label)).collect()
+}
+
+/// The distance from the centre of a label to its edge in a direction.
+fn edge((width, height): Size, heading: f64) -> f64 {
+    (width / 2.0 / heading.cos().abs()).min(height / 2.0 / heading.sin().abs())
+}
+
+/// The place on a lane nearest to `at` where a label and its arrow are clear of all nodes and of
+/// the `others`.
+fn on_lane(
+    ring: &Geometry,
+    lane: (Point, Point),
+    at: Point,
+    size: Size,
+    others: &[Rect],
+) -> Option<Point> {
+    let (start, end) = lane;
+    let heading = start.heading(end);
+    let edge = edge(size, heading);
+    let (first, last) = (edge + BEHIND, start.distance(end) - edge - AHEAD);
+    // On a long lane, it stays further from the nodes.
+    let spare = (last - first).max(0.0) / 6.0;
+    let (first, last) = (first + spare, last - spare);
+    let shifts = (0..=SHIFT_MAX).step_by(5).flat_map(|by| [f64::from(by), -f64::from(by)]);
+    let wanted = start.distance(at).min(last).max(first);
+    let places = shifts.map(|by| wanted + by).filter(|way| (first..=last).contains(way));
+    let is_clear = |at: &Point| {
+        let area = Rect::around(*at, size.0 + 2.0 * BEHIND, size.1 + 2.0 * BEHIND);
+        ring.room_near(area, 0, others).is_some()
+    };
+    places.map(|way| start.ahead(heading, way)).find(is_clear)
+}
+
+/// The size of a label in `www/styles/ring.css`, whose font has characters of equal width.
+fn size(label: &str) -> Size {
+    let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
+    (letters as f64 * 7.25 + 16.0, label.lines().count() as f64 * 14.0 + 6.0)
+}
+
+/// Shows the labels, and hides the rest of the `before` ones of the last picture.
+pub(crate) fn show(tags: &[Tag], before: usize, ring: &Geometry) {
+    let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
+    let elements = std::iter::successors(first, web_sys::Element::next_element_sibling);
+    for (number, element) in elements.take(before.max(tags.len())).enumerate() {
+        let Some(Tag { flight, label, class, area, .. }) = tags.get(number) else {
+            dom::set_attribute(&element, "class", "");
+            element.set_text_content(None);
+            continue;
+        };
+        dom::update_attribute(&element, "class", class);
+        dom::update_attribute(&element, "data-message", &flight.id.to_string());
+        if element.text_content().as_ref() != Some(label) {
+            element.set_text_content(Some(label));
+        }
+        let x = area.centre().x * ring.zoom;
+        let y = area.centre().y * ring.zoom;
+        let heading = ring.lane(flight.from, flight.to).map_or(0.0, |(from, to)| from.heading(to));
+        let tip = (edge((area.width, area.height), heading) + 2.5) * ring.zoom;
+        let style =
+            format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad;--tip:{tip:.1}px");
+        dom::update_attribute(&element, "style", &style);
+    }
+}

@@ -1,0 +1,94 @@
+//! Shows a recorded state in place of the engine's: a moment of a story, or the turn to which
+//! "Undo" returns. The engine can meanwhile play its scripts again without changing the picture.
+
+use std::rc::Rc;
+
+use coracle_lab::protocol::{Flight, Speed};
+use coracle_lessons::play::goals::Progress;
+use coracle_lessons::play::recording::{LatestCall, Recording, Still};
+
+use super::clip::{Control, Playback};
+use crate::state::State;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Held {
+    pub(crate) call: Option<LatestCall>,
+    playback: Option<Playback>,
+    is_awaited: bool,
+}
+
+/// A challenge after some moves.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Turn {
+    pub(crate) still: Still,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Hold {
+    /// The recording of the lesson that is being opened, if it has one.
+    Loaded(Option<Rc<Recording>>),
+    Stop(Box<Playback>),
+    Control(Control),
+    /// Keeps the state of a challenge after this number of moves.
+    Keep {
+        moves: usize,
+        turn: Box<Turn>,
+    },
+    /// Forgets the kept states.
+    Forget,
+    Still(Box<Still>),
+    Await,
+    /// Shows the engine's state again.
+    Release,
+}
+
+impl State {
+    pub(crate) fn playback(&self) -> Option<&Playback> {
+        self.held.as_ref()?.playback.as_ref()
+    }
+
+    /// Whether an action of the visitor waits until the engine has reached the held state.
+    pub(crate) fn awaits_nodes(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.is_awaited)
+    }
+
+    pub(crate) fn hold(&mut self, hold: Hold) {
+        match hold {
+            Hold::Loaded(recording) => self.recording = recording,
+            Hold::Stop(playback) => self.show_playback(*playback),
+            Hold::Control(control) => {
+                let held = self.held.as_mut().filter(|held| !held.is_awaited);
+                if let Some(mut playback) = held.and_then(|held| held.playback.take()) {
+                    playback.control(control);
+                    self.show_playback(playback);
+                }
+            }
+            Hold::Keep { moves, turn } => drop(self.turns.insert(moves, *turn)),
+            Hold::Forget => self.turns.clear(),
+            Hold::Still(still) => self.show_held(*still, &[], None),
+            Hold::Await => {
+                self.hold(Hold::Control(Control::Pause));
+                self.held.iter_mut().for_each(|held| held.is_awaited = true);
+            }
+            Hold::Release => {
+                if self.held.take().is_some() {
+                    self.look_back(None);
+                    self.flights.settle();
+                    self.choose_speed(Speed::Paused);
+                }
+            }
+        }
+    }
+
+    fn show_playback(&mut self, playback: Playback) {
+        self.stop_part = playback.part();
+        self.show_held(playback.still(), &playback.flights(), Some(playback));
+    }
+
+    fn show_held(&mut self, mut still: Still, flights: &[Flight], playback: Option<Playback>) {
+        still.lab.speed = Speed::Paused;
+        self.show_moment(still.lab, flights);
+        self.held = Some(Held { call: still.call, playback, is_awaited: false });
+    }
+}
