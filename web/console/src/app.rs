@@ -7,7 +7,7 @@ use coracle_ctl::findings::observation::{Observation, Observer};
 use coracle_lab::protocol::Action;
 use coracle_web::cluster_view::live;
 use coracle_web::components::banners::Banners;
-use coracle_web::control::{Visitor, use_visitor};
+use coracle_web::control::{Controller, use_controller};
 use coracle_web::dom::{self, address};
 use yew::platform::spawn_local;
 use yew::prelude::*;
@@ -40,26 +40,26 @@ pub(crate) fn App() -> Html {
             update.force_update();
         }))
     });
-    let visitor = use_memo((), |()| {
+    let control = use_memo((), |()| {
         let api = Api::clone(&api);
-        Visitor::of_console(Callback::from(move |(visitor, action)| act(&api, visitor, &action)))
+        Controller::of_console(Callback::from(move |(control, action)| act(&api, control, &action)))
     });
     html! {
-        <ContextProvider<Visitor> context={Visitor::clone(&visitor)}>
+        <ContextProvider<Controller> context={Controller::clone(&control)}>
             <ContextProvider<Api> context={Api::clone(&api)}>
                 // With another token, the page forgets all that it has read.
                 <><Page key={*logins.borrow()} /></>
             </ContextProvider<Api>>
-        </ContextProvider<Visitor>>
+        </ContextProvider<Controller>>
     }
 }
 
-fn act(api: &Api, visitor: Visitor, action: &Action) {
+fn act(api: &Api, control: Controller, action: &Action) {
     let Some(fault) = live::fault(action) else { return };
     let api = api.clone();
     spawn_local(async move {
         if let Err(error) = api.call(&fault).await {
-            visitor.notice(&error.sentence());
+            control.notice(&error.sentence());
         }
     });
 }
@@ -193,7 +193,7 @@ struct Followed {
 /// Polls the cluster, and passes it to the picture.
 #[hook]
 fn use_cluster() -> Followed {
-    let visitor = use_visitor();
+    let control = use_controller();
     let followed = use_state(Followed::default);
     let setter = followed.setter();
     use_poller((), async move |poller| {
@@ -207,7 +207,7 @@ fn use_cluster() -> Followed {
                     let seen = observer.observe(cluster, seen_at);
                     let (lab, live) = picture::picture(&seen);
                     latest.health = health(&seen, &lab);
-                    visitor.show_live(lab, live);
+                    control.show_live(lab, live);
                     Rc::make_mut(&mut latest.lags).note(&seen);
                     latest.seen = Some(Rc::new(seen));
                     setter.set(latest.clone());

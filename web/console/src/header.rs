@@ -6,7 +6,7 @@ use std::rc::Rc;
 use coracle_api::console::Session;
 use coracle_ctl::findings::observation::Observation;
 use coracle_web::app::header::{logo, theme_button};
-use coracle_web::control::{use_slice, use_visitor};
+use coracle_web::control::{use_controller, use_slice};
 use coracle_web::dom;
 use coracle_web::words::classroom;
 use yew::prelude::*;
@@ -55,7 +55,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Header(props: &Props) -> Html {
-    let (visitor, api) = (use_visitor(), use_api());
+    let (control, api) = (use_controller(), use_api());
     let theme = use_slice((), |state, ()| state.theme);
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     let session = props.session.clone().unwrap_or_default();
@@ -100,7 +100,7 @@ pub(super) fn Header(props: &Props) -> Html {
                     { words::LOG_OUT }
                 </button>
             }
-            { theme_button(&visitor, theme) }
+            { theme_button(&control, theme) }
         </header>
     }
 }

@@ -24,7 +24,7 @@ use wasm_bindgen_futures::future_to_promise;
 
 use self::values::{options, read, to_js};
 use crate::client::Engine;
-use crate::control::Visitor;
+use crate::control::Controller;
 
 type Reply = Result<JsValue, String>;
 
@@ -32,37 +32,37 @@ type Reply = Result<JsValue, String>;
 const READS: [&str; 6] = ["state", "diagram", "holds", "trace_hash", "save", "link"];
 
 /// Makes the engine available to scripts of this page.
-pub(crate) fn install(visitor: &Visitor) {
+pub(crate) fn install(control: &Controller) {
     let api = Object::new();
-    set_ready(&api, visitor.engine());
-    let own = visitor.clone();
-    method(&api, "settled", visitor, move |_, _, _| settled(own.clone()));
-    method(&api, "state", visitor, |engine, _, _| state(engine));
+    set_ready(&api, control.engine());
+    let own = control.clone();
+    method(&api, "settled", control, move |_, _, _| settled(own.clone()));
+    method(&api, "state", control, |engine, _, _| state(engine));
     for name in looks::CALLS {
-        method(&api, name, visitor, move |engine, of, _| looks::look(engine, name, of));
+        method(&api, name, control, move |engine, of, _| looks::look(engine, name, of));
     }
-    method(&api, "diagram", visitor, looks::diagram);
-    method(&api, "holds", visitor, |engine, condition, _| looks::holds(engine, condition));
-    method(&api, "until", visitor, looks::until);
-    method(&api, "act", visitor, |engine, action, _| act(engine, action));
-    method(&api, "exec", visitor, exec);
-    method(&api, "run", visitor, |engine, millis, _| run(engine, millis));
-    method(&api, "trace_hash", visitor, |engine, _, _| {
+    method(&api, "diagram", control, looks::diagram);
+    method(&api, "holds", control, |engine, condition, _| looks::holds(engine, condition));
+    method(&api, "until", control, looks::until);
+    method(&api, "act", control, |engine, action, _| act(engine, action));
+    method(&api, "exec", control, exec);
+    method(&api, "run", control, |engine, millis, _| run(engine, millis));
+    method(&api, "trace_hash", control, |engine, _, _| {
         text(engine, |id| Request::TraceHash { id })
     });
-    method(&api, "save", visitor, |engine, _, _| text(engine, |id| Request::Save { id }));
+    method(&api, "save", control, |engine, _, _| text(engine, |id| Request::Save { id }));
     method(
         &api,
         "link",
-        visitor,
+        control,
         |engine, _, _| async move { Ok(engine.link(None).await?.into()) },
     );
-    method(&api, "load", visitor, |engine, experiment, _| load(engine, experiment));
-    method(&api, "start", visitor, |engine, settings, _| start(engine, settings));
-    method(&api, "speed", visitor, |engine, rate, _| set_speed(engine, rate));
-    method(&api, "pause", visitor, |engine, _, _| speed(engine, Speed::Paused));
-    method(&api, "play", visitor, |engine, _, _| speed(engine, Speed::Rate(1.0)));
-    method(&api, "take_over", visitor, |engine, _, _| take_over(engine));
+    method(&api, "load", control, |engine, experiment, _| load(engine, experiment));
+    method(&api, "start", control, |engine, settings, _| start(engine, settings));
+    method(&api, "speed", control, |engine, rate, _| set_speed(engine, rate));
+    method(&api, "pause", control, |engine, _, _| speed(engine, Speed::Paused));
+    method(&api, "play", control, |engine, _, _| speed(engine, Speed::Rate(1.0)));
+    method(&api, "take_over", control, |engine, _, _| take_over(engine));
     if let Some(window) = web_sys::window() {
         set(&window, "coracle", &api);
     }
@@ -96,34 +96,34 @@ fn promise(work: Pin<Box<dyn Future<Output = Reply>>>) -> Promise {
 fn method<F: Future<Output = Reply> + 'static>(
     api: &Object,
     name: &str,
-    visitor: &Visitor,
+    control: &Controller,
     call: impl Fn(Engine, JsValue, JsValue) -> F + 'static,
 ) {
-    let visitor = visitor.clone();
+    let control = control.clone();
     let uses_cluster = name != "settled";
     let only_reads = looks::CALLS.contains(&name) || READS.contains(&name);
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
-        let work = Box::pin(call(visitor.engine().clone(), first, second));
-        if uses_cluster { with_cluster(visitor.clone(), only_reads, work) } else { promise(work) }
+        let work = Box::pin(call(control.engine().clone(), first, second));
+        if uses_cluster { with_cluster(control.clone(), only_reads, work) } else { promise(work) }
     });
     set(api, name, function.into_js_value().unchecked_ref::<Function>());
 }
 
 /// Runs `work` when the nodes are those of the open step.
 fn with_cluster(
-    visitor: Visitor,
+    control: Controller,
     only_reads: bool,
     work: Pin<Box<dyn Future<Output = Reply>>>,
 ) -> Promise {
-    visitor.engine().mark_scripted();
+    control.engine().mark_scripted();
     promise(Box::pin(async move {
-        visitor.catch_up_for_script(only_reads).await;
+        control.catch_up_for_script(only_reads).await;
         work.await
     }))
 }
 
-async fn settled(visitor: Visitor) -> Reply {
-    visitor.settled().await.map(|()| JsValue::UNDEFINED)
+async fn settled(control: Controller) -> Reply {
+    control.settled().await.map(|()| JsValue::UNDEFINED)
 }
 
 async fn state(engine: Engine) -> Reply {

@@ -6,7 +6,7 @@
 use coracle_lab::protocol::Request;
 use futures_channel::oneshot;
 
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::dom;
 use crate::state::classroom::View;
 
@@ -15,7 +15,7 @@ const MOVING_FRAMES_MAX: u32 = 3;
 /// How often the wait looks whether a lesson is ready, in milliseconds.
 const LESSON_POLL_MS: u32 = 20;
 
-impl Visitor {
+impl Controller {
     /// Carries out `coracle.settled()`. Fails if the engine has ended.
     pub(crate) async fn settled(&self) -> Result<(), String> {
         let (mut time, mut moving_frames) = (None, 0);
@@ -64,7 +64,7 @@ impl Visitor {
         self.resume_after_message();
     }
 
-    /// The pause of a task that looks at the state regularly. [`Visitor::settled`] ends it early.
+    /// The pause of a task that looks at the state regularly. [`Controller::settled`] ends it early.
     pub(crate) async fn rest(&self, millis: u32) {
         let (end, ended) = oneshot::channel();
         self.rests.borrow_mut().retain(|end| !end.is_canceled());

@@ -5,7 +5,7 @@ use yew::prelude::*;
 
 use crate::classroom::crumbs::Crumbs;
 use crate::components::ways::Ways;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::laboratory::menus::Menus;
@@ -17,7 +17,7 @@ use crate::words::labels::header as text;
 
 #[component]
 pub(crate) fn Header() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (is_laboratory, is_compact) =
         use_slice((), |state, ()| (state.is_laboratory(), state.is_compact()));
     let is_lesson = use_slice((), |state, ()| {
@@ -41,7 +41,7 @@ pub(crate) fn Header() -> Html {
                     <p class="options-note">{ engine::storage(&reason) }</p>
                 </Dropdown>
             }
-            if can_switch { { switch(&visitor, is_laboratory) } }
+            if can_switch { { switch(&control, is_laboratory) } }
             if lacks_cluster && !dom::is_embedded() {
                 <a class="button quiet switch" href="./#laboratory" target="_blank"
                     title={text::OWN_LABORATORY_ABOUT} data-testid="own-laboratory">
@@ -62,7 +62,7 @@ fn unsaved(state: &State) -> Option<StorageReason> {
 }
 
 /// Switches between a lesson and the laboratory. It is one element, so that it keeps the focus.
-fn switch(visitor: &Visitor, is_laboratory: bool) -> Html {
+fn switch(control: &Controller, is_laboratory: bool) -> Html {
     let (id, sign, label) = match is_laboratory {
         true => ("back-to-lesson", Icon::Back, text::BACK_TO_LESSON),
         false => ("open-laboratory", Icon::Tools, text::OPEN_LABORATORY),
@@ -70,7 +70,7 @@ fn switch(visitor: &Visitor, is_laboratory: bool) -> Html {
     html! {
         <button class={classes!("quiet", "switch", is_laboratory.then_some("is-chosen"))}
             data-testid={id} title={label}
-            onclick={visitor.on(move |it| it.dispatch(Msg::InLaboratory(!is_laboratory)))}>
+            onclick={control.on(move |it| it.dispatch(Msg::InLaboratory(!is_laboratory)))}>
             { icon(sign) }<span>{ label }</span>
         </button>
     }
@@ -86,14 +86,14 @@ pub fn logo() -> Html {
     }
 }
 
-pub fn theme_button(visitor: &Visitor, theme: Theme) -> Html {
+pub fn theme_button(control: &Controller, theme: Theme) -> Html {
     let (next, sign, label) = match theme {
         Theme::Auto => (Theme::Light, Icon::Auto, text::THEME_AUTO),
         Theme::Light => (Theme::Dark, Icon::Sun, text::THEME_LIGHT),
         Theme::Dark => (Theme::Auto, Icon::Moon, text::THEME_DARK),
     };
-    let visitor = visitor.clone();
-    let onclick = Callback::from(move |_| visitor.dispatch(Msg::Theme(next)));
+    let control = control.clone();
+    let onclick = Callback::from(move |_| control.dispatch(Msg::Theme(next)));
     html! {
         <button class="quiet" data-testid="theme" {onclick} title={label} aria-label={label}>
             { icon(sign) }

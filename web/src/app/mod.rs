@@ -17,7 +17,7 @@ use crate::components::explained::Explanation;
 use crate::components::help::Help;
 use crate::components::replaying::Replaying;
 use crate::components::terminal::Terminal;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::laboratory::client::{ActionBar, ClientBar};
 use crate::laboratory::guide::GuidePanel;
@@ -50,40 +50,40 @@ pub fn render<C: BaseComponent<Properties = ()>>() {
 
 #[component]
 fn App() -> Html {
-    let visitor = use_state(|| {
-        let visitor = Visitor::new();
-        visitor.choose_first_view();
-        visitor
+    let control = use_state(|| {
+        let control = Controller::new();
+        control.choose_first_view();
+        control
     });
     let resets = use_state(|| 0);
     use_effect_with(*resets, {
-        let (visitor, resets) = ((*visitor).clone(), resets.clone());
+        let (control, resets) = ((*control).clone(), resets.clone());
         move |&count| {
             let listener = dom::Listener::new(dom::window().into(), RESET, move |_| {
-                visitor.reset();
+                control.reset();
                 resets.set(count + 1);
             });
             move || drop(listener)
         }
     });
     use_effect_with((), {
-        let visitor = (*visitor).clone();
+        let control = (*control).clone();
         move |()| {
-            paint::start(visitor.clone());
-            pictures::contents::follow(visitor.clone());
-            visitor.open_link(true);
+            paint::start(control.clone());
+            pictures::contents::follow(control.clone());
+            control.open_link(true);
             let moments = {
-                let visitor = visitor.clone();
-                dom::address::on_change(move || visitor.open_link(false))
+                let control = control.clone();
+                dom::address::on_change(move || control.open_link(false))
             };
-            let keys = dom::on_key(move |key| visitor.key(key));
+            let keys = dom::on_key(move |key| control.key(key));
             move || drop((keys, moments))
         }
     });
     html! {
-        <ContextProvider<Visitor> context={(*visitor).clone()}>
+        <ContextProvider<Controller> context={(*control).clone()}>
             <Page key={*resets} />
-        </ContextProvider<Visitor>>
+        </ContextProvider<Controller>>
     }
 }
 
@@ -91,7 +91,7 @@ fn App() -> Html {
 /// queue when the learner switches between them.
 #[component]
 fn Page() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let class = use_slice((), |state, ()| layout_classes(state));
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     // With each step of a lesson, the terminal forgets its input.
@@ -100,7 +100,7 @@ fn Page() -> Html {
     use_window_size();
     html! {
         <div id={PAGE} {class} style={format!("--rows:{rows}")}>
-            if is_laboratory { { skip_link(&visitor) } }
+            if is_laboratory { { skip_link(&control) } }
             <Header />
             <Banners />
             <Recording />
@@ -143,28 +143,28 @@ fn layout_classes(state: &State) -> Vec<&'static str> {
 /// Keeps [`State::window`] up to date.
 #[hook]
 fn use_window_size() {
-    let visitor = use_visitor();
+    let control = use_controller();
     // A projector changes the size of the text.
     let is_projected = use_slice((), |state, ()| state.is_projected);
     use_effect_with(is_projected, move |is_projected| {
         dom::project(*is_projected);
         let watch = dom::SizeWatch::new(PAGE, move |_, _| {
-            let (before, now) = (visitor.store.read().window, layout::window_room());
+            let (before, now) = (control.store.read().window, layout::window_room());
             // An on-screen keyboard must not hide the field that has opened it.
             let is_keyboard = now.width == before.width && now.height < before.height;
             if now != before && !(is_keyboard && dom::is_at("textarea, input")) {
-                visitor.dispatch(Msg::WindowResized(now));
+                control.dispatch(Msg::WindowResized(now));
             }
         });
         move || drop(watch)
     });
 }
 
-fn skip_link(visitor: &Visitor) -> Html {
-    let visitor = visitor.clone();
+fn skip_link(control: &Controller) -> Html {
+    let control = control.clone();
     let onclick = Callback::from(move |event: MouseEvent| {
         event.prevent_default();
-        visitor.focus_terminal();
+        control.focus_terminal();
     });
     html! { <a class="skip" href="#terminal-input" {onclick}>{ labels::header::SKIP }</a> }
 }

@@ -13,7 +13,7 @@ use crate::components::banners::Violations;
 use crate::components::explained::explained;
 use crate::components::slider::Slider;
 use crate::components::time_bar::SmallTimeBar;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::icon::{Icon, icon};
 use crate::laboratory::network::NetworkBar;
 use crate::model::logs;
@@ -24,15 +24,15 @@ use crate::words::{raft, situation, symbols};
 
 #[component]
 pub(crate) fn Stage() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (pictures, is_focused, nodes) =
         use_slice((), |state, ()| (state.pictures(), state.is_focused(), state.ring().len()));
     // Taking over the disks from another tab creates a new engine, which must be told again.
     let slow_motion = use_slice((), |state, ()| (state.slow_motion(), state.attempt));
     let lesson = use_slice((), |state, ()| state.classroom.mode());
     use_effect_with((slow_motion, lesson), move |((mode, _), lesson)| {
-        visitor.engine().send(Request::SlowMotion(*mode));
-        visitor.engine().send(Request::Lesson(*lesson));
+        control.engine().send(Request::SlowMotion(*mode));
+        control.engine().send(Request::Lesson(*lesson));
     });
     let has_logs = use_slice((), |state, ()| state.has_logs());
     let is_compact = use_slice((), |state, ()| state.is_compact());
@@ -154,19 +154,19 @@ fn Caption() -> Html {
 /// The controls that the step of a lesson needs.
 #[component]
 fn StepControls() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (controls, delay_us) =
         use_slice((), |state, ()| (state.controls(), state.lab.network.delay_us));
     if !(controls.time || controls.repair || controls.delay) {
         return html! {};
     }
     let heal = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.act(Action::Heal(true)))
+        let control = control.clone();
+        Callback::from(move |_| control.act(Action::Heal(true)))
     };
     let onchange = Callback::from(move |delay| {
         let change = NetworkChange { delay_ms: Some(delay), ..NetworkChange::default() };
-        visitor.act(Action::Network(change));
+        control.act(Action::Network(change));
     });
     html! {
         <footer class="step-controls">

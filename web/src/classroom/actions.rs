@@ -12,7 +12,7 @@ use yew::platform::spawn_local;
 use super::check::CHECK;
 use super::ending::END;
 use super::{homework, incident, predictions};
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::control::step_cluster::StepCluster;
 use crate::dom;
 use crate::library::load::{self, Place};
@@ -29,9 +29,9 @@ pub(super) const HEADING: &str = "classroom-heading";
 /// The part of a lesson that scrolls.
 pub(super) const PANE: &str = "lesson-pane";
 
-impl Visitor {
+impl Controller {
     /// Selects the view of the first drawing. The default, the whole laboratory, would take long to
-    /// draw, and would be visible until [`Visitor::follow_address`] replaces it.
+    /// draw, and would be visible until [`Controller::follow_address`] replaces it.
     pub(crate) fn choose_first_view(&self) {
         self.change(Change::View(match Place::now() {
             Place::Laboratory => View::Closed,
@@ -51,8 +51,8 @@ impl Visitor {
             self.change(Change::Borrowed);
         }
         self.go(place);
-        let visitor = self.clone();
-        dom::address::on_fragment(move || visitor.go(Place::now()))
+        let control = self.clone();
+        dom::address::on_fragment(move || control.go(Place::now()))
     }
 
     pub(crate) fn change(&self, change: Change) {
@@ -136,11 +136,11 @@ impl Visitor {
         if !self.store.read().classroom.course.is_empty() {
             return;
         }
-        let visitor = self.clone();
+        let control = self.clone();
         spawn_local(async move {
             match load::course().await {
-                Ok(course) => visitor.change(Change::Course(course)),
-                Err(reason) => visitor.notice(&reason),
+                Ok(course) => control.change(Change::Course(course)),
+                Err(reason) => control.notice(&reason),
             }
         });
     }
@@ -149,7 +149,7 @@ impl Visitor {
     fn fetch_lesson(&self, name: String, step: Option<String>) {
         self.change(Change::Left);
         self.change(Change::View(View::Loading));
-        let (visitor, address) = (self.clone(), dom::address::fragment());
+        let (control, address) = (self.clone(), dom::address::fragment());
         spawn_local(async move {
             let lesson = load::lesson(&name).await;
             let recording = match &lesson {
@@ -157,16 +157,16 @@ impl Visitor {
                 Err(_) => None,
             };
             // The learner may have left in the meantime.
-            if visitor.store.read().classroom.view == View::Loading
+            if control.store.read().classroom.view == View::Loading
                 && dom::address::fragment() == address
             {
-                visitor.dispatch(Msg::Hold(Hold::Loaded(recording)));
+                control.dispatch(Msg::Hold(Hold::Loaded(recording)));
                 match (lesson, step) {
-                    (Ok(lesson), Some(step)) => visitor.show(name, Rc::new(lesson), &step),
-                    (Ok(lesson), None) => visitor.introduce(name, Rc::new(lesson)),
+                    (Ok(lesson), Some(step)) => control.show(name, Rc::new(lesson), &step),
+                    (Ok(lesson), None) => control.introduce(name, Rc::new(lesson)),
                     (Err(problems), _) => {
-                        visitor.change(Change::View(View::Trouble(problems)));
-                        visitor.engine().end_replay();
+                        control.change(Change::View(View::Trouble(problems)));
+                        control.engine().end_replay();
                     }
                 }
             }
@@ -181,11 +181,11 @@ impl Visitor {
     /// Opens a lesson from a file. It gets an address of its own, so that links and the browser's
     /// Back button lead away from it.
     pub(super) fn open_file(&self, markdown: String) {
-        let visitor = self.clone();
+        let control = self.clone();
         spawn_local(async move {
-            visitor.change(Change::File(load::read(&markdown).await.map(Rc::new)));
+            control.change(Change::File(load::read(&markdown).await.map(Rc::new)));
             match dom::address::fragment() == load::link("", "") {
-                true => visitor.go(Place::now()),
+                true => control.go(Place::now()),
                 false => dom::address::go(&load::link("", "")),
             }
         });
@@ -268,7 +268,7 @@ impl Visitor {
             None if task.challenge.is_some() => return self.replay(Vec::new(), false, false),
             _ => {}
         }
-        let cluster = StepCluster { visitor: self.clone(), attempt };
+        let cluster = StepCluster { control: self.clone(), attempt };
         spawn_local(async move {
             let mut result = play::prepare(&cluster, &task).await;
             let found = match task.incident {
@@ -283,18 +283,18 @@ impl Visitor {
             if !cluster.is_current() {
                 return;
             }
-            let visitor = cluster.visitor;
+            let control = cluster.control;
             if is_linked {
                 // The run begins with the commands of the preparation.
                 let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
-                visitor.dispatch(Msg::ForgetRuns(prepared.count()));
+                control.dispatch(Msg::ForgetRuns(prepared.count()));
             }
             // Exercises and discovery steps hide this cluster, and need the CPU for their own.
             let is_paused = is_linked || task.exercise.is_some() || task.discovery.is_some();
-            visitor.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
-            visitor.dispatch(Msg::Found(found));
-            visitor.change(Change::Prepared { attempt, result });
-            visitor.engine().end_replay();
+            control.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
+            control.dispatch(Msg::Found(found));
+            control.change(Change::Prepared { attempt, result });
+            control.engine().end_replay();
         });
     }
 
@@ -340,15 +340,15 @@ impl Visitor {
 
     /// Records a solved step at once, and its run as soon as the engine has answered.
     pub(crate) fn credit(&self, open: &Open) {
-        let (visitor, place) = (self.clone(), open.place());
+        let (control, place) = (self.clone(), open.place());
         self.keep(vec![Solved::new(&place, "")]);
         predictions::note(open);
         dom::tell_frame(&open.name, &open.step().id);
         let open = open.clone();
         spawn_local(async move {
-            if let Ok(link) = visitor.engine().link(None).await {
-                visitor.note_homework(&open, homework::answer(&open, &link));
-                visitor.keep(vec![Solved::new(&place, &link)]);
+            if let Ok(link) = control.engine().link(None).await {
+                control.note_homework(&open, homework::answer(&open, &link));
+                control.keep(vec![Solved::new(&place, &link)]);
             }
         });
     }
@@ -364,11 +364,11 @@ impl Visitor {
             return;
         }
         self.change(Change::Asked(time));
-        let cluster = StepCluster { visitor: self.clone(), attempt };
+        let cluster = StepCluster { control: self.clone(), attempt };
         spawn_local(async move {
             // An invalid question has no answer, and "Check this lesson" names it.
             let facts = Facts::ask(&cluster, time, questions).await.unwrap_or_default();
-            cluster.visitor.change(Change::Facts { attempt, facts });
+            cluster.control.change(Change::Facts { attempt, facts });
         });
     }
 
@@ -393,12 +393,12 @@ impl Visitor {
         if !is_slow {
             return self.instruct_all(&lab, &instructions);
         }
-        let cluster = StepCluster { visitor: self.clone(), attempt };
+        let cluster = StepCluster { control: self.clone(), attempt };
         self.engine().send(Request::CatchUp);
         spawn_local(async move {
-            let answer = cluster.visitor.engine().ask_quietly(|id| Request::State { id }).await;
+            let answer = cluster.control.engine().ask_quietly(|id| Request::State { id }).await;
             if let (Ok(Answer::State(lab)), true) = (answer, cluster.is_current()) {
-                cluster.visitor.instruct_all(&lab, &instructions);
+                cluster.control.instruct_all(&lab, &instructions);
             }
         });
     }
@@ -444,13 +444,13 @@ impl Visitor {
 
     /// Advances time at full speed by this duration, and then continues at the former speed.
     fn pass(&self, millis: u32) {
-        let visitor = self.clone();
+        let control = self.clone();
         let (speed, attempt) = (self.store.read().speed, self.store.read().attempt);
         spawn_local(async move {
             // If another run has replaced this one, that one restores the speed.
-            let run = visitor.engine().ask_quietly(|id| Request::Run { id, millis: millis.into() });
-            if run.await.is_ok() && visitor.store.read().attempt == attempt {
-                visitor.speed(speed);
+            let run = control.engine().ask_quietly(|id| Request::Run { id, millis: millis.into() });
+            if run.await.is_ok() && control.store.read().attempt == attempt {
+                control.speed(speed);
             }
         });
     }

@@ -4,7 +4,7 @@ use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::actions::PANE;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::layout;
 use crate::icon::{Icon, icon};
 use crate::words::classroom as words;
@@ -17,22 +17,22 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Buttons(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let disabled = use_slice((), |state, ()| state.classroom.is_preparing());
     let buttons =
-        props.buttons.iter().map(|(label, script)| button(&visitor, label, script, disabled));
+        props.buttons.iter().map(|(label, script)| button(&control, label, script, disabled));
     html! { <ul class="run-buttons">{ for buttons }</ul> }
 }
 
-fn button(visitor: &Visitor, label: &str, instructions: &[Instruction], disabled: bool) -> Html {
+fn button(control: &Controller, label: &str, instructions: &[Instruction], disabled: bool) -> Html {
     let onclick = {
-        let (visitor, instructions) = (visitor.clone(), instructions.to_vec());
+        let (control, instructions) = (control.clone(), instructions.to_vec());
         Callback::from(move |event: MouseEvent| {
-            visitor.carry_out(instructions.clone());
+            control.carry_out(instructions.clone());
             reveal_next(&event);
         })
     };
-    let fill = |name: &str| match visitor.store.read().classroom.lesson() {
+    let fill = |name: &str| match control.store.read().classroom.lesson() {
         Some(open) => open.player.details.fill(name),
         None => name.to_owned(),
     };

@@ -12,7 +12,7 @@ use yew::prelude::*;
 
 use super::actions::HEADING;
 use crate::control::bench::Bench;
-use crate::control::{Visitor, use_visitor};
+use crate::control::{Controller, use_controller};
 use crate::dom;
 use crate::library::load::link;
 use crate::state::classroom::{Change, View};
@@ -33,7 +33,7 @@ pub(crate) struct Check {
     is_running: bool,
 }
 
-impl Visitor {
+impl Controller {
     pub(super) fn check_lesson(&self, name: String, lesson: Rc<Lesson>) {
         self.change(Change::Borrowed);
         self.change(Change::Left);
@@ -41,7 +41,7 @@ impl Visitor {
         let mut state =
             Check { name, lesson: lesson.clone(), problems: Vec::new(), is_running: true };
         self.show_check(state.clone());
-        let visitor = self.clone();
+        let control = self.clone();
         spawn_local(async move {
             for step in 0..lesson.steps.len() {
                 let problems = problems(&bench, &lesson.steps[..=step]).await;
@@ -49,9 +49,9 @@ impl Visitor {
                     return;
                 }
                 state.problems.push(problems);
-                visitor.show_check(state.clone());
+                control.show_check(state.clone());
             }
-            visitor.end_check(state);
+            control.end_check(state);
         });
     }
 
@@ -83,12 +83,12 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Results(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Check { name, lesson, problems, is_running } = &props.check;
     // At the end, the heading gets the focus of the button that cancels.
     use_effect_with(*is_running, |_| dom::focus(HEADING));
     let check = props.check.clone();
-    let cancel = Callback::from(move |_| visitor.end_check(check.clone()));
+    let cancel = Callback::from(move |_| control.end_check(check.clone()));
     let step = |(index, step): (usize, &Step)| {
         let result = match problems.get(index).map(Vec::as_slice) {
             None => html! { <p class="faint">{ words::NOT_CHECKED }</p> },

@@ -8,7 +8,7 @@ use super::homework;
 use super::lesson::{End, Props, check_link, hints};
 use super::pane::MoreBelow;
 use super::text::texts;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::exercise::Workbench;
 use crate::library::record::Solved;
@@ -16,7 +16,7 @@ use crate::words::exercise as words;
 
 #[component]
 pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let is_done = use_slice(open.place(), |state, place| {
         state.classroom.done.iter().any(|solved| solved.place == *place)
     });
@@ -36,8 +36,8 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     let on_pass = {
         let open = open.clone();
         Callback::from(move |code| {
-            visitor.note_homework(&open, Some(Evidence::Code(code)));
-            visitor.keep(vec![Solved::new(&open.place(), "")]);
+            control.note_homework(&open, Some(Evidence::Code(code)));
+            control.keep(vec![Solved::new(&open.place(), "")]);
             dom::tell_frame(&open.name, &open.step().id);
             update.force_update();
         })

@@ -6,25 +6,25 @@ use yew::prelude::*;
 
 use super::text::texts;
 use crate::components::progress::{self, Progress};
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::state::classroom::Open;
 use crate::words::classroom as words;
 
 /// The step and its goal, while its cluster is shown in the laboratory.
 #[component]
 pub(crate) fn GoalBar() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let open = use_slice((), |state, ()| state.classroom.lesson().cloned());
     let Some(open) = open.filter(Open::has_goals) else { return html! {} };
     html! {
         <section class="goal-bar" data-testid="goal-bar" aria-label={open.step().title.clone()}>
-            { goals(&visitor, &open) }
-            <div>{ super::moves::buttons(&visitor, &open) }</div>
+            { goals(&control, &open) }
+            <div>{ super::moves::buttons(&control, &open) }</div>
         </section>
     }
 }
 
-pub(super) fn goals(visitor: &Visitor, open: &Open) -> Html {
+pub(super) fn goals(control: &Controller, open: &Open) -> Html {
     let count = open.task().goals.len();
     // Only a challenge shows the other goals too.
     let current = open.progress.open(open.task()).first().copied().unwrap_or(count);
@@ -47,12 +47,12 @@ pub(super) fn goals(visitor: &Visitor, open: &Open) -> Html {
         <div class="goals" role="status">
             <ol>{ for open.task().goals.iter().enumerate().map(goal) }</ol>
             if let Some(stuck) = open.progress.stuck {
-                { dead_end(visitor, open, stuck) }
+                { dead_end(control, open, stuck) }
             } else {
                 { advice(open, current) }
             }
-            if open.waits() { { waiting(visitor) } }
-            { super::moves::score(visitor, open) }
+            if open.waits() { { waiting(control) } }
+            { super::moves::score(control, open) }
         </div>
     }
 }
@@ -77,13 +77,13 @@ fn advice(open: &Open, goal: usize) -> Html {
     }
 }
 
-fn dead_end(visitor: &Visitor, open: &Open, stuck: Stuck) -> Html {
+fn dead_end(control: &Controller, open: &Open, stuck: Stuck) -> Html {
     let reason = match stuck {
         Stuck::Author(index) => texts(&open.task().stuck[index].say, open),
         Stuck::DisksLost => words::DISKS_LOST.into(),
     };
-    let (visitor, step) = (visitor.clone(), open.step);
-    let onclick = Callback::from(move |_| visitor.begin_step(step, None));
+    let (control, step) = (control.clone(), open.step);
+    let onclick = Callback::from(move |_| control.begin_step(step, None));
     html! {
         <p class="advice" data-testid="advice" data-stuck="true">
             <strong>{ words::STUCK }</strong>{ reason }{ " " }
@@ -92,9 +92,9 @@ fn dead_end(visitor: &Visitor, open: &Open, stuck: Stuck) -> Html {
     }
 }
 
-fn waiting(visitor: &Visitor) -> Html {
-    let visitor = visitor.clone();
-    let onclick = Callback::from(move |_| visitor.let_time_run());
+fn waiting(control: &Controller) -> Html {
+    let control = control.clone();
+    let onclick = Callback::from(move |_| control.let_time_run());
     html! {
         <p class="time-waits" data-testid="time-waits">
             { words::TIME_WAITS }{ " " }

@@ -7,7 +7,7 @@ use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Lab};
 use coracle_lessons::play::VARIANTS;
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::library::load::link;
 use crate::state::Msg;
@@ -88,10 +88,10 @@ pub(super) fn as_found(mut lab: Lab) -> Rc<Lab> {
 /// After the repair: switches between the cluster as the learner found it and the present one.
 #[component]
 pub(crate) fn Reveal() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let is_past = use_slice((), |state, ()| state.is_looking_back());
     let onclick = Callback::from(move |_| {
-        visitor.dispatch(if is_past { Msg::LookBack(None) } else { Msg::Reveal });
+        control.dispatch(if is_past { Msg::LookBack(None) } else { Msg::Reveal });
     });
     let (sentence, label) = if is_past { words::FOUND } else { words::REPAIRED };
     html! {

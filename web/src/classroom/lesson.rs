@@ -19,7 +19,7 @@ use super::{moves, prediction};
 use crate::app::stage::SymbolKey;
 use crate::components::clients::Clients;
 use crate::control::director::Phase;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
 use crate::library::load::{is_foreign, link};
@@ -35,7 +35,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Lesson(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let open = &props.open;
     use_note_of_end(open);
     let (lesson, step) = (&open.lesson, open.step());
@@ -63,8 +63,8 @@ pub(super) fn Lesson(props: &Props) -> Html {
     let [question_text, experiment_text] =
         [question, experiment].map(|it| explained(it, open, &terms));
     let end = match is_done || !open.has_goals() {
-        true => after(&visitor, open, &terms),
-        false => html! { <>{ hints(open) }{ no_credit(&visitor, open) }</> },
+        true => after(&control, open, &terms),
+        false => html! { <>{ hints(open) }{ no_credit(&control, open) }</> },
     };
     // A pane without controls must take the focus itself, to be scrolled with the keyboard.
     let has_controls = !experiment.is_empty() || open.task().predict.is_some() && !is_done;
@@ -77,9 +77,9 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 <p class="lesson-links">{ check_link(open) }<Variant /></p>
                 { intro }
                 <div class="lesson-text">{ question_text }</div>
-                if !is_done { { prediction::question(&visitor, open) } }
+                if !is_done { { prediction::question(&control, open) } }
                 <div class="lesson-text">{ experiment_text }</div>
-                if is_shown { { moves::buttons(&visitor, open) } }
+                if is_shown { { moves::buttons(&control, open) } }
                 // Lessons that choose no pictures may refer to this list.
                 if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
                 { end }
@@ -87,8 +87,8 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 { terms.key() }
             </div>
             <MoreBelow />
-            { cluster(&visitor, open) }
-            if open.has_goals() && is_shown { { goals(&visitor, open) } }
+            { cluster(&control, open) }
+            if open.has_goals() && is_shown { { goals(&control, open) } }
             <End open={open.clone()} {is_done} />
         </article>
     }
@@ -117,7 +117,7 @@ fn intro(open: &Open, is_folded: bool, terms: &Terms) -> Html {
 }
 
 /// The explanation, after the result of the prediction.
-fn after(visitor: &Visitor, open: &Open, terms: &Terms) -> Html {
+fn after(control: &Controller, open: &Open, terms: &Terms) -> Html {
     let text = explained(&open.step().after, open, terms);
     if !open.has_goals() {
         return html! { <div class="lesson-text">{ text }</div> };
@@ -126,21 +126,21 @@ fn after(visitor: &Visitor, open: &Open, terms: &Terms) -> Html {
         <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
             <h3>{ words::SEEN }</h3>
             { prediction::outcome(open) }
-            { no_credit(visitor, open) }
+            { no_credit(control, open) }
             { text }
         </div>
     }
 }
 
 /// If this attempt does not count, says why and offers another one.
-fn no_credit(visitor: &Visitor, open: &Open) -> Html {
+fn no_credit(control: &Controller, open: &Open) -> Html {
     if open.earns_credit() {
         return html! {};
     }
     // In the explanation, the heading above this text must come into view.
     let class = classes!("hint", (!open.is_done()).then_some("is-revealed"));
-    let (visitor, step) = (visitor.clone(), open.step);
-    let onclick = Callback::from(move |_| visitor.begin_step(step, None));
+    let (control, step) = (control.clone(), open.step);
+    let onclick = Callback::from(move |_| control.begin_step(step, None));
     html! {
         <p {class} data-testid="no-credit">
             { if open.is_linked { teachers::LINKED } else { teachers::SHOWN } }{ " " }
@@ -158,7 +158,7 @@ pub(super) fn state(open: &Open) -> &'static str {
     }
 }
 
-pub(super) fn cluster(visitor: &Visitor, open: &Open) -> Html {
+pub(super) fn cluster(control: &Controller, open: &Open) -> Html {
     let text = match &open.cluster {
         Cluster::Ready => return html! {},
         Cluster::Preparing => {
@@ -166,8 +166,8 @@ pub(super) fn cluster(visitor: &Visitor, open: &Open) -> Html {
         }
         Cluster::Failed(reason) => words::not_prepared(reason),
     };
-    let (visitor, step) = (visitor.clone(), open.step);
-    let onclick = Callback::from(move |_| visitor.begin_step(step, None));
+    let (control, step) = (control.clone(), open.step);
+    let onclick = Callback::from(move |_| control.begin_step(step, None));
     html! {
         <p role="alert">{ text }{ " " }<button {onclick}>{ words::AGAIN }</button></p>
     }
@@ -225,7 +225,7 @@ pub(super) struct EndProps {
 /// lesson's ending.
 #[component]
 pub(super) fn End(props: &EndProps) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let EndProps { ref open, is_done, ref children } = *props;
     let has_acted = use_slice((), |state, ()| state.actions > 0);
     let go = |step: usize| {
@@ -233,12 +233,12 @@ pub(super) fn End(props: &EndProps) -> Html {
         Callback::from(move |_| dom::address::go(&address))
     };
     let again = {
-        let (visitor, step) = (visitor.clone(), open.step);
-        Callback::from(move |_| visitor.begin_step(step, None))
+        let (control, step) = (control.clone(), open.step);
+        Callback::from(move |_| control.begin_step(step, None))
     };
     let is_over = is_done || !open.task().counts() && open.task().discovery.is_none();
     let has_cluster = open.task().exercise.is_none() && open.task().discovery.is_none();
-    let hint = Callback::from(move |_| visitor.hint());
+    let hint = Callback::from(move |_| control.hint());
     let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
         <nav class="lesson-end" aria-label={words::STEPS}>

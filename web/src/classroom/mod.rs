@@ -62,15 +62,15 @@ use self::course::Course;
 use self::lesson::Lesson;
 use self::server::Server;
 use self::tour::TourPanel;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::classroom::View;
 use crate::words::classroom as words;
 
 #[component]
 pub(crate) fn Classroom() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     use_effect_with((), move |()| {
-        let listener = visitor.follow_address();
+        let listener = control.follow_address();
         move || drop(listener)
     });
     let (view, attempt) =

@@ -9,7 +9,7 @@ use yew::prelude::*;
 
 use super::text::texts;
 use crate::control::director::{Direction, Phase};
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::library::load::link;
 use crate::state::Selection;
 use crate::state::classroom::{Cluster, Open};
@@ -40,7 +40,7 @@ pub(crate) struct Props {
 /// The moves of a node, link or client, for its popover.
 #[component]
 pub(crate) fn MovesOf(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let moves = use_slice(props.selection.clone(), |state, selection| {
         let rules = state.classroom.lesson().and_then(|open| open.task().challenge.as_ref());
         let applies = |it: &&Move| match *selection {
@@ -51,11 +51,11 @@ pub(crate) fn MovesOf(props: &Props) -> Html {
         rules.iter().flat_map(|rules| &rules.moves).filter(applies).cloned().collect::<Vec<_>>()
     });
     let button = |it: &Move| {
-        let visitor = visitor.clone();
+        let control = control.clone();
         let name = it.name.clone();
         let onclick = Callback::from(move |_| {
-            visitor.close_popover();
-            visitor.make_move(&name);
+            control.close_popover();
+            control.make_move(&name);
         });
         html! { <button data-testid={format!("pick-{}", it.name)} {onclick}>{ label(it) }</button> }
     };
@@ -67,11 +67,11 @@ pub(crate) fn MovesOf(props: &Props) -> Html {
     }
 }
 
-pub(super) fn buttons(visitor: &Visitor, open: &Open) -> Html {
+pub(super) fn buttons(control: &Controller, open: &Open) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let button = |it: &Move| {
-        let (visitor, name) = (visitor.clone(), it.name.clone());
-        let onclick = Callback::from(move |_| visitor.make_move(&name));
+        let (control, name) = (control.clone(), it.name.clone());
+        let onclick = Callback::from(move |_| control.make_move(&name));
         // A disabled button would lose the focus.
         html! {
             <button data-testid={format!("move-{}", it.name)} aria-label={label(it)} {onclick}
@@ -112,12 +112,12 @@ pub(super) fn buttons(visitor: &Visitor, open: &Open) -> Html {
     }
 }
 
-pub(super) fn score(visitor: &Visitor, open: &Open) -> Html {
+pub(super) fn score(control: &Controller, open: &Open) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let Direction { ref moves, has_rule, .. } = open.direction;
     let replay = |id: &'static str, label: &'static str, moves: &[String], has_rule, is_shown| {
-        let (visitor, moves) = (visitor.clone(), moves.to_vec());
-        let onclick = Callback::from(move |_| visitor.replay(moves.clone(), has_rule, is_shown));
+        let (control, moves) = (control.clone(), moves.to_vec());
+        let onclick = Callback::from(move |_| control.replay(moves.clone(), has_rule, is_shown));
         html! { <button data-testid={id} {onclick}>{ label }</button> }
     };
     let best = names(&open.task().solution);
@@ -126,8 +126,8 @@ pub(super) fn score(visitor: &Visitor, open: &Open) -> Html {
     let begun = open.direction.played + usize::from(open.cluster == Cluster::Ready);
     let waiting = moves.len().saturating_sub(begun);
     let undo = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.undo())
+        let control = control.clone();
+        Callback::from(move |_| control.undo())
     };
     html! {
         <p class="score">

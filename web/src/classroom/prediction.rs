@@ -4,16 +4,16 @@ use coracle_lessons::lesson::Prediction;
 use yew::prelude::*;
 
 use super::text::texts;
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::icon::{Icon, icon};
 use crate::state::classroom::Open;
 use crate::words::classroom as words;
 
-pub(super) fn question(visitor: &Visitor, open: &Open) -> Html {
+pub(super) fn question(control: &Controller, open: &Open) -> Html {
     let Some(Prediction { question, choices, .. }) = &open.task().predict else { return html! {} };
     let choice = |(number, text): (usize, &Vec<_>)| {
-        let visitor = visitor.clone();
-        let onchange = Callback::from(move |_| visitor.predict(number));
+        let control = control.clone();
+        let onchange = Callback::from(move |_| control.predict(number));
         html! {
             <label class="choice">
                 <input type="radio" name="prediction" checked={open.choice == Some(number)}

@@ -5,7 +5,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::homework::PAGE;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::library::record::{self, Solved};
 use crate::state::classroom::Change;
@@ -22,7 +22,7 @@ pub(crate) struct Report {
     steps: Result<Vec<Solved>, BadFile>,
 }
 
-impl Visitor {
+impl Controller {
     /// Adds steps to the visitor's own progress, and stores it.
     pub(super) fn keep(&self, solved: Vec<Solved>) {
         let mut own = self.own_record();
@@ -62,8 +62,8 @@ impl Visitor {
 }
 
 /// The buttons that export and import progress.
-pub(super) fn buttons(visitor: &Visitor, has_progress: bool) -> Html {
-    let (exporter, importer) = (visitor.clone(), visitor.clone());
+pub(super) fn buttons(control: &Controller, has_progress: bool) -> Html {
+    let (exporter, importer) = (control.clone(), control.clone());
     let export = Callback::from(move |_| exporter.export());
     let import = Callback::from(move |event| spawn_local(importer.clone().open_report(event)));
     html! {
@@ -82,19 +82,19 @@ pub(super) fn buttons(visitor: &Visitor, has_progress: bool) -> Html {
 
 #[component]
 pub(super) fn OpenedReport() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let report = use_slice((), |state, ()| state.classroom.report.clone());
     use_effect_with(report.clone(), |_| dom::focus(HEADING));
     let Some(report) = report else { return html! {} };
     let adopt = {
-        let (visitor, report) = (visitor.clone(), report.clone());
+        let (control, report) = (control.clone(), report.clone());
         Callback::from(move |_| {
-            visitor.report(None);
-            visitor.notice(words::ADOPTED);
-            visitor.keep(report.steps.clone().unwrap_or_default());
+            control.report(None);
+            control.notice(words::ADOPTED);
+            control.keep(report.steps.clone().unwrap_or_default());
         })
     };
-    let close = Callback::from(move |_| visitor.report(None));
+    let close = Callback::from(move |_| control.report(None));
     html! {
         <section class="report" data-testid="report" aria-labelledby={HEADING}>
             <h3 id={HEADING} tabindex="-1">{ &report.file }</h3>

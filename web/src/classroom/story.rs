@@ -10,12 +10,12 @@ use super::text::texts;
 use crate::components::progress;
 use crate::control::director::Phase;
 use crate::control::stops::go_to;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::{is_foreign, link};
 use crate::state::classroom::{Cluster, Open};
-use crate::state::playback::clip::{Control, Playback};
+use crate::state::playback::clip::{ClipPlayer, Control};
 use crate::words::{classroom, directed as words};
 
 /// The number of positions of the slider after the first.
@@ -23,29 +23,29 @@ const POSITIONS: f64 = 100.0;
 
 #[component]
 pub(super) fn Story(props: &Props) -> Html {
-    let (visitor, open) = (use_visitor(), &props.open);
+    let (control, open) = (use_controller(), &props.open);
     use_note_of_end(open);
     use_effect_with((), {
-        let visitor = visitor.clone();
+        let control = control.clone();
         move |()| {
             let listeners = dom::on_swipe(move |is_left| {
                 // In the laboratory, a swipe draws a partition.
-                if visitor.store.read().is_focused() {
-                    visitor.turn_page(is_left);
+                if control.store.read().is_focused() {
+                    control.turn_page(is_left);
                 }
             });
             move || drop(listeners)
         }
     });
     let turn = |is_forward| {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.turn_page(is_forward))
+        let control = control.clone();
+        Callback::from(move |_| control.turn_page(is_forward))
     };
     let again = {
-        let (visitor, step) = (visitor.clone(), open.step);
-        Callback::from(move |_| visitor.begin_step(step, None))
+        let (control, step) = (control.clone(), open.step);
+        Callback::from(move |_| control.begin_step(step, None))
     };
-    let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
+    let is_playing = use_slice((), |state, ()| state.clip().is_some_and(ClipPlayer::is_playing));
     let is_awaited = use_slice((), |state, ()| state.awaits_nodes());
     let is_recorded =
         use_slice((), |state, ()| state.recording.is_some()) && !is_foreign(&open.name);
@@ -64,7 +64,7 @@ pub(super) fn Story(props: &Props) -> Html {
                 if open.step == 0 { { texts(&open.lesson.intro, open) } }
                 <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
                 { texts(&step.text, open) }{ texts(&step.after, open) }
-                if matches!(open.cluster, Cluster::Failed(_)) { { cluster(&visitor, open) } }
+                if matches!(open.cluster, Cluster::Failed(_)) { { cluster(&control, open) } }
             </div>
             <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
             <nav aria-label={classroom::STEPS}>
@@ -129,8 +129,8 @@ struct ScrubberProps {
 /// Plays and pauses the movement of a recorded stop, and shows any moment of it.
 #[component]
 fn Scrubber(props: &ScrubberProps) -> Html {
-    let visitor = use_visitor();
-    let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
+    let control = use_controller();
+    let is_playing = use_slice((), |state, ()| state.clip().is_some_and(ClipPlayer::is_playing));
     let position = use_slice((), |state, ()| (state.stop_part * POSITIONS).round());
     let (sign, label) = match () {
         () if is_playing => (Icon::Pause, words::PAUSE),
@@ -138,12 +138,12 @@ fn Scrubber(props: &ScrubberProps) -> Html {
         () => (Icon::Again, words::REPEAT),
     };
     let onclick = {
-        let visitor = visitor.clone();
+        let control = control.clone();
         let control = if is_playing { Control::Pause } else { Control::Play };
-        Callback::from(move |_| visitor.control_stop(control))
+        Callback::from(move |_| control.control_stop(control))
     };
     let oninput = Callback::from(move |event: InputEvent| {
-        visitor.control_stop(Control::Seek(dom::number(&event).unwrap_or(0.0) / POSITIONS));
+        control.control_stop(Control::Seek(dom::number(&event).unwrap_or(0.0) / POSITIONS));
     });
     // After a drag, the arrow keys turn the pages again.
     let onpointerup = Callback::from(|_| dom::blur());

@@ -12,7 +12,7 @@ use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use crate::components::progress::{self, Progress};
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
 use crate::state::classroom::{Change, View};
 use crate::state::command::Line;
@@ -152,7 +152,7 @@ pub(crate) fn needs_repair(state: &State) -> bool {
     }
 }
 
-impl Visitor {
+impl Controller {
     /// Continues the tour, if it is shown. It is called before each repaint.
     pub(crate) fn advance_tour(&self) {
         let next = {
@@ -189,7 +189,7 @@ impl Visitor {
 
 #[component]
 pub(super) fn TourPanel() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (tour, needs_repair) =
         use_slice((), |state, ()| (state.classroom.tour.clone(), needs_repair(state)));
     let lessons = use_slice((), |state, ()| state.classroom.course.len());
@@ -211,7 +211,7 @@ pub(super) fn TourPanel() -> Html {
                     <div>
                         <b>{ *name }</b>
                         <p class="tour-now" role="status">{ &now }</p>
-                        { action(&visitor, &tour, needs_repair) }
+                        { action(&control, &tour, needs_repair) }
                     </div>
                 </li>
             },
@@ -239,10 +239,10 @@ pub(super) fn TourPanel() -> Html {
 }
 
 /// The button for the present step, or the ways on at the end.
-fn action(visitor: &Visitor, tour: &Tour, needs_repair: bool) -> Html {
-    let button = |id: &'static str, class: &'static str, label: Html, act: fn(&Visitor)| {
-        let visitor = visitor.clone();
-        let onclick = Callback::from(move |_| act(&visitor));
+fn action(control: &Controller, tour: &Tour, needs_repair: bool) -> Html {
+    let button = |id: &'static str, class: &'static str, label: Html, act: fn(&Controller)| {
+        let control = control.clone();
+        let onclick = Callback::from(move |_| act(&control));
         html! { <button {class} data-testid={id} {onclick}>{ label }</button> }
     };
     match tour {
@@ -251,7 +251,7 @@ fn action(visitor: &Visitor, tour: &Tour, needs_repair: bool) -> Html {
         }
         Tour::Elected { .. } => {
             let label = html! { <>{ icon(Icon::Write) }{ words::WRITE }</> };
-            button("tour-write", "", label, Visitor::write_greeting)
+            button("tour-write", "", label, Controller::write_greeting)
         }
         Tour::Done { .. } => html! {
             <p class="tour-ways">

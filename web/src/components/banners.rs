@@ -4,7 +4,7 @@
 use coracle_lab::protocol::StorageReason;
 use yew::prelude::*;
 
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
 use crate::state::{Msg, Notice};
 use crate::words::labels::{self, banners as text};
@@ -12,7 +12,7 @@ use crate::words::{classroom, engine};
 
 #[component]
 pub fn Banners() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (fatal, note, notices) = use_slice((), |state, ()| {
         (state.fatal.clone(), state.storage.clone(), state.notices.clone())
     });
@@ -26,9 +26,9 @@ pub fn Banners() -> Html {
                     <p>{ text::STOPPED }</p>
                 </div>
             }
-            if is_elsewhere { { take_over(&visitor) } }
+            if is_elsewhere { { take_over(&control) } }
             <div class="notices" role="status">
-                { for notices.iter().map(|notice| notice_view(&visitor, notice)) }
+                { for notices.iter().map(|notice| notice_view(&control, notice)) }
             </div>
         </>
     }
@@ -62,9 +62,9 @@ pub(crate) fn Violations(props: &ViolationsProps) -> Html {
 }
 
 /// Offers to take over the disks from another tab.
-fn take_over(visitor: &Visitor) -> Html {
-    let visitor = visitor.clone();
-    let onclick = Callback::from(move |_| visitor.take_over());
+fn take_over(control: &Controller) -> Html {
+    let control = control.clone();
+    let onclick = Callback::from(move |_| control.take_over());
     html! {
         <div class="banner" data-testid="take-over-banner">
             <p>{ engine::storage(&StorageReason::OtherTab) }</p>
@@ -75,9 +75,9 @@ fn take_over(visitor: &Visitor) -> Html {
     }
 }
 
-fn notice_view(visitor: &Visitor, notice: &Notice) -> Html {
-    let (visitor, number) = (visitor.clone(), notice.number);
-    let onclick = Callback::from(move |_| visitor.dispatch(Msg::Unnotice(number)));
+fn notice_view(control: &Controller, notice: &Notice) -> Html {
+    let (control, number) = (control.clone(), notice.number);
+    let onclick = Callback::from(move |_| control.dispatch(Msg::Unnotice(number)));
     html! {
         <div class="notice" key={number} data-testid="notice">
             <p>{ notice.text.clone() }</p>

@@ -4,7 +4,7 @@
 use coracle_lab::protocol::{Action, ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::State;
 use crate::words::classroom as words;
 use crate::words::labels::client::{MEND, REMOVE};
@@ -58,7 +58,7 @@ struct Props {
 
 #[component]
 fn Item(Props { client, is_selected }: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let id = client.id;
     let cut = use_slice(id, |state, id| cut_links(state, *id));
     let mut buttons = match client.condition {
@@ -77,9 +77,9 @@ fn Item(Props { client, is_selected }: &Props) -> Html {
         buttons.push((REMOVE, vec![Action::RemoveClient(id)]));
     }
     let button = |(label, actions): (&'static str, Vec<Action>)| {
-        let visitor = visitor.clone();
+        let control = control.clone();
         let onclick =
-            Callback::from(move |_| actions.iter().for_each(|act| visitor.act(act.clone())));
+            Callback::from(move |_| actions.iter().for_each(|act| control.act(act.clone())));
         let name = format!("{label} {}", client.name);
         html! { <button {onclick} aria-label={name}>{ label }</button> }
     };

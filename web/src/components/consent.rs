@@ -2,23 +2,23 @@
 
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::Msg;
 use crate::widgets::dialog::Dialog;
 use crate::words::labels::consent as text;
 
 #[component]
 pub(crate) fn Consent() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let is_open = use_slice((), |state, ()| state.asked.is_some());
     let onclose = {
-        let visitor = visitor.clone();
-        Callback::from(move |()| visitor.dispatch(Msg::Ask(None)))
+        let control = control.clone();
+        Callback::from(move |()| control.dispatch(Msg::Ask(None)))
     };
     let onclick = Callback::from(move |_| {
-        let asked = visitor.store.read().asked.clone();
+        let asked = control.store.read().asked.clone();
         if let Some(beginning) = asked {
-            visitor.begin(beginning);
+            control.begin(beginning);
         }
     });
     html! {

@@ -2,7 +2,7 @@
 
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::Msg;
 use crate::widgets::dialog::Dialog;
 use crate::words::glossary;
@@ -10,9 +10,9 @@ use crate::words::labels::{keys as text, legend};
 
 #[component]
 pub(crate) fn Help() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let is_open = use_slice((), |state, ()| state.is_help_open);
-    let onclose = Callback::from(move |()| visitor.dispatch(Msg::Help(false)));
+    let onclose = Callback::from(move |()| control.dispatch(Msg::Help(false)));
     let row = |(key, text): &(&'static str, &'static str)| {
         html! { <><dt><kbd>{ *key }</kbd></dt><dd>{ *text }</dd></> }
     };

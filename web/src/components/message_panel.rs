@@ -4,7 +4,7 @@ use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
 use yew::prelude::*;
 
-use crate::control::{Visitor, use_looks, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_looks, use_slice};
 use crate::dom;
 use crate::laboratory::side_panel::DETAILS;
 use crate::state::workspace::{Change, Details};
@@ -29,7 +29,7 @@ fn left(state: &State, id: &PacketId) -> Option<u64> {
 /// A lesson has no side panel, so its popover also has the fields.
 #[component]
 pub(crate) fn MessagePanel(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (flight, id) = (props.flight.clone(), props.flight.id);
     let left = use_slice(id, left);
     let (is_paused, is_laboratory) =
@@ -37,20 +37,20 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     let delay = |test_id: &'static str, label: &'static str, millis| {
         html! {
             <button data-testid={test_id} aria-label={format!("{} {label}", text::DELAY)}
-                onclick={visitor.on_act(Action::DelayMessage(id, millis))}>{ label }</button>
+                onclick={control.on_act(Action::DelayMessage(id, millis))}>{ label }</button>
         }
     };
     let delays = html! {
         <>{ delay("message-delay", "100 ms", 100.0) }{ delay("message-delay-long", "1 s", 1e3) }</>
     };
     let details = Some(Details::Of(Selection::Message(flight.clone())));
-    let inspect = visitor.on(move |it| {
+    let inspect = control.on(move |it| {
         it.close_popover();
         it.arrange(Change::Details(details.clone()));
         dom::after_rendering(|| dom::focus(DETAILS));
     });
-    let drop = visitor.on_act(Action::DropMessage(id));
-    let deliver = visitor.on(move |it| it.deliver(id));
+    let drop = control.on_act(Action::DropMessage(id));
+    let deliver = control.on(move |it| it.deliver(id));
     html! {
         <div class="options" data-testid="message-panel" data-id={id.to_string()}>
             <h2 class="options-heading">{ panels::message_label(&flight) }</h2>
@@ -66,7 +66,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
             } else {
                 if is_paused {
                     <p class="options-note">{ text::PAUSED }
-                        <button class="link-button" onclick={visitor.on(Visitor::toggle_pause)}>
+                        <button class="link-button" onclick={control.on(Controller::toggle_pause)}>
                             { text::RESUME }
                         </button>
                     </p>
@@ -79,9 +79,9 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
 
 #[component]
 pub(crate) fn MessageFields(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Flight { id, ref message, .. } = props.flight;
-    let names = Names::of(&visitor.store.read().lab);
+    let names = Names::of(&control.store.read().lab);
     let reason = match use_looks(vec![Look::Exchange(id)], true).first() {
         Some((Look::Exchange(of), Ok(Seen::Exchange(exchange)))) if *of == id => {
             messages::reason(exchange, &names)

@@ -1,5 +1,5 @@
 //! The parts of the page. They read the state with [`crate::control::use_slice`] and act through
-//! [`crate::control::Visitor`].
+//! [`crate::control::Controller`].
 
 pub mod banners;
 pub(crate) mod clients;

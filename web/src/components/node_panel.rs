@@ -7,7 +7,7 @@ use yew::prelude::*;
 use super::explained::explained;
 use crate::cluster_view::components::node::drawn_role;
 use crate::cluster_view::components::node_menu::{Item, Props, faults, roles, view};
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::state::State;
 use crate::words::labels::node as text;
 use crate::words::{self, panels};
@@ -17,16 +17,16 @@ const SLOW_DISK_US: u32 = 50_000;
 
 #[component]
 pub(crate) fn NodePanel(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let is_whole = use_slice((), |state, ()| state.is_laboratory());
     let cut_off = use_slice(props.node, isolated_from);
     let successor = use_slice(props.node, successor);
     let Some((view, in_menu)) = use_slice(props.node, view) else { return html! {} };
     let node = view.id;
-    let item = |it: Item| button(it.id, it.words, visitor.on_act(it.action));
+    let item = |it: Item| button(it.id, it.words, control.on_act(it.action));
     let reconnect = {
         let others = cut_off.clone();
-        visitor.on(move |it| others.iter().for_each(|other| it.act(Action::Mend(node, *other))))
+        control.on(move |it| others.iter().for_each(|other| it.act(Action::Mend(node, *other))))
     };
     let process = faults(&view).into_iter().map(|it| match it.action {
         Action::Isolate(_) if !cut_off.is_empty() => {
@@ -34,12 +34,12 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
         }
         _ => item(it),
     });
-    let transfer = successor.map(|to| visitor.on_act(Action::Transfer(to)));
+    let transfer = successor.map(|to| control.on_act(Action::Transfer(to)));
     let role = html! {
         <>
             { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_AWAY, onclick)) }
             { for roles(&view, |id| is_whole || !in_menu.contains(&id)).into_iter().map(item) }
-            { button("remove", text::REMOVE, visitor.on_act(Action::RemoveNode(node))) }
+            { button("remove", text::REMOVE, control.on_act(Action::RemoveNode(node))) }
         </>
     };
     let class = format!("is-{} is-{}", drawn_role(&view, true).name(), view.condition.name());
@@ -63,8 +63,8 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
             <div class="faults">
                 <h3>{ text::FAULTS }</h3>
                 if is_whole { { row(text::PROCESS, process.collect()) } }
-                { row(text::DISK, disk(&visitor, &view)) }
-                { row(text::CLOCK, clock(&visitor, &view)) }
+                { row(text::DISK, disk(&control, &view)) }
+                { row(text::CLOCK, clock(&control, &view)) }
                 { row(text::ROLE, role) }
             </div>
         </div>
@@ -98,7 +98,7 @@ fn row(name: &'static str, buttons: Html) -> Html {
     html! { <><span>{ name }</span><div role="group" aria-label={name}>{ buttons }</div></> }
 }
 
-fn disk(visitor: &Visitor, view: &NodeView) -> Html {
+fn disk(control: &Controller, view: &NodeView) -> Html {
     let node = view.id;
     let fill = if view.disk_full { text::FREE_DISK } else { text::FILL_DISK };
     let actions = [
@@ -112,16 +112,16 @@ fn disk(visitor: &Visitor, view: &NodeView) -> Html {
         ("corrupt-log", text::CORRUPT_LOG, Action::CorruptLog(node)),
         ("damage-disk", text::DAMAGE_DISK, Action::DamageDisk(node)),
     ];
-    actions.into_iter().map(|(id, words, it)| button(id, words, visitor.on_act(it))).collect()
+    actions.into_iter().map(|(id, words, it)| button(id, words, control.on_act(it))).collect()
 }
 
-fn clock(visitor: &Visitor, view: &NodeView) -> Html {
+fn clock(control: &Controller, view: &NodeView) -> Html {
     let choice = |(id, permille): (&str, u32)| {
         let (rate, is_chosen) = (f64::from(permille) / 1000.0, view.clock_permille == permille);
         html! {
             <button class={classes!("segment", is_chosen.then_some("is-chosen"))}
                 data-testid={format!("action-clock-{id}")} aria-pressed={is_chosen.to_string()}
-                onclick={visitor.on_act(Action::SkewClock(view.id, rate))}>
+                onclick={control.on_act(Action::SkewClock(view.id, rate))}>
                 { format!("{rate}×") }
             </button>
         }

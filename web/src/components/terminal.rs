@@ -12,7 +12,7 @@ use yew::prelude::*;
 use super::node_select::{Choice, node_select};
 use super::terminal_queue::{Queue, reader};
 use super::terminal_run::RunView;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Msg;
@@ -47,10 +47,10 @@ pub(crate) fn Terminal() -> Html {
     let is_large = view.1.is_terminal_large;
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let has_text = !runs.is_empty() || is_laboratory;
-    let visitor = use_visitor();
+    let control = use_controller();
     let waiting = use_state_eq(|| 0);
-    let queue = use_memo((), |()| Queue::new(visitor.clone(), waiting.setter()));
-    let resize = Callback::from(move |_| visitor.dispatch(Msg::LargeTerminal(!is_large)));
+    let queue = use_memo((), |()| Queue::new(control.clone(), waiting.setter()));
+    let resize = Callback::from(move |_| control.dispatch(Msg::LargeTerminal(!is_large)));
     use_effect_with((runs.len(), size, ended, choices.len(), *waiting, is_paused, view), |_| {
         if let Some(scroll) = dom::element(SCROLL) {
             dom::follow_end(&scroll);
@@ -126,17 +126,17 @@ struct History {
 
 #[component]
 fn Prompt(props: &PromptProps) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let line = use_state(String::new);
     let node = use_slice((), |state, ()| state.target());
     let history = use_mut_ref(History::default);
     let reader = use_slice((), |state, ()| reader(&state.runs.all()).map(|reader| reader.id));
     let onchange = {
-        let visitor = visitor.clone();
-        Callback::from(move |node| visitor.arrange(Change::Target(node)))
+        let control = control.clone();
+        Callback::from(move |node| control.arrange(Change::Target(node)))
     };
     let typing = Rc::new(Typing {
-        visitor,
+        control,
         queue: props.queue.clone(),
         choices: props.choices.clone(),
         history,
@@ -187,7 +187,7 @@ fn Prompt(props: &PromptProps) -> Html {
 
 /// What the keys in the command line act on.
 struct Typing {
-    visitor: Visitor,
+    control: Controller,
     queue: Queue,
     choices: UseStateHandle<Vec<String>>,
     history: Rc<RefCell<History>>,
@@ -199,8 +199,8 @@ struct Typing {
 impl Typing {
     /// Enters a text, and returns what remains in the command line.
     fn enter(&self, text: String) -> String {
-        if self.visitor.store.read().classroom.is_preparing() {
-            self.visitor.notice(words::classroom::NOT_READY);
+        if self.control.store.read().classroom.is_preparing() {
+            self.control.notice(words::classroom::NOT_READY);
             return text;
         }
         self.queue.enter(&text, self.node);
@@ -224,15 +224,15 @@ impl Typing {
             "ArrowDown" => self.history.borrow_mut().walk(false),
             "c" if is_control && !dom::has_selection() => {
                 self.queue.cancel();
-                interrupt_last(&self.visitor);
+                interrupt_last(&self.control);
                 Some(String::new())
             }
             "d" if is_control => self.reader.map(|id| {
-                self.visitor.input(id, None);
+                self.control.input(id, None);
                 String::new()
             }),
             "l" if is_control => {
-                self.visitor.dispatch(Msg::ClearRuns);
+                self.control.dispatch(Msg::ClearRuns);
                 Some(line)
             }
             _ => None,
@@ -261,12 +261,12 @@ impl History {
     }
 }
 
-fn interrupt_last(visitor: &Visitor) {
+fn interrupt_last(control: &Controller) {
     let last = {
-        let state = visitor.store.read();
+        let state = control.store.read();
         state.runs.all().iter().rev().find(|run| run.is_running()).map(|run| run.id)
     };
     if let Some(id) = last {
-        visitor.interrupt(id);
+        control.interrupt(id);
     }
 }

@@ -10,7 +10,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::terminal_shell::{INTERRUPTED, POLL_MS, REFUSED, Shell};
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::state::runs::{Run, Source};
 use crate::words::labels::terminal as text;
 
@@ -83,7 +83,7 @@ struct Shared {
 /// The commands that have not begun yet.
 #[derive(Clone)]
 pub(super) struct Queue {
-    visitor: Visitor,
+    control: Controller,
     shared: Rc<RefCell<Shared>>,
     shell: Shell,
     /// Receives the number of waiting commands.
@@ -97,25 +97,25 @@ impl PartialEq for Queue {
 }
 
 impl Queue {
-    pub(super) fn new(visitor: Visitor, count: UseStateSetter<usize>) -> Queue {
-        Queue { shell: Shell::new(visitor.clone()), visitor, shared: Rc::default(), count }
+    pub(super) fn new(control: Controller, count: UseStateSetter<usize>) -> Queue {
+        Queue { shell: Shell::new(control.clone()), control, shared: Rc::default(), count }
     }
 
     /// Passes `entered` to the command that waits for input, and runs the rest of it.
     pub(super) fn enter(&self, entered: &str, node: Option<NodeNumber>) {
         let lines = format!("{}\n", entered.strip_suffix('\n').unwrap_or(entered));
         let mut rest = lines.as_str();
-        let reader = reader(&self.visitor.store.read().runs.all());
+        let reader = reader(&self.control.store.read().runs.all());
         let reader = reader.filter(|reader| !self.replaces_mistaken_put(reader.id, entered));
         if let Some(Reader { id, parts }) = reader {
             let input = match parts {
                 Some(parts) => shell::take_transaction(&mut rest, parts),
                 None => std::mem::take(&mut rest).lines().map(str::to_owned).collect(),
             };
-            input.into_iter().for_each(|line| self.visitor.input(id, Some(line)));
+            input.into_iter().for_each(|line| self.control.input(id, Some(line)));
         }
         let rest = rest.strip_suffix('\n').unwrap_or(rest);
-        let runs = self.visitor.store.read().runs.all();
+        let runs = self.control.store.read().runs.all();
         if is_stray_write(&runs, rest) {
             return self.shell.answer(rest, &text::refused(text::STRAY_WRITE), REFUSED);
         }
@@ -132,11 +132,11 @@ impl Queue {
 
     /// After `put x=1`, another `put` is the correction that the hint suggests, and not the value.
     fn replaces_mistaken_put(&self, id: u64, entered: &str) -> bool {
-        let waiting = self.visitor.store.read().runs.get(id).and_then(|run| Put::of(&run.line));
+        let waiting = self.control.store.read().runs.get(id).and_then(|run| Put::of(&run.line));
         let is_mistaken = waiting.is_some_and(|put| put.meant().is_some());
         let replaces = is_mistaken && entered.trim_start_matches("etcdctl ").starts_with("put ");
         if replaces {
-            self.visitor.interrupt(id);
+            self.control.interrupt(id);
         }
         replaces
     }
@@ -178,11 +178,11 @@ impl Queue {
 
     /// Runs the waiting commands, when the command `after` has ended.
     async fn run(self, after: Option<u64>) {
-        let (round, attempt) = (self.shared.borrow().round, self.visitor.store.read().attempt);
+        let (round, attempt) = (self.shared.borrow().round, self.control.store.read().attempt);
         let mut last = after.map(|id| (id, Next::AfterEnd, 0));
         while self.shared.borrow().round == round {
             let (run, time, is_over) = {
-                let state = self.visitor.store.read();
+                let state = self.control.store.read();
                 let run =
                     last.and_then(|(id, ..)| state.runs.get(id)).map(|run| run.through_pipe());
                 (run, state.lab.time, state.attempt != attempt || state.fatal.is_some())
@@ -193,12 +193,12 @@ impl Queue {
                 return self.cancel();
             }
             if next == Next::IfSucceeded && code.is_some_and(|code| code != 0) {
-                self.visitor.notice(text::NOT_CONTINUED);
+                self.control.notice(text::NOT_CONTINUED);
                 return self.cancel();
             }
             let is_due = code.is_some() || next == Next::AtOnce && time >= since + HEAD_START;
-            if !is_due || self.visitor.store.read().is_looking_back() {
-                self.visitor.rest(POLL_MS).await;
+            if !is_due || self.control.store.read().is_looking_back() {
+                self.control.rest(POLL_MS).await;
                 continue;
             }
             // The command stays in the queue until it has begun, so that no second task starts.

@@ -8,7 +8,7 @@ use yew::prelude::*;
 use super::output::Output;
 use super::steps::Waiting;
 use super::terminal_queue::awaits_value;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::state::Selection;
 use crate::state::command::{Line, quote};
 use crate::state::runs::Run;
@@ -25,7 +25,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn RunView(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (run, id) = (&props.run, props.run.id);
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let is_present = use_slice((), |state, ()| !state.is_looking_back());
@@ -33,7 +33,7 @@ pub(super) fn RunView(props: &Props) -> Html {
     let is_brief = matches!(&run.output[..], [(_, data)]
         if data.len() <= BRIEF_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
     let line = words::command_line(&run.line);
-    let follow = visitor.on(move |it| it.open_actions(Selection::Command(id)));
+    let follow = control.on(move |it| it.open_actions(Selection::Command(id)));
     html! {
         <div class={classes!("run", (is_brief && run.code == Some(0)).then_some("is-brief"))}
             data-testid="run" data-id={id.to_string()} data-code={run.code.map(|it| it.to_string())}
@@ -56,18 +56,18 @@ pub(super) fn RunView(props: &Props) -> Html {
                 }
                 if is_running {
                     <button class="quiet" data-testid="interrupt" title="Ctrl-C"
-                        onclick={visitor.on(move |it| it.interrupt(id))}>{ text::STOP }</button>
+                        onclick={control.on(move |it| it.interrupt(id))}>{ text::STOP }</button>
                 }
             </div>
             <pre><Output run={run.clone()} /></pre>
-            { hint(&visitor, run) }
+            { hint(&control, run) }
         </div>
     }
 }
 
 /// Explains a `put` that reads its value or has taken `=` for it. The hint is no part of the
 /// output, which goals and scripts see.
-fn hint(visitor: &Visitor, run: &Run) -> Html {
+fn hint(control: &Controller, run: &Run) -> Html {
     let is_waiting = awaits_value(run);
     let put = (is_waiting || run.line.contains(" =")).then(|| Put::of(&run.line)).flatten();
     let correction = put.as_ref().and_then(|put| {
@@ -75,7 +75,7 @@ fn hint(visitor: &Visitor, run: &Run) -> Html {
         let flags: String = put.flags.iter().map(|word| format!(" {}", quote(word))).collect();
         let line = Line::new(&format!("put{flags}")).argument(key).argument(value).finish();
         let (shown, id, node) = (words::command_line(&line), run.id, run.node);
-        let onclick = visitor.on(move |it| {
+        let onclick = control.on(move |it| {
             if is_waiting {
                 it.interrupt(id);
             }

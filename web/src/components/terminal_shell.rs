@@ -9,7 +9,7 @@ use coracle_lab::shell::{self, Insertion, Kind, Next, Variables};
 use coracle_lab::{ShellCommand, split_words};
 use wasm_bindgen_futures::spawn_local;
 
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::dom;
 use crate::state::Msg;
 use crate::state::runs::Piped;
@@ -25,13 +25,13 @@ const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Clone)]
 pub(super) struct Shell {
-    visitor: Visitor,
+    control: Controller,
     variables: Rc<RefCell<Variables>>,
 }
 
 impl Shell {
-    pub(super) fn new(visitor: Visitor) -> Shell {
-        Shell { visitor, variables: Rc::default() }
+    pub(super) fn new(control: Controller) -> Shell {
+        Shell { control, variables: Rc::default() }
     }
 
     pub(super) fn parse(&self, text: &str) -> Result<Vec<(ShellCommand, Next)>, String> {
@@ -67,7 +67,7 @@ impl Shell {
         let words = split_words(&line)?;
         let id = match words.first().map_or("", String::as_str) {
             "clear" => {
-                self.visitor.dispatch(Msg::ClearRuns);
+                self.control.dispatch(Msg::ClearRuns);
                 return Ok(None);
             }
             "echo" => self.print(&line, words[1..].join(" ") + "\n", 0),
@@ -84,7 +84,7 @@ impl Shell {
             _ => {
                 // A runbook that names one endpoint expects one result in its pipe.
                 let needs_node = command.is_for_one_node && !filters.is_empty();
-                self.visitor.exec(
+                self.control.exec(
                     &line,
                     node.or(self.running_node().filter(|_| needs_node)),
                     &input,
@@ -93,18 +93,18 @@ impl Shell {
         };
         // `put` reads its value up to the end of the input.
         if command.input.is_some() && Kind::of(&line) == Kind::Other {
-            self.visitor.input(id, None);
+            self.control.input(id, None);
         }
         if !filters.is_empty() {
             let piped = Piped { filters: command.filters.join(" | "), ..Piped::default() };
-            self.visitor.dispatch(Msg::Piped(id, piped.clone()));
+            self.control.dispatch(Msg::Piped(id, piped.clone()));
             spawn_local(self.clone().pipe(id, filters, piped));
         }
         Ok(Some(id))
     }
 
     fn running_node(&self) -> Option<NodeNumber> {
-        let state = self.visitor.store.read();
+        let state = self.control.store.read();
         state.lab.nodes.iter().find(|node| node.condition == Condition::Up).map(|node| node.id)
     }
 
@@ -139,11 +139,11 @@ impl Shell {
         for (command, _) in self.parse(inner)? {
             let Some(id) = self.try_begin(&command, node, false).await? else { continue };
             let run = loop {
-                let run = self.visitor.store.read().runs.get(id).ok_or(text::INNER_FAILED)?;
+                let run = self.control.store.read().runs.get(id).ok_or(text::INNER_FAILED)?;
                 if !run.through_pipe().is_running() {
                     break run;
                 }
-                self.visitor.rest(POLL_MS).await;
+                self.control.rest(POLL_MS).await;
             };
             let whole = run.through_pipe();
             // `grep -c` prints 0 and fails.
@@ -162,7 +162,7 @@ impl Shell {
     async fn pipe(self, id: u64, filters: Vec<Vec<String>>, mut piped: Piped) {
         let mut known = None;
         loop {
-            let Some(run) = self.visitor.store.read().runs.get(id) else { return };
+            let Some(run) = self.control.store.read().runs.get(id) else { return };
             let now = (run.stdout(), !run.is_running());
             if known.as_ref() != Some(&now) {
                 let answer = dom::filter(&filters, &now.0, now.1).await;
@@ -175,37 +175,37 @@ impl Shell {
                 piped.stdout = answer.stdout;
                 piped.stderr = answer.stderr;
                 piped.code = answer.code;
-                self.visitor.dispatch(Msg::Piped(id, piped.clone()));
+                self.control.dispatch(Msg::Piped(id, piped.clone()));
                 known = Some(now);
             }
             if piped.code.is_some() {
                 // `head` ends a watch.
                 return self
-                    .visitor
+                    .control
                     .engine()
                     .send(coracle_lab::protocol::Request::Interrupt { id });
             }
-            self.visitor.rest(POLL_MS).await;
+            self.control.rest(POLL_MS).await;
         }
     }
 
     /// Shows the first line of a text that is not run, with the reason as its output.
     pub(super) fn answer(&self, entered: &str, sentence: &str, code: i32) {
-        if !self.visitor.refuses_in_past() {
+        if !self.control.refuses_in_past() {
             self.print(entered.trim(), format!("{sentence}\n"), code);
         }
     }
 
     /// Shows a command that the page has carried out itself.
     fn print(&self, entered: &str, output: String, code: i32) -> u64 {
-        let id = self.visitor.engine().next_id();
+        let id = self.control.engine().next_id();
         let line = entered.split_once('\n').map_or(entered.into(), |(it, _)| format!("{it} …"));
         let stream = if code == 0 { Stream::Stdout } else { Stream::Stderr };
-        self.visitor.dispatch(Msg::Began { id, line, node: None });
+        self.control.dispatch(Msg::Began { id, line, node: None });
         for report in
             [Report::Output { id, stream, data: output.into() }, Report::Exit { id, code }]
         {
-            self.visitor.dispatch(Msg::Reported(report, dom::now()));
+            self.control.dispatch(Msg::Reported(report, dom::now()));
         }
         id
     }

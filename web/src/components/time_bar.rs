@@ -4,7 +4,7 @@ use coracle_lab::protocol::{Speed, Step};
 use coracle_lessons::lesson::Text;
 use yew::prelude::*;
 
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
 use crate::state::playback::speed::SPEEDS;
 use crate::words::labels::time as text;
@@ -14,7 +14,7 @@ const FEW_SPEEDS: [&str; 3] = ["0.25", "1", "4"];
 
 #[component]
 pub(crate) fn SmallTimeBar() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (speed, resume, is_slow) =
         use_slice((), |state, ()| (state.speed, state.resume, state.slow_rate.is_some()));
     let is_named = use_slice((), |state, ()| {
@@ -32,12 +32,12 @@ pub(crate) fn SmallTimeBar() -> Html {
             if is_paused {
                 <button class="square" data-testid="step-message" title={text::STEP_MESSAGE}
                     aria-label={text::STEP_MESSAGE}
-                    onclick={visitor.on(|it| it.step(Step::Message))}>
+                    onclick={control.on(|it| it.step(Step::Message))}>
                     { icon(Icon::StepMessage) }
                 </button>
             }
-            { pause(&visitor, speed) }
-            { speeds(&visitor, resume) }
+            { pause(&control, speed) }
+            { speeds(&control, resume) }
             if is_slow { <span class="slow-note">{ text::SLOW_MOTION }</span> }
         </div>
     }
@@ -52,13 +52,13 @@ fn names_speed(texts: &[Text]) -> bool {
     })
 }
 
-pub(crate) fn pause(visitor: &Visitor, speed: Speed) -> Html {
+pub(crate) fn pause(control: &Controller, speed: Speed) -> Html {
     let is_paused = speed == Speed::Paused;
     let (sign, label) =
         if is_paused { (Icon::Play, text::PLAY) } else { (Icon::Pause, text::PAUSE) };
     html! {
         <button class={classes!("square", is_paused.then_some("is-chosen"))} data-testid="pause"
-            data-paused={is_paused.to_string()} onclick={visitor.on(Visitor::toggle_pause)}
+            data-paused={is_paused.to_string()} onclick={control.on(Controller::toggle_pause)}
             title={label} aria-label={label}>
             { icon(sign) }
         </button>
@@ -66,12 +66,12 @@ pub(crate) fn pause(visitor: &Visitor, speed: Speed) -> Html {
 }
 
 /// `chosen` also stays marked during a pause.
-fn speeds(visitor: &Visitor, chosen: Speed) -> Html {
+fn speeds(control: &Controller, chosen: Speed) -> Html {
     let choice = |(of, text, id): &(Speed, &'static str, &'static str)| {
-        let (visitor, of) = (visitor.clone(), *of);
+        let (control, of) = (control.clone(), *of);
         let onclick = Callback::from(move |_| {
-            visitor.let_time_run();
-            visitor.speed(of);
+            control.let_time_run();
+            control.speed(of);
         });
         html! {
             <button class={classes!("segment", (chosen == of).then_some("is-chosen"))} {onclick}

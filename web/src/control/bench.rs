@@ -11,7 +11,7 @@ use coracle_lessons::play::Laboratory;
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::script::Command;
 
-use super::Visitor;
+use super::Controller;
 use super::step_cluster::StepCluster;
 use crate::state::Msg;
 use crate::state::typed::{Typed, typed};
@@ -28,10 +28,10 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    pub(crate) fn new(visitor: &Visitor) -> Bench {
-        let attempt = visitor.store.read().classroom.attempt;
+    pub(crate) fn new(control: &Controller) -> Bench {
+        let attempt = control.store.read().classroom.attempt;
         Bench {
-            cluster: StepCluster { visitor: visitor.clone(), attempt },
+            cluster: StepCluster { control: control.clone(), attempt },
             shown_ms: Cell::new(None),
             until: Cell::new(None),
         }
@@ -55,7 +55,7 @@ impl Bench {
             }
         }
         let is_skipped = {
-            let state = self.cluster.visitor.store.read();
+            let state = self.cluster.control.store.read();
             state.prefers_reduced_motion
                 || state.classroom.lesson().is_some_and(|open| open.direction.skipped > 0)
         };
@@ -74,9 +74,9 @@ impl Bench {
 impl Laboratory for Bench {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.cluster.engine()?;
-        self.cluster.visitor.direct(|it| it.has_restarted = true);
-        self.cluster.visitor.dispatch(Msg::Restarted);
-        self.cluster.visitor.dispatch(Msg::ClearRuns);
+        self.cluster.control.direct(|it| it.has_restarted = true);
+        self.cluster.control.dispatch(Msg::Restarted);
+        self.cluster.control.dispatch(Msg::ClearRuns);
         self.cluster.start(settings).await
     }
 
@@ -110,8 +110,8 @@ impl Terminal for Bench {
 
     fn begin(&self, command: &Command, node: Option<NodeNumber>) {
         if self.cluster.is_current() {
-            self.cluster.visitor.dispatch(Msg::LookBack(None));
-            self.cluster.visitor.begin_command(&command.line, node, &command.input);
+            self.cluster.control.dispatch(Msg::LookBack(None));
+            self.cluster.control.begin_command(&command.line, node, &command.input);
         }
     }
 
@@ -122,6 +122,6 @@ impl Terminal for Bench {
     }
 
     fn runs(&self) -> Vec<Typed> {
-        typed(&self.cluster.visitor.store.read().runs, 0)
+        typed(&self.cluster.control.store.read().runs, 0)
     }
 }

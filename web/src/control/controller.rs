@@ -42,29 +42,29 @@ const HAS_DISKS: &str = "coracle-disks";
 /// What an address says that has a scenario played; its name follows.
 pub(crate) const SCENARIO: &str = "#scenario=";
 
-/// What a visitor can do. Components get it from `use_visitor`.
+/// What a visitor can do. Components get it from `use_controller`.
 #[derive(Clone)]
-pub struct Visitor {
+pub struct Controller {
     pub store: Store,
     engine: Engine,
     /// The scenario that stands at a stop; none while it is on the way to one.
     pub(super) scenario: Rc<RefCell<Option<Play>>>,
-    /// Dropping a sender ends its [`Visitor::rest`].
+    /// Dropping a sender ends its [`Controller::rest`].
     pub(crate) rests: Rc<RefCell<Vec<oneshot::Sender<()>>>>,
     pub(crate) postponed: Rc<RefCell<Vec<Postponed>>>,
     /// In the console, it receives the actions instead of the engine.
-    on_action: Option<Callback<(Visitor, Action)>>,
+    on_action: Option<Callback<(Controller, Action)>>,
 }
 
-impl PartialEq for Visitor {
-    fn eq(&self, other: &Visitor) -> bool {
+impl PartialEq for Controller {
+    fn eq(&self, other: &Controller) -> bool {
         self.store.is(&other.store)
     }
 }
 
-impl Visitor {
+impl Controller {
     /// Starts the engine.
-    pub(crate) fn new() -> Visitor {
+    pub(crate) fn new() -> Controller {
         let store = Store::default();
         store.dispatch_all(environment());
         let (reported, is_noted) = (store.clone(), std::cell::Cell::new(false));
@@ -94,19 +94,25 @@ impl Visitor {
             expire_notice(&reported, before);
         });
         let (scenario, rests) = Default::default();
-        let visitor =
-            Visitor { store, engine, scenario, rests, postponed: Rc::default(), on_action: None };
-        crate::api::install(&visitor);
-        visitor
+        let control = Controller {
+            store,
+            engine,
+            scenario,
+            rests,
+            postponed: Rc::default(),
+            on_action: None,
+        };
+        crate::api::install(&control);
+        control
     }
 
     /// A visitor of the console, which has no engine and no `window.coracle`.
-    pub fn of_console(on_action: Callback<(Visitor, Action)>) -> Visitor {
+    pub fn of_console(on_action: Callback<(Controller, Action)>) -> Controller {
         let store = Store::default();
         store.dispatch(Msg::Theme(dom::stored_theme()));
         let engine = Engine::new(drop);
         let (scenario, rests) = Default::default();
-        Visitor {
+        Controller {
             store,
             engine,
             scenario,
@@ -142,13 +148,13 @@ impl Visitor {
     }
 
     /// A callback for an event whose content does not matter.
-    pub(crate) fn on<E>(&self, action: impl Fn(&Visitor) + 'static) -> Callback<E> {
-        let visitor = self.clone();
-        Callback::from(move |_| action(&visitor))
+    pub(crate) fn on<E>(&self, action: impl Fn(&Controller) + 'static) -> Callback<E> {
+        let control = self.clone();
+        Callback::from(move |_| action(&control))
     }
 
     pub(crate) fn on_act<E>(&self, action: Action) -> Callback<E> {
-        self.on(move |visitor| visitor.act(action.clone()))
+        self.on(move |control| control.act(action.clone()))
     }
 
     /// Sends a request to the engine, unless it has ended.
@@ -271,14 +277,14 @@ impl Visitor {
             return self.store.dispatch_all([Msg::LookBack(Some(time)), Msg::Sought(time)]);
         }
         self.dispatch(Msg::Sought(time));
-        let visitor = self.clone();
+        let control = self.clone();
         spawn_local(async move {
-            let shown = match visitor.looks(&[Look::Moment(time)]).await.pop() {
+            let shown = match control.looks(&[Look::Moment(time)]).await.pop() {
                 Some(Ok(Seen::Moment(moment))) => Msg::Moment(moment),
                 _ => Msg::LookBack(Some(time)),
             };
-            if visitor.store.read().sought == Some(time) {
-                visitor.store.dispatch_all([shown, Msg::Sought(time)]);
+            if control.store.read().sought == Some(time) {
+                control.store.dispatch_all([shown, Msg::Sought(time)]);
             }
         });
     }
@@ -319,7 +325,7 @@ impl Visitor {
         let later = {
             let line = line.to_owned();
             let typed = typed.to_vec();
-            move |it: &Visitor| _ = it.exec(&line, node, &typed)
+            move |it: &Controller| _ = it.exec(&line, node, &typed)
         };
         match !self.postpones(later) && self.may_interfere(None) {
             true => self.begin_command(line, node, typed),
@@ -409,18 +415,18 @@ impl Visitor {
     }
 
     pub(crate) fn save(&self) {
-        let visitor = self.clone();
+        let control = self.clone();
         spawn_local(async move {
-            let answer = visitor.engine.ask(|id| Request::Save { id }).await;
-            let seed = visitor.store.read().lab.seed;
+            let answer = control.engine.ask(|id| Request::Save { id }).await;
+            let seed = control.store.read().lab.seed;
             match answer {
                 Ok(Answer::Text(text)) => {
                     if dom::download(&format!("coracle-{seed}.json"), text.as_bytes()).is_err() {
-                        visitor.notice(NO_DOWNLOAD);
+                        control.notice(NO_DOWNLOAD);
                     }
                 }
                 Ok(_) => {}
-                Err(sentence) => visitor.notice(&sentence),
+                Err(sentence) => control.notice(&sentence),
             }
         });
     }
@@ -429,19 +435,19 @@ impl Visitor {
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::Speed(Speed::Paused));
         self.dispatch(Msg::Classroom(Change::Linked));
-        let (visitor, attempt) = (self.clone(), self.store.read().attempt);
+        let (control, attempt) = (self.clone(), self.store.read().attempt);
         spawn_local(async move {
             // The page shows the error.
-            let _ = visitor.engine.ask(|id| Request::Load { id, experiment }).await;
-            if visitor.store.read().attempt == attempt {
-                visitor.engine.end_replay();
+            let _ = control.engine.ask(|id| Request::Load { id, experiment }).await;
+            if control.store.read().attempt == attempt {
+                control.engine.end_replay();
             }
         });
     }
 
     /// Copies a link to the moment that is shown, and shows it as the page's address.
     pub(crate) fn copy_link(&self) {
-        if self.postpones(Visitor::copy_link) {
+        if self.postpones(Controller::copy_link) {
             return;
         }
         let until = {
@@ -449,13 +455,13 @@ impl Visitor {
             state.is_looking_back().then_some(state.lab.time)
         };
         let copied = if until.is_some() { moments::COPIED_IN_PAST } else { moments::COPIED };
-        let visitor = self.clone();
+        let control = self.clone();
         spawn_local(async move {
             // The page shows the error.
-            if let Ok(link) = visitor.engine.link(until).await {
+            if let Ok(link) = control.engine.link(until).await {
                 address::push(&link);
                 let is_copied = address::copy(&link).await;
-                visitor.notice(if is_copied { copied } else { moments::IN_ADDRESS });
+                control.notice(if is_copied { copied } else { moments::IN_ADDRESS });
             }
         });
     }

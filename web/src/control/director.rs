@@ -11,7 +11,7 @@ use coracle_lessons::play::{Laboratory, Player, challenge};
 use coracle_lessons::script::Instruction;
 use wasm_bindgen_futures::spawn_local;
 
-use super::Visitor;
+use super::Controller;
 use super::bench::Bench;
 use super::stops::go_to;
 use crate::state::Msg;
@@ -49,7 +49,7 @@ pub(crate) struct Direction {
     pub(crate) has_rule: bool,
 }
 
-impl Visitor {
+impl Controller {
     pub(crate) fn open(&self) -> Option<Open> {
         self.store.read().classroom.lesson().cloned()
     }
@@ -148,11 +148,11 @@ impl Visitor {
 impl Bench {
     /// The open step, unless the visitor has gone on.
     pub(crate) fn open(&self) -> Result<Open, String> {
-        self.cluster.visitor.open().filter(|_| self.cluster.is_current()).ok_or_else(String::new)
+        self.cluster.control.open().filter(|_| self.cluster.is_current()).ok_or_else(String::new)
     }
 
     pub(crate) fn prepared(&self, result: Result<Player, String>) {
-        self.cluster.visitor.change(Change::Prepared { attempt: self.cluster.attempt, result });
+        self.cluster.control.change(Change::Prepared { attempt: self.cluster.attempt, result });
     }
 
     /// Replaces a held picture by the present state of the nodes.
@@ -160,7 +160,7 @@ impl Bench {
         // If the engine has ended, the page says so.
         let _ = self.cluster.engine()?.ask_quietly(|id| Request::Frame { id }).await;
         self.open()?;
-        self.cluster.visitor.dispatch(Msg::Hold(Hold::Release));
+        self.cluster.control.dispatch(Msg::Hold(Hold::Release));
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl Bench {
         let still = Still { lab: self.state().await?, call: LatestCall::of(self).await };
         let turn = Box::new(Turn { still, progress: progress.clone() });
         self.open()?;
-        self.cluster.visitor.dispatch(Msg::Hold(Hold::Keep { moves, turn }));
+        self.cluster.control.dispatch(Msg::Hold(Hold::Keep { moves, turn }));
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl Bench {
     }
 
     async fn play_moves(&self) -> Result<(), String> {
-        let (visitor, open) = (&self.cluster.visitor, self.open()?);
+        let (control, open) = (&self.cluster.control, self.open()?);
         let Direction { mut played, ref fingerprint, .. } = open.direction;
         let mut game = (open.player.clone(), open.progress.clone());
         if fingerprint.is_empty() || *fingerprint != self.fingerprint().await? {
@@ -197,19 +197,19 @@ impl Bench {
         self.shown_ms.set(Some(TURN_MS));
         loop {
             self.open()?;
-            visitor.change(Change::Progress(game.1.clone().into()));
-            visitor.direct(|it| it.played = played);
+            control.change(Change::Progress(game.1.clone().into()));
+            control.direct(|it| it.played = played);
             let now = self.open()?;
             let Some(name) = now.direction.moves.get(played).filter(|_| !now.is_over()) else {
-                visitor.direct(|it| it.moves.truncate(played));
+                control.direct(|it| it.moves.truncate(played));
                 if now.is_done() && now.earns_credit() {
-                    visitor.credit(&now);
+                    control.credit(&now);
                 }
                 return Ok(());
             };
             let refusal = challenge::turn(self, open.task(), &mut game, name).await?;
             if let Some(reason) = refusal {
-                visitor.notice(&words::no_effect(&reason));
+                control.notice(&words::no_effect(&reason));
             }
             played += 1;
             self.keep_turn(played, &game.1).await?;
@@ -219,17 +219,17 @@ impl Bench {
     /// Notes the end of a script, and continues with what the visitor has asked for meanwhile.
     pub(crate) async fn finish(&self, result: Result<(), String>) {
         let fingerprint = self.fingerprint().await.unwrap_or_default();
-        let (visitor, Ok(open)) = (&self.cluster.visitor, self.open()) else { return };
-        visitor.engine().send(Request::Speed(Speed::Paused));
-        visitor.direct(|it| (it.phase, it.fingerprint) = (Phase::Stopped, fingerprint));
+        let (control, Ok(open)) = (&self.cluster.control, self.open()) else { return };
+        control.engine().send(Request::Speed(Speed::Paused));
+        control.direct(|it| (it.phase, it.fingerprint) = (Phase::Stopped, fingerprint));
         if let Err(reason) = result {
-            visitor.direct(|it| it.fingerprint.clear());
-            visitor.dispatch(Msg::Hold(Hold::Release));
+            control.direct(|it| it.fingerprint.clear());
+            control.dispatch(Msg::Hold(Hold::Release));
             self.prepared(Err(reason));
         } else if open.direction.skipped > 0 {
             go_to(&open, open.step + open.direction.skipped);
         } else if open.direction.played < open.direction.moves.len() {
-            visitor.play_moves();
+            control.play_moves();
         }
     }
 }

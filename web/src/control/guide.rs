@@ -3,17 +3,17 @@
 use coracle_lab::protocol::{Answer, NodeNumber, Request, Speed};
 use yew::platform::spawn_local;
 
-use super::Visitor;
+use super::Controller;
 use crate::state::Msg;
 use crate::state::scenarios::{Change, Engine, Explanation, Guide, Phase, Play, Scenario};
 
-impl Engine for Visitor {
+impl Engine for Controller {
     async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
         self.engine().ask(make).await
     }
 
     fn exec(&self, line: &str, node: Option<NodeNumber>) {
-        Visitor::exec(self, line, node, &[]);
+        Controller::exec(self, line, node, &[]);
     }
 
     fn speed(&self) -> Speed {
@@ -24,7 +24,7 @@ impl Engine for Visitor {
 }
 
 /// Plays a scenario without showing the way.
-struct Hurried<'a>(&'a Visitor);
+struct Hurried<'a>(&'a Controller);
 
 impl Engine for Hurried<'_> {
     async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
@@ -47,7 +47,7 @@ impl Engine for Hurried<'_> {
     }
 }
 
-impl Visitor {
+impl Controller {
     /// Begins a scenario on a cluster of its own. The visitor's, which the browser has saved, comes
     /// back with another address of the page.
     pub(crate) fn begin_scenario(&self, scenario: &'static Scenario) {
@@ -64,17 +64,17 @@ impl Visitor {
         self.dispatch(Msg::Guide(Some(guide)));
         self.engine().send(Request::Start { settings: scenario.settings() });
         self.engine().send(Request::Speed(Speed::Paused));
-        let (visitor, attempt) = (self.clone(), self.store.read().attempt);
+        let (control, attempt) = (self.clone(), self.store.read().attempt);
         spawn_local(async move {
-            let mut play = Play::begin(scenario, &visitor).await;
+            let mut play = Play::begin(scenario, &control).await;
             for _ in 0..skipped {
-                let is_current = visitor.store.read().attempt == attempt;
+                let is_current = control.store.read().attempt == attempt;
                 let Some(playing) = play.as_mut().ok().filter(|_| is_current) else { break };
-                if let Err(reason) = playing.go_on(&Hurried(&visitor)).await {
+                if let Err(reason) = playing.go_on(&Hurried(&control)).await {
                     play = Err(reason);
                 }
             }
-            visitor.go_on(play, attempt).await;
+            control.go_on(play, attempt).await;
         });
     }
 
@@ -90,8 +90,8 @@ impl Visitor {
         // What was shown is over: time goes on from now.
         self.dispatch(Msg::LookBack(None));
         self.dispatch(Msg::Scenario(Change::Left));
-        let (visitor, attempt) = (self.clone(), self.store.read().attempt);
-        spawn_local(async move { visitor.go_on(Ok(play), attempt).await });
+        let (control, attempt) = (self.clone(), self.store.read().attempt);
+        spawn_local(async move { control.go_on(Ok(play), attempt).await });
     }
 
     async fn go_on(&self, play: Result<Play, String>, attempt: u32) {

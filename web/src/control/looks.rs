@@ -7,7 +7,7 @@ use coracle_lab::looks::{Look, Seen};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::{Visitor, use_visitor};
+use super::{Controller, use_controller};
 
 /// The real milliseconds between two rounds of looks.
 const PAUSE_MS: u32 = 200;
@@ -19,12 +19,12 @@ pub(crate) type Answers = Rc<Vec<(Look, Result<Seen, String>)>>;
 /// is empty until the first answers arrive.
 #[hook]
 pub(crate) fn use_looks(looks: Vec<Look>, is_live: bool) -> Answers {
-    let visitor = use_visitor();
+    let control = use_controller();
     let answers = use_state_eq(Answers::default);
     let setter = answers.setter();
     use_effect_with((looks, is_live), move |(looks, is_live)| {
         let is_wanted = Rc::new(Cell::new(true));
-        let asking = Asking { visitor, looks: looks.clone(), is_wanted: is_wanted.clone(), setter };
+        let asking = Asking { control, looks: looks.clone(), is_wanted: is_wanted.clone(), setter };
         spawn_local(asking.run(*is_live));
         move || is_wanted.set(false)
     });
@@ -32,7 +32,7 @@ pub(crate) fn use_looks(looks: Vec<Look>, is_live: bool) -> Answers {
 }
 
 struct Asking {
-    visitor: Visitor,
+    control: Controller,
     looks: Vec<Look>,
     is_wanted: Rc<Cell<bool>>,
     setter: UseStateSetter<Answers>,
@@ -42,10 +42,10 @@ impl Asking {
     async fn run(self, is_live: bool) {
         let mut asked = None;
         while self.is_wanted.get() {
-            let present = self.visitor.store.read().lab.clone();
+            let present = self.control.store.read().lab.clone();
             if asked.as_ref() != Some(&present) {
                 asked = Some(present);
-                let seen = self.visitor.looks(&self.looks).await;
+                let seen = self.control.looks(&self.looks).await;
                 if !self.is_wanted.get() {
                     return;
                 }
@@ -54,7 +54,7 @@ impl Asking {
             if !is_live {
                 return;
             }
-            self.visitor.rest(PAUSE_MS).await;
+            self.control.rest(PAUSE_MS).await;
         }
     }
 }

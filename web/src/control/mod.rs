@@ -1,4 +1,4 @@
-//! How components use the page's state and the engine: [`use_visitor`] for the visitor's actions,
+//! How components use the page's state and the engine: [`use_controller`] for the visitor's actions,
 //! [`use_slice`] for a part of the state, and [`use_looks`] for queries to the engine.
 
 pub(crate) mod bench;
@@ -10,7 +10,7 @@ pub(crate) mod step_cluster;
 pub(crate) mod stops;
 mod store;
 
-pub use controller::Visitor;
+pub use controller::Controller;
 pub(crate) use controller::{SCENARIO, seed_of};
 pub(crate) use looks::{Answers, use_looks};
 pub use store::use_slice;
@@ -19,6 +19,6 @@ use yew::prelude::*;
 
 /// The visitor's actions.
 #[hook]
-pub fn use_visitor() -> Visitor {
-    use_context::<Visitor>().expect("the app provides the visitor to all that is in it")
+pub fn use_controller() -> Controller {
+    use_context::<Controller>().expect("the app provides the visitor to all that is in it")
 }

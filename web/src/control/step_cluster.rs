@@ -7,23 +7,23 @@ use coracle_lab::protocol::{
 use coracle_lessons::play::Laboratory;
 use coracle_lessons::script::Command;
 
-use super::Visitor;
+use super::Controller;
 use crate::client::Engine;
 
 /// The cluster of one attempt at a step. Its calls fail when the learner has gone on to another
 /// step, so that an unfinished preparation does not change the cluster of that step.
 pub(crate) struct StepCluster {
-    pub(crate) visitor: Visitor,
+    pub(crate) control: Controller,
     pub(crate) attempt: u32,
 }
 
 impl StepCluster {
     pub(crate) fn is_current(&self) -> bool {
-        self.visitor.store.read().classroom.attempt == self.attempt
+        self.control.store.read().classroom.attempt == self.attempt
     }
 
     pub(crate) fn engine(&self) -> Result<&Engine, String> {
-        self.is_current().then(|| self.visitor.engine()).ok_or_else(String::new)
+        self.is_current().then(|| self.control.engine()).ok_or_else(String::new)
     }
 }
 

@@ -11,14 +11,14 @@ use coracle_lessons::lesson::Step;
 use coracle_lessons::play::{Player, story};
 use wasm_bindgen_futures::spawn_local;
 
-use super::Visitor;
+use super::Controller;
 use super::bench::Bench;
 use super::director::Phase;
 use crate::dom;
 use crate::library::load::{Place, is_foreign, link};
 use crate::state::Msg;
 use crate::state::classroom::{Change, Open};
-use crate::state::playback::clip::{Control, Playback};
+use crate::state::playback::clip::{ClipPlayer, Control};
 use crate::state::playback::held::Hold;
 use crate::words::directed as words;
 
@@ -27,7 +27,7 @@ const MOVEMENT_MS: f64 = 3_000.0;
 const POSTPONED_MAX: usize = 100;
 
 /// An action of the reader that waits until the nodes have caught up.
-pub(crate) type Postponed = Box<dyn FnOnce(&Visitor)>;
+pub(crate) type Postponed = Box<dyn FnOnce(&Controller)>;
 
 /// The stop at whose end the nodes stood last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(crate) struct Reached {
     player: Player,
 }
 
-impl Visitor {
+impl Controller {
     /// Plays the open stop. A recorded one stands at its end if the reader `has_seen_it`.
     pub(crate) fn begin_stop(&self, has_seen_it: bool) {
         let Some(open) = self.open() else { return };
@@ -61,7 +61,7 @@ impl Visitor {
         }
         self.direct(|it| it.phase = Phase::Stopped);
         bench.prepared(Ok(Player::default()));
-        let playback = Playback::new(recording, open.step, self.store.read().symbols());
+        let playback = ClipPlayer::new(recording, open.step, self.store.read().symbols());
         self.dispatch(Msg::Hold(Hold::Stop(playback.into())));
         if !has_seen_it && !self.store.read().prefers_reduced_motion {
             self.control_stop(Control::Play);
@@ -70,7 +70,7 @@ impl Visitor {
 
     /// Plays, pauses or scrubs the recording. It returns if the nodes have taken over.
     pub(crate) fn control_stop(&self, control: Control) {
-        let is_live = self.store.read().playback().is_none();
+        let is_live = self.store.read().clip().is_none();
         if let Some(open) = self.open().filter(|_| is_live) {
             let part = self.store.read().stop_part;
             self.change(Change::Step(open.step));
@@ -107,11 +107,11 @@ impl Visitor {
 
     /// Returns whether the nodes of a story are behind its picture. `action` is then called when
     /// they have caught up, unless the reader has gone to another stop.
-    pub(crate) fn postpones(&self, action: impl FnOnce(&Visitor) + 'static) -> bool {
+    pub(crate) fn postpones(&self, action: impl FnOnce(&Controller) + 'static) -> bool {
         let is_behind = {
             let state = self.store.read();
             let is_played = state.classroom.is_story() && state.classroom.phase() == Phase::Moving;
-            state.playback().is_some() || is_played && state.classroom.is_preparing()
+            state.clip().is_some() || is_played && state.classroom.is_preparing()
         };
         if is_behind {
             self.postpone(Box::new(action));
@@ -127,9 +127,9 @@ impl Visitor {
         self.dispatch(Msg::Hold(Hold::Await));
         let bench = Bench::new(self);
         spawn_local(async move {
-            let visitor = &bench.cluster.visitor;
+            let control = &bench.cluster.control;
             if bench.catch_up().await.is_ok() {
-                visitor.postponed.take().into_iter().for_each(|action| action(visitor));
+                control.postponed.take().into_iter().for_each(|action| action(control));
             }
         });
     }
@@ -137,7 +137,7 @@ impl Visitor {
     /// Gives a script of `window.coracle` the nodes at the end of the recorded stop. If the script
     /// only reads, the recording plays on.
     pub(crate) async fn catch_up_for_script(&self, only_reads: bool) {
-        while self.store.read().playback().is_some() {
+        while self.store.read().clip().is_some() {
             if !only_reads {
                 self.control_stop(Control::Seek(1.0));
                 self.dispatch(Msg::Hold(Hold::Await));
@@ -152,7 +152,7 @@ impl Visitor {
     pub(crate) fn catch_up_for_laboratory(&self) {
         let is_needed = {
             let state = self.store.read();
-            !state.is_focused() && state.playback().is_some() && !state.awaits_nodes()
+            !state.is_focused() && state.clip().is_some() && !state.awaits_nodes()
         };
         if is_needed {
             self.dispatch(Msg::Hold(Hold::Control(Control::Seek(1.0))));
@@ -170,7 +170,7 @@ impl Bench {
     async fn play_stop(&self) -> Result<(), String> {
         let open = self.open()?;
         let player = self.reach_beginning(&open).await?;
-        self.cluster.visitor.dispatch(Msg::LookBack(None));
+        self.cluster.control.dispatch(Msg::LookBack(None));
         self.prepared(Ok(player.clone()));
         self.shown_ms.set(Some(MOVEMENT_MS));
         self.reach_end(&open, player).await
@@ -179,23 +179,23 @@ impl Bench {
     /// Brings the nodes to the end of the recorded stop. If an action waits, brings them to the
     /// moment that is shown instead, and shows them. Callers take turns.
     async fn catch_up(&self) -> Result<(), String> {
-        let visitor = &self.cluster.visitor;
-        while self.open()?.direction.is_catching_up || visitor.store.read().classroom.is_preparing()
+        let control = &self.cluster.control;
+        while self.open()?.direction.is_catching_up || control.store.read().classroom.is_preparing()
         {
-            let _ = visitor.store.next_change().await;
+            let _ = control.store.next_change().await;
         }
-        let is_awaited = visitor.store.read().awaits_nodes();
-        let until = match visitor.store.read().playback() {
+        let is_awaited = control.store.read().awaits_nodes();
+        let until = match control.store.read().clip() {
             Some(playback) => (is_awaited && playback.part() < 1.0).then(|| playback.time()),
             None => return Ok(()),
         };
-        visitor.direct(|it| it.is_catching_up = true);
+        control.direct(|it| it.is_catching_up = true);
         let result = self.reach(until).await;
         if is_awaited || result.is_err() {
             self.release().await?;
         }
         self.open()?;
-        visitor.direct(|it| it.is_catching_up = false);
+        control.direct(|it| it.is_catching_up = false);
         result.inspect_err(|reason| self.prepared(Err(reason.clone())))
     }
 
@@ -214,7 +214,7 @@ impl Bench {
 
     /// Where the nodes stand, unless something else has changed them since.
     async fn reached(&self, open: &Open) -> Result<Option<Reached>, String> {
-        let reached = self.cluster.visitor.store.read().classroom.reached.clone();
+        let reached = self.cluster.control.store.read().classroom.reached.clone();
         let Some(reached) = reached.filter(|it| it.lesson == open.lesson) else { return Ok(None) };
         Ok((reached.fingerprint == self.fingerprint().await?).then_some(reached))
     }
@@ -234,7 +234,7 @@ impl Bench {
             None => story::prepare(self, steps).await?,
         };
         self.open()?;
-        self.cluster.visitor.dispatch(Msg::ClearRuns);
+        self.cluster.control.dispatch(Msg::ClearRuns);
         Ok(player)
     }
 
@@ -243,7 +243,7 @@ impl Bench {
         let fingerprint = self.fingerprint().await?;
         self.prepared(Ok(player.clone()));
         let reached = Reached { lesson: open.lesson.clone(), step: open.step, fingerprint, player };
-        self.cluster.visitor.change(Change::Reached(reached.into()));
+        self.cluster.control.change(Change::Reached(reached.into()));
         Ok(())
     }
 }

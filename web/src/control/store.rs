@@ -10,7 +10,7 @@ use std::rc::Rc;
 use futures_channel::oneshot;
 use yew::prelude::*;
 
-use super::use_visitor;
+use super::use_controller;
 use crate::state::{Msg, State};
 
 type Watcher = Rc<dyn Fn(&State)>;
@@ -105,14 +105,14 @@ where
     K: PartialEq + Clone + 'static,
     T: PartialEq + Clone + 'static,
 {
-    let visitor = use_visitor();
+    let control = use_controller();
     let update = use_force_update();
     let shown = use_mut_ref(|| None::<T>);
-    let current = select(&visitor.store.read(), &key);
+    let current = select(&control.store.read(), &key);
     *shown.borrow_mut() = Some(current.clone());
     let watch = move |key: &K| {
         let key = key.clone();
-        let subscription = visitor.store.watch(move |state| {
+        let subscription = control.store.watch(move |state| {
             let current = select(state, &key);
             let is_same = shown.borrow().as_ref() == Some(&current);
             if !is_same {

@@ -6,7 +6,7 @@ use yew::prelude::*;
 use super::NeedsCluster;
 use super::forms::GROUPS;
 use super::network::PartitionAndHeal;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Tab;
@@ -17,46 +17,46 @@ use crate::words::labels::client as text;
 use crate::words::panels;
 use crate::words::pictures::clipped;
 
-fn write(visitor: &Visitor) {
+fn write(control: &Controller) {
     let (Draft { key, value }, node) = {
-        let state = visitor.store.read();
+        let state = control.store.read();
         (state.workspace.draft.clone(), state.target())
     };
-    if visitor.refuses_in_past() {
+    if control.refuses_in_past() {
         return;
     }
-    visitor.exec(&Line::new("put").argument(&key).argument(&value).finish(), node, &[]);
+    control.exec(&Line::new("put").argument(&key).argument(&value).finish(), node, &[]);
     // The next write then differs from this one in the logs.
     if let Ok(number) = value.parse::<u32>() {
-        visitor.arrange(Change::Draft(Draft { key, value: (u64::from(number) + 1).to_string() }));
+        control.arrange(Change::Draft(Draft { key, value: (u64::from(number) + 1).to_string() }));
     }
 }
 
 /// Reads the copy of one node, or else linearizably.
-fn read(visitor: &Visitor, copy_of: Option<NodeNumber>) {
+fn read(control: &Controller, copy_of: Option<NodeNumber>) {
     let (key, node, is_compact) = {
-        let state = visitor.store.read();
+        let state = control.store.read();
         (state.workspace.draft.key.clone(), copy_of.or(state.target()), state.is_compact())
     };
     let line = Line::new("get").flag("consistency", copy_of.map_or("", |_| "s")).argument(&key);
-    visitor.exec(&line.finish(), node, &[]);
+    control.exec(&line.finish(), node, &[]);
     if is_compact {
-        visitor.arrange(Change::Tab(Tab::Client));
+        control.arrange(Change::Tab(Tab::Client));
     }
 }
 
 #[component]
 pub(crate) fn ClientBar() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let draft = use_slice((), |state, ()| state.workspace.draft.clone());
     let is_compact = use_slice((), |state, ()| state.is_compact());
     let field =
         |id: &'static str, label: &'static str, value: &str, set: fn(&mut Draft, String)| {
-            let visitor = visitor.clone();
+            let control = control.clone();
             let oninput = Callback::from(move |event: InputEvent| {
-                let mut draft = visitor.store.read().workspace.draft.clone();
+                let mut draft = control.store.read().workspace.draft.clone();
                 set(&mut draft, dom::value(&event));
-                visitor.arrange(Change::Draft(draft));
+                control.arrange(Change::Draft(draft));
             });
             html! {
                 <label class="client-field">
@@ -66,10 +66,10 @@ pub(crate) fn ClientBar() -> Html {
                 </label>
             }
         };
-    let onsubmit = visitor.on(write).reform(|event: SubmitEvent| event.prevent_default());
+    let onsubmit = control.on(write).reform(|event: SubmitEvent| event.prevent_default());
     let request = |group: &super::forms::Group| {
         let first = group.operations[0];
-        let onclick = visitor.on(move |it| it.open_form(first));
+        let onclick = control.on(move |it| it.open_form(first));
         option(&format!("request-{}", first.id()), group.name, remark(group.about), onclick)
     };
     let more = html! { <>{ icon(Icon::More) }{ opener(text::MORE) }</> };
@@ -92,18 +92,18 @@ pub(crate) fn ClientBar() -> Html {
 
 #[component]
 fn Read() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let nodes = use_slice((), |state, ()| state.ring());
     let from = |node: &NodeNumber| {
         let node = *node;
         html! {
             <button type="button" data-testid={format!("read-serializable-{node}")}
                 aria-label={panels::serializable_read(node)}
-                onclick={visitor.on(move |it| read(it, Some(node)))}>{ node }</button>
+                onclick={control.on(move |it| read(it, Some(node)))}>{ node }</button>
         }
     };
     let latest = remark(text::LATEST);
-    let linearizable = visitor.on(|it| read(it, None));
+    let linearizable = control.on(|it| read(it, None));
     html! {
         <div class="joined read">
             <button type="button" data-testid="read" onclick={linearizable.clone()}>
@@ -123,14 +123,14 @@ fn Read() -> Html {
 
 #[component]
 pub(crate) fn ActionBar() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let draft =
         use_slice((), |state, ()| state.is_compact().then(|| state.workspace.draft.clone()));
     let Some(Draft { key, value }) = draft else { return html! {} };
     html! {
         <section class="action-bar" aria-label={text::FREQUENT}>
             <NeedsCluster>
-                <button class="primary" data-testid="write" onclick={visitor.on(write)}>
+                <button class="primary" data-testid="write" onclick={control.on(write)}>
                     { text::WRITE }<code>{ clipped(&format!("{key}={value}"), 5) }</code>
                 </button>
                 <Read />

@@ -3,7 +3,7 @@
 use yew::prelude::*;
 
 use crate::components::output::Output;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::command::{Line, quote_always};
 use crate::words::labels::client as label;
 use crate::{dom, words};
@@ -239,14 +239,14 @@ pub(super) struct Props {
 /// The form of an operation, and the way to the others of its group.
 #[component]
 pub(super) fn Forms(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let group = GROUPS.iter().find(|group| group.operations.contains(&props.operation));
     let Some(Group { name, operations, .. }) = group else { return html! {} };
     let choice = |of: &Operation| {
         let (of, is_chosen) = (*of, *of == props.operation);
         html! {
             <button class={classes!("segment", is_chosen.then_some("is-chosen"))}
-                onclick={visitor.on(move |it| it.open_form(of))}
+                onclick={control.on(move |it| it.open_form(of))}
                 data-testid={format!("form-{}", of.id())} aria-pressed={is_chosen.to_string()}>
                 { of.name() }
             </button>
@@ -271,7 +271,7 @@ pub(super) fn Forms(props: &Props) -> Html {
 
 #[component]
 fn Form(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let operation = props.operation;
     let node = use_slice((), |state, ()| state.target());
     let values = use_state(|| {
@@ -282,18 +282,18 @@ fn Form(props: &Props) -> Html {
     let run = use_slice(*last, |state, last| last.and_then(|id| state.runs.get(id)));
     let (line, typed) = operation.compose(&values);
     let submit = {
-        let (visitor, line, typed, last) =
-            (visitor.clone(), line.clone(), typed.clone(), last.clone());
+        let (control, line, typed, last) =
+            (control.clone(), line.clone(), typed.clone(), last.clone());
         Callback::from(move |event: SubmitEvent| {
             event.prevent_default();
-            last.set(Some(visitor.exec(&line, node, &typed)));
+            last.set(Some(control.exec(&line, node, &typed)));
         })
     };
     let interrupt = {
-        let (visitor, last) = (visitor.clone(), *last);
+        let (control, last) = (control.clone(), *last);
         Callback::from(move |_| {
             if let Some(id) = last {
-                visitor.interrupt(id);
+                control.interrupt(id);
             }
         })
     };

@@ -7,7 +7,7 @@ use yew::prelude::*;
 use crate::components::explained::explained;
 use crate::components::output::Output;
 use crate::components::progress;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::runs::Run;
@@ -50,7 +50,7 @@ fn shown(state: &State, (): &()) -> Option<Shown> {
 
 #[component]
 pub(crate) fn GuidePanel() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Some(shown) = use_slice((), shown) else { return html! {} };
     let (count, stop) = (shown.scenario.stops.len(), shown.stop);
     let state = match shown.phase {
@@ -58,7 +58,7 @@ pub(crate) fn GuidePanel() -> Html {
         Phase::Stopped => "stopped",
         Phase::Lost => "lost",
     };
-    let unfold = visitor.on(move |it| {
+    let unfold = control.on(move |it| {
         revisit(it, stop);
         dom::after_rendering(|| dom::focus("guide-next"));
     });
@@ -77,7 +77,7 @@ pub(crate) fn GuidePanel() -> Html {
             </div>
             if !shown.is_folded {
                 <div class="guide-text" role="status" tabindex="0">{ said(&shown) }</div>
-                { ways(&visitor, &shown) }
+                { ways(&control, &shown) }
             }
         </section>
     }
@@ -109,29 +109,29 @@ fn said(shown: &Shown) -> Html {
     }
 }
 
-fn revisit(visitor: &Visitor, stop: usize) {
-    visitor.pause();
-    visitor.dispatch(Msg::Scenario(Change::Revisited(stop)));
+fn revisit(control: &Controller, stop: usize) {
+    control.pause();
+    control.dispatch(Msg::Scenario(Change::Revisited(stop)));
 }
 
 /// "Back" and "Next" are never disabled, because they would lose the focus.
-fn ways(visitor: &Visitor, shown: &Shown) -> Html {
+fn ways(control: &Controller, shown: &Shown) -> Html {
     let Shown { scenario, phase, stop, reached, .. } = *shown;
     let is_over =
         phase == Phase::Lost || phase == Phase::Stopped && stop + 1 == scenario.stops.len();
     let has_back = stop > 0 && phase == Phase::Stopped;
-    let back = visitor.on(move |it| {
+    let back = control.on(move |it| {
         if has_back {
             revisit(it, stop - 1);
         }
     });
-    let next = visitor.on(move |it| match phase {
+    let next = control.on(move |it| match phase {
         Phase::Moving => {}
         _ if is_over => it.begin_scenario(scenario),
         _ if stop + 1 < reached => revisit(it, stop + 1),
         _ => it.next_stop(),
     });
-    let try_it = visitor.on(|it| {
+    let try_it = control.on(|it| {
         it.focus_terminal();
         let resume = it.store.read().resume;
         it.speed(resume);

@@ -5,7 +5,7 @@ use yew::prelude::*;
 
 use super::NeedsCluster;
 use super::settings::Settings;
-use crate::control::{SCENARIO, Visitor, use_slice, use_visitor};
+use crate::control::{Controller, SCENARIO, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Beginning;
@@ -41,7 +41,7 @@ pub(crate) fn Menus() -> Html {
 
 #[component]
 fn Scenarios() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let guided = use_slice((), |state, ()| state.guide.as_ref().map(|guide| guide.scenario.id));
     let playing = use_slice((), |state, ()| state.playing.as_ref().map(|it| it.preset));
     let link = |scenario: &'static Scenario| {
@@ -58,7 +58,7 @@ fn Scenarios() -> Html {
         let is_playing = playing == Some(preset);
         html! {
             <button class="option" data-testid={format!("preset-{}", preset.id())} title={about}
-                onclick={visitor.on(move |it| it.play((!is_playing).then_some(preset)))}
+                onclick={control.on(move |it| it.play((!is_playing).then_some(preset)))}
                 aria-pressed={is_playing.to_string()}>
                 <span>{ name }</span>
                 if is_playing { { remark(scenarios::STOP) } }
@@ -76,23 +76,23 @@ fn Scenarios() -> Html {
 
 #[component]
 fn Share() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let onchange = {
-        let visitor = visitor.clone();
+        let control = control.clone();
         Callback::from(move |event: Event| {
-            let visitor = visitor.clone();
+            let control = control.clone();
             spawn_local(async move {
                 match dom::chosen_file(event).await {
-                    Some(text) => visitor.begin_if_allowed(Beginning::Saved(text)),
-                    None => visitor.notice(experiment::UNREADABLE),
+                    Some(text) => control.begin_if_allowed(Beginning::Saved(text)),
+                    None => control.notice(experiment::UNREADABLE),
                 }
             });
         })
     };
     html! {
         <>
-            { option("copy-link", experiment::LINK, shortcut("S"), visitor.on(Visitor::copy_link)) }
-            { option("save", experiment::SAVE, html! {}, visitor.on(Visitor::save)) }
+            { option("copy-link", experiment::LINK, shortcut("S"), control.on(Controller::copy_link)) }
+            { option("save", experiment::SAVE, html! {}, control.on(Controller::save)) }
             <label class="option">
                 { experiment::LOAD }
                 <input class="hidden" type="file" accept=".json,application/json"

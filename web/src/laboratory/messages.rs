@@ -4,7 +4,7 @@
 use coracle_lab::protocol::{CLIENT, Flight, Speed};
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::shapes;
 use crate::state::Selection;
 use crate::words::labels::stage as text;
@@ -15,7 +15,7 @@ const SHOWN_MAX: usize = 24;
 
 #[component]
 pub(super) fn Messages() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (flights, picked) = use_slice((), |state, ()| {
         let is_still = state.speed == Speed::Paused || state.lab.is_paused();
         let flights = is_still.then(|| state.flights.under_way(state.lab.time, state.heartbeats));
@@ -29,8 +29,8 @@ pub(super) fn Messages() -> Html {
     let flights = flights.unwrap_or_default();
     let more = flights.len().saturating_sub(SHOWN_MAX);
     let button = |flight: &Flight| {
-        let (visitor, id) = (visitor.clone(), flight.id);
-        let onclick = Callback::from(move |_| visitor.select_message(id));
+        let (control, id) = (control.clone(), flight.id);
+        let onclick = Callback::from(move |_| control.select_message(id));
         let Flight { from, to, message, .. } = flight;
         let way = format!("{}→{} {}", short(*from), short(*to), words::kind(message.kind).0);
         // The label begins with the visible text, so that people can select the button by voice.

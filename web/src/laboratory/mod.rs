@@ -53,6 +53,6 @@ pub(crate) fn layout_classes(state: &State) -> Vec<&'static str> {
 /// Disables its controls after the engine has failed, and while a story shows its recording.
 #[component]
 pub(crate) fn NeedsCluster(props: &ChildrenProps) -> Html {
-    let disabled = use_slice((), |state, ()| state.fatal.is_some() || state.playback().is_some());
+    let disabled = use_slice((), |state, ()| state.fatal.is_some() || state.clip().is_some());
     html! { <fieldset class="controls" {disabled}>{ props.children.clone() }</fieldset> }
 }

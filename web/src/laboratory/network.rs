@@ -6,7 +6,7 @@ use yew::prelude::*;
 
 use super::NeedsCluster;
 use crate::components::slider::Slider;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
 use crate::state::presets::leader;
 use crate::widgets::dropdown::{Dropdown, heading, opener, option, shortcut};
@@ -15,7 +15,7 @@ use crate::words::{node_first, panels};
 
 #[component]
 pub(crate) fn NetworkBar() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let count = use_slice((), |state, ()| state.ring().len());
     let network = html! { <>{ icon(Icon::Tools) }{ opener(text::NETWORK) }</> };
     html! {
@@ -29,7 +29,7 @@ pub(crate) fn NetworkBar() -> Html {
                 <div class="joined node-count">
                     <button data-testid="remove-node" aria-label={text::REMOVE_NODE}
                         title={text::REMOVE_NODE} disabled={count < 2}
-                        onclick={visitor.on(remove_last)}>{ icon(Icon::Minus) }</button>
+                        onclick={control.on(remove_last)}>{ icon(Icon::Minus) }</button>
                     <span>{ panels::node_count(count) }</span>
                     <Dropdown id="add" class="opens-up" label={icon(Icon::Plus)} button=""
                         name={text::ADD} disabled={count >= MAX_NODES.into()}>
@@ -41,26 +41,26 @@ pub(crate) fn NetworkBar() -> Html {
     }
 }
 
-pub(super) fn remove_last(visitor: &Visitor) {
-    let last = visitor.store.read().ring().pop();
-    last.into_iter().for_each(|node| visitor.act(Action::RemoveNode(node)));
+pub(super) fn remove_last(control: &Controller) {
+    let last = control.store.read().ring().pop();
+    last.into_iter().for_each(|node| control.act(Action::RemoveNode(node)));
 }
 
 #[component]
 pub(super) fn AddNode() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let [voter, learner] = [Action::AddNode(true), Action::AddLearner(true)];
     html! {
         <>
-            { option("add-node", text::ADD_NODE, shortcut("N"), visitor.on_act(voter)) }
-            { option("add-learner", text::ADD_LEARNER, html! {}, visitor.on_act(learner)) }
+            { option("add-node", text::ADD_NODE, shortcut("N"), control.on_act(voter)) }
+            { option("add-learner", text::ADD_LEARNER, html! {}, control.on_act(learner)) }
         </>
     }
 }
 
 #[component]
 pub(super) fn PartitionAndHeal() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let disabled = use_slice((), |state, ()| state.ring().len() < 2);
     let label = html! { <>{ icon(Icon::Cut) }{ text::PARTITION }</> };
     html! {
@@ -69,7 +69,7 @@ pub(super) fn PartitionAndHeal() -> Html {
                 <Partitions />
             </Dropdown>
             <button data-testid="heal-network" title={text::HEAL_NETWORK_HINT}
-                onclick={visitor.on_act(Action::HealNetwork(true))}>
+                onclick={control.on_act(Action::HealNetwork(true))}>
                 { icon(Icon::Heal) }{ text::HEAL_NETWORK }
             </button>
         </>
@@ -79,7 +79,7 @@ pub(super) fn PartitionAndHeal() -> Html {
 /// Chooses the groups without drawing.
 #[component]
 fn Partitions() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (nodes, leader) = use_slice((), |state, ()| (state.ring(), leader(&state.lab)));
     let voters: Vec<NodeNumber> = use_slice((), |state, ()| {
         outlook::voters(&state.lab).nodes.iter().map(|it| it.id).collect()
@@ -87,7 +87,7 @@ fn Partitions() -> Html {
     let chosen = use_state(Vec::<NodeNumber>::new);
     let partition = |group: &[NodeNumber]| {
         let (group, rest) = nodes.iter().partition(|node| group.contains(node));
-        visitor.on_act(Action::Partition(vec![rest, group]))
+        control.on_act(Action::Partition(vec![rest, group]))
     };
     let toggle = |node: &NodeNumber| {
         let is_chosen = chosen.contains(node);
@@ -136,11 +136,11 @@ fn neighbours(nodes: &[NodeNumber], first: usize, count: usize) -> Vec<NodeNumbe
 
 #[component]
 pub(super) fn NetworkOptions() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let network = use_slice((), |state, ()| state.lab.network);
     let change = |make: fn(f64) -> NetworkChange| {
-        let visitor = visitor.clone();
-        Callback::from(move |value| visitor.act(Action::Network(make(value))))
+        let control = control.clone();
+        Callback::from(move |value| control.act(Action::Network(make(value))))
     };
     let millis = |micros: u32| f64::from(micros) / 1000.0;
     let percent = |ppm: u32| f64::from(ppm) / 10_000.0;
@@ -159,7 +159,7 @@ pub(super) fn NetworkOptions() -> Html {
                 value={percent(network.duplicate_ppm)} onchange={change(|value| NetworkChange {
                     duplicate: Some(value / 100.0), ..NetworkChange::default() })} />
             <hr />
-            { option("heal", text::HEAL, shortcut("H"), visitor.on_act(Action::Heal(true))) }
+            { option("heal", text::HEAL, shortcut("H"), control.on_act(Action::Heal(true))) }
         </>
     }
 }

@@ -7,7 +7,7 @@ use super::NeedsCluster;
 use super::network::{AddNode, NetworkOptions, remove_last};
 use super::time_bar::SpeedOptions;
 use crate::components::ways::Ways;
-use crate::control::{Visitor, seed_of, use_slice, use_visitor};
+use crate::control::{Controller, seed_of, use_controller, use_slice};
 use crate::dom;
 use crate::state::{Beginning, Msg, Theme};
 use crate::widgets::dropdown::{option, row, shortcut};
@@ -16,20 +16,20 @@ use crate::words::labels::{experiment as text, faults, header, time};
 
 #[component]
 pub(super) fn Settings() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (theme, is_projected) = use_slice((), |state, ()| (state.theme, state.is_projected));
     let is_compact = use_slice((), |state, ()| state.is_compact());
     let themes =
         [(Theme::Auto, header::SYSTEM), (Theme::Light, header::LIGHT), (Theme::Dark, header::DARK)];
     let set_theme = {
-        let visitor = visitor.clone();
-        Callback::from(move |theme| visitor.dispatch(Msg::Theme(theme)))
+        let control = control.clone();
+        Callback::from(move |theme| control.dispatch(Msg::Theme(theme)))
     };
-    let project = visitor.on(move |it| it.dispatch(Msg::Projected(!is_projected)));
+    let project = control.on(move |it| it.dispatch(Msg::Projected(!is_projected)));
     let projector = if is_projected { header::END_PROJECTOR } else { header::PROJECTOR };
-    let help = visitor.on(|it| it.dispatch(Msg::Help(true)));
-    let remove = option("remove-node", faults::REMOVE_NODE, html! {}, visitor.on(remove_last));
-    let back = visitor.on(|it| it.step_in_record(true));
+    let help = control.on(|it| it.dispatch(Msg::Help(true)));
+    let remove = option("remove-node", faults::REMOVE_NODE, html! {}, control.on(remove_last));
+    let back = control.on(|it| it.step_in_record(true));
     html! {
         <>
             if is_compact && !dom::is_embedded() { <Ways /><hr /> }
@@ -52,25 +52,25 @@ pub(super) fn Settings() -> Html {
 /// The settings take effect when the visitor starts over.
 #[component]
 fn Experiment() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let reason = use_slice((), |state, ()| state.storage.clone());
     let kind = reason.as_ref().map(StorageReason::kind).unwrap_or_default();
-    let seed = use_state(|| visitor.store.read().lab.seed.to_string());
-    let nodes = use_state(|| visitor.store.read().ring().len().max(1) as NodeNumber);
+    let seed = use_state(|| control.store.read().lab.seed.to_string());
+    let nodes = use_state(|| control.store.read().ring().len().max(1) as NodeNumber);
     let chosen = use_state(|| None::<StorageKind>);
     let storage = chosen.unwrap_or(kind);
     let begin = {
         let nodes = *nodes;
-        move |it: &Visitor, seed| it.begin_if_allowed(Beginning::New { seed, nodes, storage })
+        move |it: &Controller, seed| it.begin_if_allowed(Beginning::New { seed, nodes, storage })
     };
     let typed = seed_of(&seed);
     let buttons = html! {
         <>
-            <button data-testid="restart-same" onclick={visitor.on(move |it| begin(it, typed))}>
+            <button data-testid="restart-same" onclick={control.on(move |it| begin(it, typed))}>
                 { text::SAME_SEED }
             </button>
             <button data-testid="restart-new"
-                onclick={visitor.on(move |it| begin(it, dom::random_seed()))}>
+                onclick={control.on(move |it| begin(it, dom::random_seed()))}>
                 { text::NEW_SEED }
             </button>
         </>

@@ -9,7 +9,7 @@ use crate::components::clients::ClientDetails;
 use crate::components::message_panel::MessageFields;
 use crate::components::node_panel::NodePanel;
 use crate::components::steps::CommandPanel;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Selection;
@@ -21,7 +21,7 @@ pub(crate) const DETAILS: &str = "details";
 
 #[component]
 pub(crate) fn SidePanel() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (is_open, is_compact) =
         use_slice((), |state, ()| (state.has_side_panel(), state.is_compact()));
     let details = use_slice((), |state, ()| state.details().cloned());
@@ -45,7 +45,7 @@ pub(crate) fn SidePanel() -> Html {
         Some(Details::Of(Selection::Node(node))) => Some(node),
         _ => None,
     };
-    let close = visitor.on(|it| {
+    let close = control.on(|it| {
         if !it.return_focus(".side-panel *") {
             dom::focus("events");
         }

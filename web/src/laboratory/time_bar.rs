@@ -7,7 +7,7 @@ use super::NeedsCluster;
 use super::messages::Messages;
 use super::timeline::{RANGE, Timeline};
 use crate::components::time_bar::pause;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::paint::CLOCK;
@@ -20,7 +20,7 @@ use crate::words::timeline as past;
 
 #[component]
 pub(crate) fn TimeBar() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (speed, resume) = use_slice((), |state, ()| (state.speed, state.resume));
     let (is_compact, has_panel) =
         use_slice((), |state, ()| (state.is_compact(), state.has_side_panel()));
@@ -31,15 +31,15 @@ pub(crate) fn TimeBar() -> Html {
             </button>
         }
     };
-    let back = visitor.on(|it| it.step_in_record(true));
-    let forward = visitor.on(|it| it.step(Step::Event));
-    let events = visitor.on(move |it| it.arrange(Change::SidePanel(!has_panel)));
+    let back = control.on(|it| it.step_in_record(true));
+    let forward = control.on(|it| it.step(Step::Event));
+    let events = control.on(move |it| it.arrange(Change::SidePanel(!has_panel)));
     html! {
         <section class="time-bar" aria-label={text::ALL}>
             <NeedsCluster>
                 <div class="joined">
                     if !is_compact { { step("step-back", Icon::StepBack, text::STEP_BACK, back) } }
-                    { pause(&visitor, speed) }
+                    { pause(&control, speed) }
                     { step("step-event", Icon::StepEvent, text::STEP_EVENT, forward) }
                 </div>
                 if !is_compact {
@@ -66,7 +66,7 @@ fn speed_label(speed: Speed) -> Html {
 
 #[component]
 fn Clock() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let status = use_slice((), |state, ()| match state.speed {
         _ if state.is_looking_back() => None,
         Speed::Paused => Some(text::PAUSED),
@@ -74,14 +74,14 @@ fn Clock() -> Html {
         _ => Some(text::RUNNING),
     });
     // The menu disappears, so the timeline gets its focus.
-    let leave = |action: fn(&Visitor)| {
-        visitor.on(move |it| {
+    let leave = |action: fn(&Controller)| {
+        control.on(move |it| {
             action(it);
             dom::after_rendering(|| dom::focus(RANGE));
         })
     };
     let now = leave(|it| it.dispatch(Msg::LookBack(None)));
-    let go_on = leave(Visitor::continue_from_here);
+    let go_on = leave(Controller::continue_from_here);
     html! {
         <div class="clock">
             // Screen readers do not announce a running timer.
@@ -103,21 +103,21 @@ fn Clock() -> Html {
 
 #[component]
 pub(super) fn SpeedOptions() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let resume = use_slice((), |state, ()| state.resume);
     let (is_slow, has_heartbeats) =
         use_slice((), |state, ()| (state.wants_slow_motion, state.heartbeats));
     let set = |make: fn(bool) -> Msg| {
-        let visitor = visitor.clone();
-        Callback::from(move |is_on| visitor.dispatch(make(is_on)))
+        let control = control.clone();
+        Callback::from(move |is_on| control.dispatch(make(is_on)))
     };
-    let step = visitor.on(|it| it.step(Step::Message));
+    let step = control.on(|it| it.step(Step::Message));
     let oninput = {
-        let visitor = visitor.clone();
+        let control = control.clone();
         Callback::from(move |event: InputEvent| {
             if let Some((speed, ..)) = dom::number(&event).and_then(|it| SPEEDS.get(it as usize)) {
-                visitor.let_time_run();
-                visitor.speed(*speed);
+                control.let_time_run();
+                control.speed(*speed);
             }
         })
     };

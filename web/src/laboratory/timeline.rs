@@ -9,7 +9,7 @@ use coracle_lab::protocol::{MILLISECOND, Nanos};
 use yew::prelude::*;
 
 use crate::cluster_view::components::node::term_class;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::state::Msg;
 use crate::state::playback::marks::{self, Kind, Mark, Placed};
@@ -25,7 +25,7 @@ const INTERVALS: u64 = 3;
 
 #[component]
 pub(super) fn Timeline() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (end, at) = use_slice((), |state, ()| {
         let end = (state.present().time / MILLISECOND).next_multiple_of(STEP_MS);
         let at = state.sought.or(state.is_looking_back().then_some(state.lab.time));
@@ -36,18 +36,18 @@ pub(super) fn Timeline() -> Html {
     let span = held.unwrap_or(end.div_ceil(SPAN_MIN_MS).next_power_of_two() * SPAN_MIN_MS);
     let onpointerdown = {
         let held = held.setter();
-        visitor.on(move |it| {
+        control.on(move |it| {
             held.set(Some(span));
             it.pause();
         })
     };
     let release = held.setter().to_callback().reform(|_: PointerEvent| None);
     let oninput = {
-        let visitor = visitor.clone();
+        let control = control.clone();
         Callback::from(move |event: InputEvent| {
             match dom::number(&event).map(|millis| millis as u64).filter(|millis| *millis < end) {
-                Some(millis) => visitor.seek(millis * MILLISECOND),
-                None => visitor.dispatch(Msg::LookBack(None)),
+                Some(millis) => control.seek(millis * MILLISECOND),
+                None => control.dispatch(Msg::LookBack(None)),
             }
         })
     };

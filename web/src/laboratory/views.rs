@@ -6,7 +6,7 @@ use yew::prelude::*;
 use super::feed::FeedPanel;
 use super::stores::Stores;
 use crate::cluster_view::components::log_table::LogTable;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::pictures::Ideas;
 use crate::pictures::diagram::Diagram;
 use crate::state::Tab;
@@ -16,7 +16,7 @@ use crate::words::views::{self as text, View};
 
 #[component]
 pub(crate) fn Views() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (tab, is_compact) = use_slice((), |state, ()| (state.tab(), state.is_compact()));
     let key_order = Tab::Picture(Picture::Keys);
     let is_open = |view: &View| view.tab == if tab == key_order { Tab::Keys } else { tab };
@@ -27,21 +27,21 @@ pub(crate) fn Views() -> Html {
     let button = |view: &View| {
         html! {
             <button class="tab" data-testid={format!("view-{}", view.id)}
-                onclick={open(&visitor, view.tab)} aria-pressed={is_open(view).to_string()}>
+                onclick={open(&control, view.tab)} aria-pressed={is_open(view).to_string()}>
                 { view.name }
             </button>
         }
     };
     let item = |view: &View| {
         let id = format!("view-{}", view.id);
-        option(&id, view.name, remark(view.about), open(&visitor, view.tab))
+        option(&id, view.name, remark(view.about), open(&control, view.tab))
     };
     let other = rest.iter().find(|view| is_open(view));
     let label = other.filter(|_| !is_compact).map_or(text::MORE, |view| view.name);
     let segment = |of: Tab, id: &'static str, name: &'static str| {
         html! {
             <button class={classes!("segment", (tab == of).then_some("is-chosen"))} data-testid={id}
-                onclick={open(&visitor, of)} aria-pressed={(tab == of).to_string()}>
+                onclick={open(&control, of)} aria-pressed={(tab == of).to_string()}>
                 { name }
             </button>
         }
@@ -66,8 +66,8 @@ pub(crate) fn Views() -> Html {
     }
 }
 
-fn open(visitor: &Visitor, tab: Tab) -> Callback<MouseEvent> {
-    visitor.on(move |it| it.arrange(Change::Tab(tab)))
+fn open(control: &Controller, tab: Tab) -> Callback<MouseEvent> {
+    control.on(move |it| it.arrange(Change::Tab(tab)))
 }
 
 fn body(tab: Tab) -> Html {

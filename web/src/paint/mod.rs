@@ -10,9 +10,9 @@ use yew::platform::spawn_local;
 use self::tags::Tag;
 use crate::cluster_view::components::popover::{POPOVER, Placer};
 use crate::cluster_view::layout::geometry::{Geometry, Point};
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::dom::canvas::{Canvas, Ink, Shape};
-use crate::state::playback::clip::{Control, Playback};
+use crate::state::playback::clip::{ClipPlayer, Control};
 use crate::state::playback::flights::{Dot, Moment, Placed};
 use crate::state::playback::held::Hold;
 use crate::state::{Msg, Selection, State};
@@ -76,7 +76,7 @@ struct Painter {
 }
 
 /// Paints for as long as the page lives.
-pub(crate) fn start(visitor: Visitor) {
+pub(crate) fn start(control: Controller) {
     let mut painter = Painter {
         canvas: None,
         dot: Shape::new(shapes::DOT),
@@ -91,13 +91,13 @@ pub(crate) fn start(visitor: Visitor) {
     spawn_local(async move {
         loop {
             let _ = dom::animation_frame().await;
-            let change = visitor.store.next_change();
-            visitor.react();
-            if visitor.store.read().playback().is_some_and(Playback::is_playing) {
+            let change = control.store.next_change();
+            control.react();
+            if control.store.read().clip().is_some_and(ClipPlayer::is_playing) {
                 let passed = (dom::now() - painter.painted).min(ADVANCE_MS_MAX);
-                visitor.store.dispatch_all([Msg::Hold(Hold::Control(Control::Advance(passed)))]);
+                control.store.dispatch_all([Msg::Hold(Hold::Control(Control::Advance(passed)))]);
             }
-            let is_moving = painter.repaint(&visitor.store.read());
+            let is_moving = painter.repaint(&control.store.read());
             // Each animation frame costs processor time, even if it draws nothing.
             if !is_moving {
                 dom::ends_within(STILL_MS, change).await;

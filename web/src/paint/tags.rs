@@ -47,7 +47,7 @@ impl<'a> Tag<'a> {
     ) -> Option<Tag<'a>> {
         let has_lane = |tag: &Tag| tag.flight.from == flight.from && tag.flight.to == flight.to;
         // In a recording, a lost message stays where it has ended.
-        let is_gone = placed.is_lost && state.playback().is_none();
+        let is_gone = placed.is_lost && state.clip().is_none();
         if newer.len() == TAGS_MAX || newer.iter().any(has_lane) || is_gone || now.rate > 1.0 {
             return None;
         }
@@ -55,7 +55,7 @@ impl<'a> Tag<'a> {
         // In the laboratory, an entry is known by its colour.
         let is_append = flight.message.kind == MessageKind::Append;
         let has_names = state.shows(Symbol::Names) && !(is_append && state.is_laboratory());
-        let label = match is_heartbeat && state.playback().is_some() {
+        let label = match is_heartbeat && state.clip().is_some() {
             true => raft::HEARTBEAT.to_owned(),
             false => raft::tag(flight, &state.lab, has_names)?,
         };

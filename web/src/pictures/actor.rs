@@ -7,7 +7,7 @@ use yew::prelude::*;
 use super::scene::Scene;
 use super::{group, span};
 use crate::components::command::with_whole_flags;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::Selection;
 use crate::words::labels::terminal::STOP;
 use crate::words::{classroom, pictures as text};
@@ -45,15 +45,15 @@ struct ClientProps {
 
 #[component]
 fn ClientActor(props: &ClientProps) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let ClientProps { id, ref name, doing, condition } = *props;
     // The large picture of the cluster has its own shape for the client.
     let is_only = use_slice((), |state, ()| state.geometry.plan.is_row);
     let onclick = Callback::from(move |event: MouseEvent| {
         // A click by a key has no count.
         match event.detail() {
-            0 => visitor.open_actions(Selection::Client(id)),
-            _ => visitor.select(Some(Selection::Client(id))),
+            0 => control.open_actions(Selection::Client(id)),
+            _ => control.select(Some(Selection::Client(id))),
         }
     });
     html! {
@@ -74,9 +74,9 @@ struct CommandProps {
 
 #[component]
 fn CommandActor(props: &CommandProps) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let CommandProps { id, ref line, is_running } = *props;
-    let onclick = Callback::from(move |_| visitor.interrupt(id));
+    let onclick = Callback::from(move |_| control.interrupt(id));
     html! {
         <div class={classes!("actor", (!is_running).then_some("is-ended"))}>
             <code class={classes!("actor-command", (line.len() > 30).then_some("is-long"))}>

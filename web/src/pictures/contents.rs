@@ -9,7 +9,7 @@ use coracle_lab::protocol::{Condition, Nanos};
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;
-use crate::control::Visitor;
+use crate::control::Controller;
 use crate::state::{Msg, State};
 
 /// The real milliseconds between two rounds of queries.
@@ -79,23 +79,23 @@ pub(super) fn latest(transactions: &[Transaction]) -> Option<&Transaction> {
 }
 
 /// Keeps [`State::contents`] up to date for as long as the page lives.
-pub(crate) fn follow(visitor: Visitor) {
+pub(crate) fn follow(control: Controller) {
     spawn_local(async move {
         let mut known: Option<Version> = None;
         loop {
-            visitor.rest(INTERVAL_MS).await;
+            control.rest(INTERVAL_MS).await;
             let (wanted, attempt, before) = {
-                let state = visitor.store.read();
+                let state = control.store.read();
                 (version(&state), state.attempt, state.contents.clone())
             };
             let Some(wanted) = wanted.filter(|wanted| known.as_ref() != Some(wanted)) else {
                 continue;
             };
             let has_changed = known.as_ref().is_none_or(|known| known.store != wanted.store);
-            let mut contents = ask(&visitor, &before, wanted.store.as_ref(), has_changed).await;
-            contents.written = written_keys(&visitor.store.read(), &contents.history);
-            if visitor.store.read().attempt == attempt && contents != *before {
-                visitor.dispatch(Msg::Contents(Rc::new(contents)));
+            let mut contents = ask(&control, &before, wanted.store.as_ref(), has_changed).await;
+            contents.written = written_keys(&control.store.read(), &contents.history);
+            if control.store.read().attempt == attempt && contents != *before {
+                control.dispatch(Msg::Contents(Rc::new(contents)));
             }
             known = Some(wanted);
         }
@@ -103,7 +103,7 @@ pub(crate) fn follow(visitor: Visitor) {
 }
 
 async fn ask(
-    visitor: &Visitor,
+    control: &Controller,
     before: &Contents,
     store: Option<&StoreVersion>,
     has_changed: bool,
@@ -115,8 +115,8 @@ async fn ask(
         let is_needed = has_changed || before.is_outdated || before.history.revision == 0;
         looks.extend(is_needed.then(|| Look::History(store.section.clone())));
     }
-    let answers = visitor.looks(&looks).await;
-    let is_behind = before.history.revision > 0 && has_only_older_copies(&visitor.store.read());
+    let answers = control.looks(&looks).await;
+    let is_behind = before.history.revision > 0 && has_only_older_copies(&control.store.read());
     for seen in answers {
         match seen {
             Ok(Seen::Activity(activity)) => contents.activity = activity,
@@ -129,7 +129,7 @@ async fn ask(
         }
     }
     if store.is_some() {
-        contents.compared = compared(visitor, &contents).await;
+        contents.compared = compared(control, &contents).await;
     }
     contents
 }
@@ -145,7 +145,7 @@ fn has_only_older_copies(state: &State) -> bool {
 
 /// Reads the keys that the latest transaction has compared, at the revision that it saw. A response
 /// says only whether all comparisons held.
-async fn compared(visitor: &Visitor, contents: &Contents) -> Vec<(Vec<u8>, i64, Option<Key>)> {
+async fn compared(control: &Controller, contents: &Contents) -> Vec<(Vec<u8>, i64, Option<Key>)> {
     let transaction = latest(&contents.activity.transactions).filter(|it| it.compared_at > 0);
     let Some(transaction) = transaction else { return Vec::new() };
     let revision = transaction.compared_at;
@@ -156,7 +156,7 @@ async fn compared(visitor: &Visitor, contents: &Contents) -> Vec<(Vec<u8>, i64, 
             found.push(known.clone());
         } else if let Ok(key) = String::from_utf8(comparison.key.clone()) {
             let look = Look::Keys(KeysOf { key: Some(key), revision, ..KeysOf::default() });
-            if let Some(Ok(Seen::Keys(mut keys))) = visitor.looks(&[look]).await.pop() {
+            if let Some(Ok(Seen::Keys(mut keys))) = control.looks(&[look]).await.pop() {
                 found.push((comparison.key.clone(), revision, keys.keys.pop()));
             }
         }

@@ -6,13 +6,13 @@ use coracle_lab::protocol::{MILLISECOND, Speed};
 use wasm_bindgen_futures::spawn_local;
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::state::Msg;
 
 #[component]
 pub(crate) fn Diagram() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (version, since, moment) = use_slice((), |state, ()| {
         let (lab, open) = (state.present(), state.classroom.lesson());
         let time = if lab.is_paused() { lab.time } else { lab.time / (20 * MILLISECOND) };
@@ -28,11 +28,11 @@ pub(crate) fn Diagram() -> Html {
         ((!state.classroom.is_preparing()).then_some(version), since / MILLISECOND, moment)
     });
     use_effect_with((), {
-        let visitor = visitor.clone();
+        let control = control.clone();
         move |()| {
             spawn_local(async move {
                 if let Err(sentence) = dom::define_diagram().await {
-                    visitor.notice(&sentence);
+                    control.notice(&sentence);
                 }
             })
         }
@@ -41,18 +41,18 @@ pub(crate) fn Diagram() -> Html {
     let onchange = Callback::from(move |event: Event| {
         let Some(chosen) = dom::marked(&event, "data-chosen") else { return };
         let Ok(time) = chosen.parse() else {
-            visitor.dispatch(Msg::LookBack(None));
-            return visitor.speed(*speed.borrow());
+            control.dispatch(Msg::LookBack(None));
+            return control.speed(*speed.borrow());
         };
-        if !visitor.store.read().is_looking_back() {
-            speed.replace(visitor.store.read().speed);
-            visitor.pause();
+        if !control.store.read().is_looking_back() {
+            speed.replace(control.store.read().speed);
+            control.pause();
         }
-        let visitor = visitor.clone();
+        let control = control.clone();
         spawn_local(async move {
-            match visitor.looks(&[Look::Moment(time)]).await.pop() {
-                Some(Ok(Seen::Moment(moment))) => visitor.dispatch(Msg::Moment(moment)),
-                _ => visitor.look_back(time),
+            match control.looks(&[Look::Moment(time)]).await.pop() {
+                Some(Ok(Seen::Moment(moment))) => control.dispatch(Msg::Moment(moment)),
+                _ => control.look_back(time),
             }
         });
     });

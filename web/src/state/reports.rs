@@ -54,7 +54,7 @@ impl State {
         self.is_alive = true;
         // A recording plays smoothly while the cluster catches up behind it.
         let is_fast = frame.is_hurried || frame.lab.speed == Speed::Full;
-        self.is_racing = is_fast && self.playback().is_none();
+        self.is_racing = is_fast && self.clip().is_none();
         let is_event = frame.records.iter().any(feed::is_event);
         for Record { node, what, .. } in &frame.records {
             self.actions += usize::from(matches!(what, What::Acted(_)));

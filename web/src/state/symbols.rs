@@ -77,7 +77,7 @@ impl State {
     /// The messages that the picture has, oldest first.
     pub(crate) fn dots(&self) -> Vec<&Dot> {
         // A recording has chosen its messages already.
-        let is_recorded = self.playback().is_some();
+        let is_recorded = self.clip().is_some();
         let mut dots: Vec<&Dot> = self.flights.dots(self.heartbeats || is_recorded).collect();
         if !is_recorded {
             let symbols = self.symbols();

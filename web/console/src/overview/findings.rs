@@ -2,7 +2,7 @@
 
 use coracle_ctl::Invocation;
 use coracle_ctl::findings::observation::Observation;
-use coracle_web::control::{Visitor, use_visitor};
+use coracle_web::control::{Controller, use_controller};
 use coracle_web::dom;
 use coracle_web::icon::{Icon, icon};
 use yew::platform::spawn_local;
@@ -65,7 +65,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Findings(Props { health, all, is_old, is_restricted }: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let is_open = use_state(|| false);
     let Sorted { shown, folded } = sorted(all);
     let notes = folded.iter().filter(|group| group.first.severity == Severity::Note).count();
@@ -92,8 +92,8 @@ pub(super) fn Findings(Props { health, all, is_old, is_restricted }: &Props) -> 
                 }
             </div>
             if *is_restricted { { parts::withheld(rights::FINDINGS) } }
-            if let Some(group) = &shown { { card(&visitor, group, true) } }
-            if *is_open { <>{ for folded.iter().map(|group| card(&visitor, group, false)) }</> }
+            if let Some(group) = &shown { { card(&control, group, true) } }
+            if *is_open { <>{ for folded.iter().map(|group| card(&control, group, false)) }</> }
         </section>
     }
 }
@@ -112,13 +112,13 @@ fn severity_class(finding: &Warning) -> &'static str {
 }
 
 /// The first finding with its remedy, and the titles of the others, which open to theirs.
-fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> Html {
+fn card(control: &Controller, Group { first, others }: &Group, is_worst: bool) -> Html {
     let other = |finding: &&Warning| {
         html! {
             <details class={severity_class(finding)} data-testid={test_id(finding)}>
                 <summary>{ &finding.title }{ icon(Icon::Down) }</summary>
                 { advice(finding) }
-                { commands(visitor, finding) }
+                { commands(control, finding) }
                 { details(finding, "onward") }
             </details>
         }
@@ -132,7 +132,7 @@ fn card(visitor: &Visitor, Group { first, others }: &Group, is_worst: bool) -> H
                     if first.severity == Severity::Critical { <small>{ text::CRITICAL }</small> }
                 </h2>
                 { advice(first) }
-                { commands(visitor, first) }
+                { commands(control, first) }
             </div>
             { details(first, if is_worst { "button primary" } else { "button" }) }
             if !others.is_empty() {
@@ -192,8 +192,8 @@ fn details(finding: &Warning, class: &'static str) -> Html {
     html! { <a {class} href={place.fragment()}>{ label }{ icon(Icon::Forward) }</a> }
 }
 
-fn commands(visitor: &Visitor, finding: &Warning) -> Html {
-    let item = |(at, line): (_, &String)| command(visitor, line, finding.irreversible == Some(at));
+fn commands(control: &Controller, finding: &Warning) -> Html {
+    let item = |(at, line): (_, &String)| command(control, line, finding.irreversible == Some(at));
     html! {
         if !finding.commands.is_empty() {
             <ol class="remedies">{ for finding.commands.iter().enumerate().map(item) }</ol>
@@ -202,15 +202,15 @@ fn commands(visitor: &Visitor, finding: &Warning) -> Html {
 }
 
 /// A command with a button that copies it. One with a revision can change too often to be selected.
-fn command(visitor: &Visitor, line: &str, is_irreversible: bool) -> Html {
-    let visitor = visitor.clone();
+fn command(control: &Controller, line: &str, is_irreversible: bool) -> Html {
+    let control = control.clone();
     let copied = line.to_owned();
     let copy = move || {
-        let visitor = visitor.clone();
+        let control = control.clone();
         let copied = copied.clone();
         spawn_local(async move {
             let is_copied = dom::address::copy(&copied).await;
-            visitor.notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
+            control.notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
         });
     };
     html! {

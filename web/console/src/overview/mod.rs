@@ -23,7 +23,7 @@ use coracle_api::console::{Gathered, GetTimeline, Session, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use coracle_web::cluster_view::components::log_table::LogTable;
 use coracle_web::cluster_view::components::popover::{Placer, Popover};
-use coracle_web::control::{use_slice, use_visitor};
+use coracle_web::control::{use_controller, use_slice};
 use coracle_web::dom;
 use coracle_web::state::Popover as Extent;
 use yew::prelude::*;
@@ -57,7 +57,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let slowest = figures::slowest(seen).map(|(member, _)| words::name(member));
     let recorded = use_recorded(archive, quota(seen), slowest);
     use_popover();
@@ -73,7 +73,7 @@ pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &
                     is_restricted={seen.cluster.is_restricted} />
                 { trends::cards(seen, &recorded.past, lags) }
                 <div class="present">
-                    { members::members(seen, &visitor) }
+                    { members::members(seen, &control) }
                     <div id="panel-inspect" tabindex="-1"><Popover {content} /></div>
                     { recent::card(recorded.events.clone()) }
                 </div>
@@ -137,21 +137,21 @@ fn use_recorded(archive: &Archive, quota: Option<u64>, slowest: Option<String>) 
 /// Passes keys to the ring, and keeps its popover in place.
 #[hook]
 fn use_popover() {
-    let visitor = use_visitor();
+    let control = use_controller();
     let has_popover = use_slice((), |state, ()| state.popover != Extent::Closed);
-    use_effect_with(visitor.clone(), |visitor| {
-        let (keyed, visitor) = (visitor.clone(), visitor.clone());
+    use_effect_with(control.clone(), |control| {
+        let (keyed, control) = (control.clone(), control.clone());
         let keys = dom::on_key(move |key| keyed.key(key));
         move || {
             drop(keys);
-            visitor.select(None);
+            control.select(None);
         }
     });
-    use_effect_with((has_popover, visitor), |(has_popover, visitor)| {
-        let (visitor, mut placer) = (visitor.clone(), Placer::default());
+    use_effect_with((has_popover, control), |(has_popover, control)| {
+        let (control, mut placer) = (control.clone(), Placer::default());
         // Nothing else in the console moves, so it needs no animation frames without a popover.
         let frames =
-            has_popover.then(|| dom::Frames::new(move || placer.place(&visitor.store.read())));
+            has_popover.then(|| dom::Frames::new(move || placer.place(&control.store.read())));
         move || drop(frames)
     });
 }

@@ -19,7 +19,7 @@ use super::actions::HEADING;
 use super::reading;
 use super::report::{self, OpenedReport};
 use crate::components::progress::{self, Progress};
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::link;
@@ -142,15 +142,15 @@ pub fn in_order(course: &[Entry]) -> Vec<&Entry> {
 /// Opens a lesson from a file, and exports and imports progress.
 #[component]
 fn Files() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let has_progress = use_slice((), |state, ()| !state.classroom.done.is_empty());
-    let progress = report::buttons(&visitor, has_progress);
+    let progress = report::buttons(&control, has_progress);
     let open = Callback::from(move |event: Event| {
-        let visitor = visitor.clone();
+        let control = control.clone();
         spawn_local(async move {
             match dom::chosen_file(event).await {
-                Some(text) => visitor.open_file(text),
-                None => visitor.notice(classroom::UNREADABLE),
+                Some(text) => control.open_file(text),
+                None => control.notice(classroom::UNREADABLE),
             }
         });
     });

@@ -25,7 +25,7 @@ use super::pane::MoreBelow;
 use super::text::texts;
 use super::{prediction, predictions};
 use crate::components::progress::{self, Progress};
-use crate::control::use_visitor;
+use crate::control::use_controller;
 use crate::dom::layout;
 use crate::words::{classroom, discover as words};
 
@@ -53,7 +53,7 @@ impl Reducible for Goals {
 
 #[component]
 pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let reached = use_reducer_eq(Goals::default);
     let on_goal = use_callback(reached.dispatcher(), |goal, reached| reached.dispatch(goal));
     let is_done = !reached.0.contains(&false);
@@ -93,7 +93,7 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
                     } else if is_committed {
                         { prediction::reminder(open) }{ hints(open) }
                     } else {
-                        { prediction::question(&visitor, open) }{ hints(open) }
+                        { prediction::question(&control, open) }{ hints(open) }
                     }
                 </div>
                 <>{ experiment }</>

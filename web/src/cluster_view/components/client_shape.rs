@@ -5,7 +5,7 @@ use yew::prelude::*;
 
 use super::node::badge;
 use crate::cluster_view::layout::geometry::Stand;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::state::Selection;
 use crate::words::classroom;
 
@@ -21,7 +21,7 @@ pub(crate) struct Props {
 
 #[component]
 pub(crate) fn ClientShape(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Stand { client, at, has_details, .. } = props.stand;
     let (view, is_selected) = use_slice(client, |state, client| {
         let view = state.lab.clients.iter().find(|view| view.id == *client);
@@ -35,7 +35,7 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
     let Some(view) = view else { return html! {} };
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
-            visitor.open_actions(Selection::Client(client));
+            control.open_actions(Selection::Client(client));
         }
     });
     let name = shortened(&if is_focused { view.name.clone() } else { named(&view) });

@@ -6,7 +6,7 @@ use coracle_lab::protocol::{LinkView, NodeNumber};
 use yew::prelude::*;
 
 use crate::cluster_view::layout::geometry::{Geometry, LETTER, Point};
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::shapes;
 use crate::state::Selection;
 use crate::words::{panels, raft};
@@ -28,7 +28,7 @@ pub(crate) struct Props {
 
 #[component]
 pub(crate) fn LinkShape(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Props { a, b, start, end, crossing, ref leaders, is_idle } = *props;
     let is_between = crossing.is_some();
     let (there, back, is_selected) = use_slice((a, b), |state, (a, b)| {
@@ -48,7 +48,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     class.extend(is_selected.then_some("is-selected"));
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
-            visitor.open_actions(Selection::Link(a, b));
+            control.open_actions(Selection::Link(a, b));
         }
     });
     let middle = start.towards(end, 0.5);

@@ -3,7 +3,7 @@
 use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::widgets::dropdown::{option, row};
 use crate::words::labels::link as text;
 use crate::words::{live, panels};
@@ -16,7 +16,7 @@ pub struct Props {
 
 #[component]
 pub fn LinkPanel(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Props { a, b } = *props;
     let (there, back) = use_slice((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
     let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
@@ -24,7 +24,7 @@ pub fn LinkPanel(props: &Props) -> Html {
     let button = |id: &'static str, label: String, name: String, action: Action| {
         html! {
             <button data-testid={format!("action-{id}")} aria-label={name}
-                onclick={visitor.on_act(action)}>{ label }</button>
+                onclick={control.on_act(action)}>{ label }</button>
         }
     };
     let one_way = |id, from, to| {
@@ -56,10 +56,10 @@ pub fn LinkPanel(props: &Props) -> Html {
             { row(text::CUT, cuts) }
             { row(text::SLOW, delays) }
             if !is_live {
-                { option("action-lossy-link", text::LOSSY, html! {}, visitor.on_act(lossy)) }
+                { option("action-lossy-link", text::LOSSY, html! {}, control.on_act(lossy)) }
             }
             if is_changed {
-                { option("action-mend", text::MEND, html! {}, visitor.on_act(Action::Mend(a, b))) }
+                { option("action-mend", text::MEND, html! {}, control.on_act(Action::Mend(a, b))) }
             }
         </div>
     }

@@ -14,7 +14,7 @@ use super::node_label::{Note, NoteKind, Texts};
 use super::tally::TWO_LINES_MIN;
 use crate::cluster_view::layout::geometry::{Call, Geometry, Seat};
 use crate::cluster_view::live::Label;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::model::logs::Pending;
 use crate::paint::{ARC_LENGTH, arc_id};
 use crate::shapes;
@@ -168,7 +168,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
 
 #[component]
 pub(crate) fn NodeShape(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let Seat { node, at, .. } = props.seat;
     let face = use_slice(node, face);
     let view = &face.view;
@@ -185,7 +185,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     );
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
-            visitor.open_actions(Selection::Node(node));
+            control.open_actions(Selection::Node(node));
         }
     });
     let texts = face.texts();

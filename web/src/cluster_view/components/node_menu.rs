@@ -4,7 +4,7 @@ use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::icon::{Icon, icon};
 use crate::state::display::solution_uses;
 use crate::state::{Msg, Popover, State};
@@ -40,7 +40,7 @@ pub(crate) struct Item {
 
 #[component]
 pub fn NodeActions(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (has_details, is_live) =
         use_slice((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));
     // The keys act only on a node that was selected with the keyboard.
@@ -49,8 +49,8 @@ pub fn NodeActions(props: &Props) -> Html {
     let mut items = faults(&view);
     items.extend(roles(&view, |id| !is_live && wanted.contains(&id)));
     let item = |Item { id, icon: sign, words, about, key, action }: Item| {
-        let visitor = visitor.clone();
-        let onclick = Callback::from(move |_| visitor.act(action.clone()));
+        let control = control.clone();
+        let onclick = Callback::from(move |_| control.act(action.clone()));
         html! {
             <button data-testid={format!("action-{id}")} title={words.1} {onclick}>
                 { icon(sign) }<span>{ words.0 }</span>
@@ -61,8 +61,8 @@ pub fn NodeActions(props: &Props) -> Html {
     };
     let onclick = {
         let extent = if has_details { Popover::Actions } else { Popover::Details };
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.dispatch(Msg::Popover(extent)))
+        let control = control.clone();
+        Callback::from(move |_| control.dispatch(Msg::Popover(extent)))
     };
     html! {
         <div class="menu" data-testid="quick-actions" data-of={view.id.to_string()}>

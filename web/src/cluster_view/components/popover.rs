@@ -11,7 +11,7 @@ use crate::cluster_view::layout::placement;
 use crate::components::clients::ClientDetails;
 use crate::components::message_panel::MessagePanel;
 use crate::components::node_panel::NodePanel;
-use crate::control::{use_slice, use_visitor};
+use crate::control::{use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
 use crate::state::{Popover as Extent, Selection, State};
@@ -40,7 +40,7 @@ pub struct Props {
 
 #[component]
 pub fn Popover(props: &Props) -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let (selection, extent) = use_slice((), |state, ()| {
         let exists = |it: &Selection| match it {
             Selection::Client(id) => state.lab.clients.iter().any(|client| client.id == *id),
@@ -68,7 +68,7 @@ pub fn Popover(props: &Props) -> Html {
         Some(Selection::Client(id)) => html! { <ClientDetails {id} /> },
         _ => return html! {},
     };
-    let onclick = Callback::from(move |_| visitor.close_popover());
+    let onclick = Callback::from(move |_| control.close_popover());
     html! {
         <div id={POPOVER} class="popover" data-testid="popover" role="group"
             aria-label={text::ACTIONS}>

@@ -16,7 +16,7 @@ use super::tally::Tallies;
 use super::terminal_shape::TerminalShape;
 use crate::cluster_view::layout::geometry::{Geometry, Point, Room};
 use crate::cluster_view::layout::stroke;
-use crate::control::{Visitor, use_slice, use_visitor};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::paint::CANVAS;
 use crate::paint::tags::{TAGS, TAGS_MAX};
@@ -47,13 +47,13 @@ struct Drag {
 
 #[component]
 pub fn RingArea() -> Html {
-    let visitor = use_visitor();
+    let control = use_controller();
     let zoom = use_slice((), |state, ()| state.geometry.zoom);
     use_effect_with((), {
-        let visitor = visitor.clone();
+        let control = control.clone();
         move |()| {
             let tell = move |width, height| {
-                visitor.dispatch(Msg::Resized(Room { width, height, rem: dom::layout::rem() }));
+                control.dispatch(Msg::Resized(Room { width, height, rem: dom::layout::rem() }));
             };
             let watch = dom::SizeWatch::new(AREA, tell);
             move || drop(watch)
@@ -61,16 +61,16 @@ pub fn RingArea() -> Html {
     });
     let drag = use_mut_ref(Drag::default);
     let down = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = begin(&visitor, &event))
+        let (control, drag) = (control.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = begin(&control, &event))
     };
     let moved = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| follow(&visitor, &mut drag.borrow_mut(), &event))
+        let (control, drag) = (control.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| follow(&control, &mut drag.borrow_mut(), &event))
     };
     let up = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| end(&visitor, &mut drag.borrow_mut(), &event))
+        let (control, drag) = (control.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| end(&control, &mut drag.borrow_mut(), &event))
     };
     // The browser scrolls or shows a menu, which ends the drag.
     let cancel = {
@@ -81,11 +81,11 @@ pub fn RingArea() -> Html {
         })
     };
     let click = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
+        let (control, drag) = (control.clone(), drag.clone());
         Callback::from(move |event: MouseEvent| {
             let Drag { is_moved, is_touch, .. } = drag.take();
             if !is_moved {
-                clicked(&visitor, &event, is_touch);
+                clicked(&control, &event, is_touch);
             }
         })
     };
@@ -101,9 +101,9 @@ pub fn RingArea() -> Html {
     }
 }
 
-fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
+fn begin(control: &Controller, event: &PointerEvent) -> Drag {
     let (start, is_touch) = dom::pointer(event, AREA);
-    let state = visitor.store.read();
+    let state = control.store.read();
     let start = state.geometry.unzoomed(start);
     let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
     if from.is_some() {
@@ -116,13 +116,13 @@ fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
     Drag { from, points: Vec::from_iter(is_drag.then_some(start)), is_moved: false, is_touch }
 }
 
-fn follow(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
+fn follow(control: &Controller, drag: &mut Drag, event: &PointerEvent) {
     let Some((&start, &last)) = drag.points.first().zip(drag.points.last()) else { return };
     // The button was released outside of the picture, before the pointer was captured.
     if event.buttons() == 0 {
         return drag.points.clear();
     }
-    let ring = visitor.store.read().geometry.clone();
+    let ring = control.store.read().geometry.clone();
     let point = ring.unzoomed(dom::pointer(event, AREA).0);
     if point.distance(last) >= POINTS_APART && drag.points.len() < POINTS_MAX {
         drag.points.push(point);
@@ -145,32 +145,32 @@ fn draw_rubber(points: &[Point]) {
     dom::set_attribute(&line, "points", &points.join(" "));
 }
 
-fn end(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
+fn end(control: &Controller, drag: &mut Drag, event: &PointerEvent) {
     let mut points = std::mem::take(&mut drag.points);
     draw_rubber(&[]);
     if points.is_empty() || !drag.is_moved {
         return;
     }
-    let ring = visitor.store.read().geometry.clone();
+    let ring = control.store.read().geometry.clone();
     let point = ring.unzoomed(dom::pointer(event, AREA).0);
     points.push(point);
     let Some(from) = drag.from else {
         return match stroke::groups(&ring, &points) {
-            Some(groups) => visitor.act(Action::Partition(groups)),
-            None => visitor.notice(DRAW_ACROSS),
+            Some(groups) => control.act(Action::Partition(groups)),
+            None => control.notice(DRAW_ACROSS),
         };
     };
     if let Some(to) = ring.node_at(point).filter(|to| *to != from) {
-        let is_cut = |from, to| visitor.store.read().way(from, to).cut;
+        let is_cut = |from, to| control.store.read().way(from, to).cut;
         let is_cut = is_cut(from, to) || is_cut(to, from);
-        visitor.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
+        control.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
     }
 }
 
-fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
+fn clicked(control: &Controller, event: &MouseEvent, is_touch: bool) {
     let reach = if is_touch { REACH.1 } else { REACH.0 };
     let (node, message) = {
-        let state = visitor.store.read();
+        let state = control.store.read();
         let point = state.geometry.unzoomed(dom::mouse(event, AREA));
         let ring = &state.geometry;
         let now = state.now(dom::now());
@@ -179,19 +179,19 @@ fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
     let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
     let tagged = dom::marked(event, "data-message").and_then(|id| id.parse().ok());
     if let Some(node) = node {
-        visitor.select(Some(Selection::Node(node)));
+        control.select(Some(Selection::Node(node)));
     } else if let Some(message) = tagged.or(message) {
-        visitor.select_message(message);
+        control.select_message(message);
     } else if let Some(client) = marked("data-client") {
-        visitor.select(Some(Selection::Client(client)));
+        control.select(Some(Selection::Client(client)));
     } else if dom::marked(event, "data-terminal").is_some() {
-        visitor.focus_terminal();
+        control.focus_terminal();
     } else if let Some(node) = marked("data-node") {
-        visitor.select(Some(Selection::Node(node)));
+        control.select(Some(Selection::Node(node)));
     } else if let Some(link) = dom::marked(event, "data-link").and_then(|link| parse_link(&link)) {
-        visitor.select(Some(link));
+        control.select(Some(link));
     } else {
-        visitor.select(None);
+        control.select(None);
     }
 }
 

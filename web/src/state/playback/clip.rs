@@ -17,7 +17,7 @@ const QUIET_MS: f64 = 700.0;
 const TIMERS_MS: f64 = 2_500.0;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Playback {
+pub(crate) struct ClipPlayer {
     recording: Rc<Recording>,
     stop: usize,
     /// The messages that the stop's symbols permit.
@@ -40,9 +40,9 @@ pub(crate) enum Control {
     Advance(f64),
 }
 
-impl Playback {
+impl ClipPlayer {
     /// It stands at the end of the stop.
-    pub(crate) fn new(recording: Rc<Recording>, stop: usize, symbols: &[Symbol]) -> Playback {
+    pub(crate) fn new(recording: Rc<Recording>, stop: usize, symbols: &[Symbol]) -> ClipPlayer {
         let clip = &recording.clips[stop];
         let is_wanted =
             |it: &&Flight| is_drawn(it, &clip.still(it.sent + MILLISECOND).lab, symbols);
@@ -50,7 +50,7 @@ impl Playback {
         let quiet_ms = if symbols.contains(&Symbol::Timers) { TIMERS_MS } else { QUIET_MS };
         let marks = marks(clip, &flights, quiet_ms);
         let position = marks[marks.len() - 1];
-        Playback { recording, stop, flights, marks, position, is_playing: false }
+        ClipPlayer { recording, stop, flights, marks, position, is_playing: false }
     }
 
     pub(super) fn control(&mut self, control: Control) {

@@ -7,13 +7,13 @@ use coracle_lab::protocol::{Flight, Speed};
 use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::recording::{LatestCall, Recording, Still};
 
-use super::clip::{Control, Playback};
+use super::clip::{ClipPlayer, Control};
 use crate::state::State;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Held {
     pub(crate) call: Option<LatestCall>,
-    playback: Option<Playback>,
+    playback: Option<ClipPlayer>,
     is_awaited: bool,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Turn {
 pub(crate) enum Hold {
     /// The recording of the lesson that is being opened, if it has one.
     Loaded(Option<Rc<Recording>>),
-    Stop(Box<Playback>),
+    Stop(Box<ClipPlayer>),
     Control(Control),
     /// Keeps the state of a challenge after this number of moves.
     Keep {
@@ -44,7 +44,7 @@ pub(crate) enum Hold {
 }
 
 impl State {
-    pub(crate) fn playback(&self) -> Option<&Playback> {
+    pub(crate) fn clip(&self) -> Option<&ClipPlayer> {
         self.held.as_ref()?.playback.as_ref()
     }
 
@@ -81,12 +81,12 @@ impl State {
         }
     }
 
-    fn show_playback(&mut self, playback: Playback) {
+    fn show_playback(&mut self, playback: ClipPlayer) {
         self.stop_part = playback.part();
         self.show_held(playback.still(), &playback.flights(), Some(playback));
     }
 
-    fn show_held(&mut self, mut still: Still, flights: &[Flight], playback: Option<Playback>) {
+    fn show_held(&mut self, mut still: Still, flights: &[Flight], playback: Option<ClipPlayer>) {
         still.lab.speed = Speed::Paused;
         self.show_moment(still.lab, flights);
         self.held = Some(Held { call: still.call, playback, is_awaited: false });

@@ -16,7 +16,7 @@ use yew::prelude::*;
 use self::columns::{Columns, Room, Variable};
 use self::row::Table;
 use crate::cluster_view::log_sheet::Sheet;
-use crate::control::{use_looks, use_slice, use_visitor};
+use crate::control::{use_controller, use_looks, use_slice};
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
 use crate::state::Msg;
@@ -97,14 +97,14 @@ fn use_room() -> Room {
 /// reader sees the first one.
 #[hook]
 fn use_note_on_empty_entry(sheet: &Sheet, columns: &Columns) -> bool {
-    let visitor = use_visitor();
+    let control = use_controller();
     let mut slots = sheet.rows.iter().flat_map(|row| &row.slots);
     let is_visible = slots.any(|it| it.index >= columns.first && it.label == raft::NEW_LEADER);
     let is_due = use_slice((), |state, ()| state.explains_empty_entry() && !state.shows_set_up());
     let has_note = is_visible && is_due;
     use_effect_with(has_note, move |has_note| {
         if *has_note {
-            visitor.dispatch(Msg::EmptyEntryExplained);
+            control.dispatch(Msg::EmptyEntryExplained);
         }
     });
     has_note
