@@ -15,12 +15,28 @@ pub(crate) const PACKAGE: &str = "coracle-lessons";
 const NAME: &str = "lessons";
 /// The list of lessons for learning platforms.
 const MANIFEST: &str = "imsmanifest.xml";
+/// The directory of `www` with the course.
+const COURSE: &str = "lessons";
+/// The directories of `www` with Markdown in the format of lessons, one subdirectory per language.
+const COLLECTIONS: [&str; 2] = [COURSE, "scenarios"];
 
 /// The files to publish, each with its path in the site. `compiled` is the folder with the
 /// program's module.
 pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
-    let sources = paths::root().join("www/lessons");
-    let read = work.join("lessons");
+    let mut files = Vec::new();
+    for collection in COLLECTIONS {
+        files.extend(convert(collection, work)?);
+    }
+    run(bindgen()?.arg(compiled.join(format!("{PACKAGE}.wasm"))).arg(work).arg(NAME))?;
+    files.push((work.join(format!("{NAME}.js")), PathBuf::from(format!("{NAME}.js"))));
+    files.push((work.join(format!("{NAME}_bg.wasm")), PathBuf::from(format!("{NAME}.wasm"))));
+    Ok(files)
+}
+
+/// Converts the files of one collection to JSON, and lists them in its `index.json`.
+fn convert(collection: &str, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let sources = paths::root().join("www").join(collection);
+    let read = work.join(collection);
     if read.exists() {
         fs::remove_dir_all(&read)?;
     }
@@ -32,14 +48,12 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
             let file = file?;
             let place = match file.file_name() {
                 // Learning platforms look for it here.
-                name if name == MANIFEST => PathBuf::from(MANIFEST),
-                name => Path::new("lessons").join(language.file_name()).join(name),
+                name if name == MANIFEST && collection == COURSE => PathBuf::from(MANIFEST),
+                name if name == MANIFEST => continue,
+                name => Path::new(collection).join(language.file_name()).join(name),
             };
             files.push((file.path(), place));
         }
     }
-    run(bindgen()?.arg(compiled.join(format!("{PACKAGE}.wasm"))).arg(work).arg(NAME))?;
-    files.push((work.join(format!("{NAME}.js")), PathBuf::from(format!("{NAME}.js"))));
-    files.push((work.join(format!("{NAME}_bg.wasm")), PathBuf::from(format!("{NAME}.wasm"))));
     Ok(files)
 }

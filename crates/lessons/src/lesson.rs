@@ -124,6 +124,9 @@ pub struct Stop {
     pub script: Vec<Instruction>,
     /// What the text says about the cluster at the end. The check of a lesson tests it.
     pub expected: Condition,
+    /// In a scenario, the number of latest commands whose output is shown below the text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<usize>,
 }
 
 /// The rules of a step in which the learner has only a few moves. The lines of its solution and

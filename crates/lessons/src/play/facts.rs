@@ -33,7 +33,8 @@ impl Facts {
         Ok(Facts { time, answers })
     }
 
-    pub(super) fn get(&self, question: &str) -> Option<bool> {
+    /// Whether a condition held, if the nodes have answered it.
+    pub fn get(&self, question: &str) -> Option<bool> {
         self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answer)| *answer)
     }
 }

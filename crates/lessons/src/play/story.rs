@@ -8,6 +8,14 @@ use crate::lesson::{Step, Task};
 
 /// `until` stops within this time after its condition has become true.
 const STRIDE_MS: u32 = 20;
+/// The real milliseconds that a `run` of a scenario takes at least.
+const SCENARIO_RUN_MS: f64 = 1_500.0;
+
+/// The virtual seconds per real second at which a scenario shows a `run` of this length. `until`
+/// plays in real time, so a script follows it with a short `run` to show a brief state.
+pub fn scenario_rate(millis: u32) -> f64 {
+    (f64::from(millis) / SCENARIO_RUN_MS).min(1.0)
+}
 
 /// Brings a new cluster to the beginning of the last one of these stops.
 ///

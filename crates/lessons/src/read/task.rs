@@ -17,8 +17,8 @@ use crate::symbol::{Focus, Symbol};
 
 const MARK: &str = "#|";
 const KNOWN: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, \
-                     solution, mistake, play, expect, challenge, exercise, discover, symbols, \
-                     focus";
+                     solution, mistake, play, expect, outputs, challenge, exercise, discover, \
+                     symbols, focus";
 /// The options that only a step with a goal can have.
 const OF_GOALS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
@@ -96,7 +96,8 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         }
     } else if let Some(script) = options.take_if_there("play", script, problems) {
         let expected = options.take_if_there("expect", condition, problems).unwrap_or_default();
-        task.stop = Some(Stop { is_first, script, expected });
+        let outputs = options.take_if_there("outputs", typed, problems);
+        task.stop = Some(Stop { is_first, script, expected, outputs });
     }
     options.end(KNOWN, problems);
     Some((id.unwrap_or_default(), task))

@@ -14,6 +14,7 @@ mod incidents;
 mod recordings;
 mod released;
 mod sample;
+mod scenarios;
 mod texts;
 
 use std::path::PathBuf;
@@ -35,7 +36,11 @@ const MINUTE_MS: u32 = 60_000;
 
 /// All lessons in the order of the course, each with the name of its file.
 fn lessons() -> Vec<(String, Lesson)> {
-    let files = fs::read_dir(LESSONS).expect("the lessons are there");
+    lessons_in(LESSONS)
+}
+
+fn lessons_in(directory: &str) -> Vec<(String, Lesson)> {
+    let files = fs::read_dir(directory).expect("the lessons are there");
     let mut files: Vec<PathBuf> =
         files.map(|file| file.expect("a readable folder").path()).collect();
     files.sort();
@@ -100,7 +105,7 @@ fn solutions_reach_the_goals_also_with_pauses_of_a_minute_and_mistakes_do_not() 
 #[test]
 fn each_stop_of_a_story_shows_what_its_text_says() {
     let mut faults = Vec::new();
-    for (file, lesson) in lessons() {
+    for (file, lesson) in lessons().into_iter().chain(scenarios::scenarios()) {
         for (index, step) in lesson.steps.iter().enumerate().filter(|it| it.1.task.stop.is_some()) {
             let bench = Bench::new();
             let result =

@@ -1,0 +1,194 @@
+//! Plays the guided scenarios, and measures in real time how long the page shows each event.
+
+use std::cell::RefCell;
+
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Action, Lab, NodeNumber, Settings};
+use coracle_lessons::Lesson;
+use coracle_lessons::lesson::id;
+use coracle_lessons::play::check::Terminal;
+use coracle_lessons::play::{Facts, Laboratory, story};
+use coracle_lessons::script::Command;
+use futures_util::FutureExt;
+use serde_json::{Value, json};
+
+use crate::bench::Bench;
+
+const SCENARIOS: &str = "../../www/scenarios/en";
+const VISIBLE_MS_MIN: f64 = 1_000.0;
+
+/// The states that a reader must see to follow a scenario, as conditions of `coracle.holds`.
+fn decisive_states(scenario: &str) -> Vec<Value> {
+    let nodes = |nodes: Value| json!({"state": {"nodes": nodes}});
+    let role =
+        |id: u8, role: &str, term: u8| json!({"id": id, "role": role, "term": term.to_string()});
+    let node = |id, name, term| nodes(json!([role(id, name, term)]));
+    let at = |id: u8, revision: &str| json!({"id": id, "up": true, "revision": revision});
+    let log = |id: u8, role: &str, last: u8| {
+        let last = last.to_string();
+        json!({"id": id, "role": role, "last_index": last})
+    };
+    let message = |kind: &str| json!({"messages": [{"kind": kind}]});
+    let learner = |id: u8, revision: Value| {
+        nodes(json!([{"id": id, "up": true, "role": "learner", "revision": revision}]))
+    };
+    let failover = [node(1, "candidate", 3), node(1, "leader", 3)];
+    match scenario {
+        "split-vote" => vec![
+            nodes(json!([role(1, "candidate", 3), role(2, "candidate", 3)])),
+            node(1, "candidate", 4),
+            node(1, "leader", 4),
+        ],
+        "stale-read" => vec![
+            nodes(json!([at(1, "2"), at(2, "2"), at(3, "2")])),
+            nodes(json!([at(1, "2"), at(2, "3"), at(3, "3")])),
+            nodes(json!([at(1, "3")])),
+        ],
+        "no-majority" => vec![
+            node(1, "candidate", 3),
+            nodes(json!([role(1, "leader", 3), role(3, "leader", 2)])),
+            nodes(json!([log(3, "follower", 12), at(1, "2")])),
+            nodes(json!([log(3, "follower", 11), at(1, "2")])),
+            nodes(json!([at(3, "2")])),
+        ],
+        "log-conflict" => vec![
+            nodes(json!([log(3, "leader", 13)])),
+            nodes(json!([log(3, "leader", 14)])),
+            node(1, "candidate", 3),
+            nodes(json!([log(3, "follower", 12), role(1, "leader", 3)])),
+            nodes(json!([at(3, "3")])),
+        ],
+        "snapshot" => vec![
+            nodes(json!([at(1, "2"), at(3, "21")])),
+            message("snapshot"),
+            nodes(json!([at(1, "21")])),
+        ],
+        "lost-disk" => vec![
+            nodes(json!([{"id": 1, "up": false}])),
+            learner(1, json!({"max": 1})),
+            learner(1, json!("2")),
+        ],
+        "members" => [learner(4, json!({"max": 1})), learner(4, json!("2"))]
+            .into_iter()
+            .chain(failover)
+            .chain([node(4, "follower", 2), nodes(json!({"not": [{"id": 3, "up": true}]}))])
+            .collect(),
+        "lease" => failover.into_iter().chain([nodes(json!([at(1, "3")]))]).collect(),
+        "compacted-watch" => ["2", "3", "4", "5"].map(|it| nodes(json!([at(1, it)]))).into(),
+        other => panic!("list the decisive states of the scenario {other}"),
+    }
+}
+
+/// Advances a cluster by single milliseconds, at the speeds of the page.
+struct Viewer {
+    bench: Bench,
+    states: RefCell<Vec<Watched>>,
+}
+
+struct Watched {
+    condition: String,
+    /// The real milliseconds for which it has held without interruption: now, and at most.
+    shown_ms: f64,
+    longest_ms: f64,
+}
+
+impl Viewer {
+    /// Shows the present state for this real time.
+    async fn watch(&self, real_ms: f64) -> Result<(), String> {
+        let mut states = self.states.take();
+        let conditions = states.iter().map(|it| it.condition.clone()).collect();
+        let facts = Facts::ask(&self.bench, 0, conditions).await?;
+        for state in &mut states {
+            let holds = facts.get(&state.condition) == Some(true);
+            state.shown_ms = if holds { state.shown_ms + real_ms } else { 0.0 };
+            state.longest_ms = state.longest_ms.max(state.shown_ms);
+        }
+        self.states.replace(states);
+        Ok(())
+    }
+
+    async fn show(&self, millis: u32, rate: f64) -> Result<(), String> {
+        for _ in 0..millis {
+            self.watch(1.0 / rate).await?;
+            self.bench.run(1).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Laboratory for Viewer {
+    async fn start(&self, settings: Settings) -> Result<(), String> {
+        self.bench.start(settings).await
+    }
+
+    async fn state(&self) -> Result<Lab, String> {
+        self.bench.state().await
+    }
+
+    async fn look(&self, look: Look) -> Result<Seen, String> {
+        self.bench.look(look).await
+    }
+
+    async fn act(&self, action: Action) -> Result<(), String> {
+        self.bench.act(action).await
+    }
+
+    async fn run(&self, millis: u32) -> Result<(), String> {
+        self.bench.say(&format!("run {millis}"));
+        self.show(millis, story::scenario_rate(millis)).await
+    }
+
+    async fn stride(&self, millis: u32) -> Result<(), String> {
+        self.show(millis, 1.0).await
+    }
+
+    async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
+        self.bench.exec(command, node).await
+    }
+}
+
+impl Terminal for Viewer {
+    type Run = <Bench as Terminal>::Run;
+
+    fn begin(&self, command: &Command, node: Option<NodeNumber>) {
+        self.bench.begin(command, node);
+    }
+
+    fn interrupt(&self, id: u64) {
+        self.bench.interrupt(id);
+    }
+
+    fn runs(&self) -> Vec<Self::Run> {
+        self.bench.runs()
+    }
+}
+
+/// Returns the decisive states that pass too quickly, with their durations.
+async fn too_brief(name: &str, scenario: &Lesson) -> Result<Vec<String>, String> {
+    let bench = Bench::with_pictures();
+    let mut player = story::prepare(&bench, &scenario.steps[..1]).await?;
+    let watched = |it: Value| Watched { condition: it.to_string(), shown_ms: 0.0, longest_ms: 0.0 };
+    let states = RefCell::new(decisive_states(name).into_iter().map(watched).collect());
+    let viewer = Viewer { bench, states };
+    for step in &scenario.steps {
+        story::play(&viewer, &mut player, &step.task).await?;
+        // The picture stands still while the reader reads the stop's text.
+        viewer.watch(VISIBLE_MS_MIN).await?;
+    }
+    let brief = viewer.states.take().into_iter().filter(|it| it.longest_ms < VISIBLE_MS_MIN);
+    Ok(brief.map(|it| format!("{name}: {:.0} ms: {}", it.longest_ms, it.condition)).collect())
+}
+
+pub(crate) fn scenarios() -> Vec<(String, Lesson)> {
+    crate::lessons_in(SCENARIOS)
+}
+
+#[test]
+fn each_decisive_event_of_a_scenario_is_visible_for_a_second() {
+    let mut faults = Vec::new();
+    for (file, scenario) in scenarios() {
+        let brief = too_brief(id(&file), &scenario).now_or_never().expect("nothing here waits");
+        faults.extend(brief.unwrap_or_else(|error| vec![format!("{file}: {error}")]));
+    }
+    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
