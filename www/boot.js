@@ -195,7 +195,7 @@ const start = async () => {
   keepOffline().catch(() => {});
 };
 
-// Converts a lesson in Markdown from another site (web/src/classroom/load.rs). The program for this
+// Converts a lesson in Markdown from another site (web/src/library/load.rs). The program for this
 // is loaded when it is needed for the first time.
 window.readLesson = async (markdown) => {
   const { default: init, read } = await import("./lessons.js");

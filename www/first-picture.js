@@ -1,5 +1,5 @@
 // Fills the placeholder of index.html while the program loads: the layout, the text and the nodes
-// of the address. The program replaces all of it (web/src/app.rs).
+// of the address. The program replaces all of it (web/src/app/mod.rs).
 
 /** @typedef {{ plain?: string, element?: [string, Piece[]], link?: [string, Piece[]] }} Piece */
 /** @typedef {{ id: string, title: string, text: Piece[], task: { setup: string, symbols?: string[] } }} Step */
@@ -53,7 +53,7 @@ const node = (number, radius) =>
   <text class="node-number" font-size="${Math.max(13, radius * 0.71)}">${number}</text>`;
 
 /**
- * The first moment of the story, at the places that web/src/state/arrangement.rs chooses.
+ * The first moment of the story, at the places that web/src/cluster_view/layout/arrangement.rs chooses.
  * @type {(width: number, height: number) => string}
  */
 function firstStop(width, height) {
@@ -61,7 +61,7 @@ function firstStop(width, height) {
   const x = width / 2 + (width >= 330 ? 85 : 0);
   const you = `<g class="client"><rect x="-28" y="-17" width="56" height="34" rx="9" />
     <text class="client-name">you</text></g>`;
-  // The texts stand where web/src/components/node.rs puts those of a node with a value.
+  // The texts stand where web/src/cluster_view/components/node.rs puts those of a node with a value.
   const empty = `<circle class="first-node" r="${radius}" />
     <text class="node-number" y="${-radius * 0.15 - 4}" font-size="${Math.max(14, radius * 0.58)}">1</text>
     <text class="node-value is-empty" y="${radius * 0.3 + 1.5}">empty</text>`;
@@ -69,7 +69,7 @@ function firstStop(width, height) {
 }
 
 /**
- * Nodes on a circle, with the room for labels that web/src/state/arrangement.rs leaves around three.
+ * Nodes on a circle, with the room for labels that web/src/cluster_view/layout/arrangement.rs leaves around three.
  * @type {(width: number, height: number, count: number) => string}
  */
 function ring(width, height, count) {
@@ -101,7 +101,7 @@ let picture = (width, height) => ring(width, height, 3);
 function draw() {
   if (!page.isConnected) return;
   const rem = Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
-  // The limit is that of web/src/components/log_table/columns.rs.
+  // The limit is that of web/src/cluster_view/components/log_table/columns.rs.
   find(".log-table").classList.toggle("is-narrow", find(".log-area").clientWidth < 24 * rem);
   const { width, height } = find(".stage-area").getBoundingClientRect();
   const zoom = Math.max(1, rem / 16, Math.min(width / 520, height / 400));
@@ -137,7 +137,7 @@ async function showStep(name, id) {
   draw();
 }
 
-/** The classes of web/src/classroom/state.rs for an address. @type {(asked: URLSearchParams) => string} */
+/** The classes of web/src/state/classroom.rs for an address. @type {(asked: URLSearchParams) => string} */
 function layout(asked) {
   if (asked.get("lesson") === STORY) return "has-classroom has-lesson has-story";
   if (asked.has("lesson")) return "has-classroom has-lesson";

@@ -3,7 +3,7 @@ import * as css from "./selectors.mjs";
 import { settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
-/// The positions of the speed slider (`web/src/state/speed.rs`).
+/// The positions of the speed slider (`web/src/state/playback/speed.rs`).
 const SPEEDS = ["0.001", "0.01", "0.05", "0.25", "1", "2", "4", "full"];
 /// The forms that share an entry of "More requests", which is named after the first of them.
 const FORM_GROUPS = [["put", "get"], ["grant", "keep-alive", "revoke"]];

@@ -6,14 +6,14 @@ use std::rc::Rc;
 
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Answer, End, Nanos, NodeNumber, Report, Request, Speed, Stream};
-use futures_channel::oneshot;
+use coracle_lessons::play::moment;
+use futures_channel::oneshot::{self, Receiver};
 use js_sys::{Array, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::spawn_local;
 use web_sys::{ErrorEvent, Event, MessageEvent, Window, Worker};
 
 use crate::dom::{self, address};
-use crate::state::moment;
 use crate::words::engine;
 
 /// The property of the window that contains the conductor's worker and its messages until now.
@@ -22,6 +22,9 @@ const STARTED: &str = "engine";
 
 /// The exit code, the standard output and the standard error.
 pub(crate) type Outcome = (i32, String, String);
+type Reply = Result<Answer, String>;
+/// The callers that wait for an answer, by the ids of their requests.
+type Callers = RefCell<BTreeMap<u64, oneshot::Sender<Reply>>>;
 
 /// The laboratory's engine. Clones share their state.
 #[derive(Clone)]
@@ -36,9 +39,9 @@ struct Inner {
     is_leaving: Cell<bool>,
     last_id: Cell<u64>,
     sent: Cell<u64>,
-    answers: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, String>>>>,
+    answers: Callers,
     /// The same for requests whose callers handle errors themselves.
-    looks: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, String>>>>,
+    looks: Callers,
     commands: RefCell<BTreeMap<u64, Command>>,
     readiness: RefCell<Readiness>,
     /// Whether the run of a link has yet to be repeated. Frames before its end do not count.
@@ -66,9 +69,10 @@ enum Readiness {
 }
 
 impl Engine {
-    /// An engine without a worker. It carries out no request.
-    pub(crate) fn new(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
-        Engine(Rc::new(Inner {
+    /// Takes over the conductor's worker. Calls `on_reports` with all reports except the answers to
+    /// requests of scripts and components.
+    pub(crate) fn start(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
+        let engine = Engine(Rc::new(Inner {
             on_reports: Box::new(on_reports),
             worker: RefCell::new(None),
             outbox: RefCell::default(),
@@ -83,13 +87,7 @@ impl Engine {
             pending_speed: Cell::new(None),
             is_scripted: Cell::new(false),
             has_typed: Cell::new(false),
-        }))
-    }
-
-    /// Takes over the conductor's worker. Calls `on_reports` with all reports except the answers to
-    /// requests of scripts and components.
-    pub(crate) fn start(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
-        let engine = Engine::new(on_reports);
+        }));
         let started = engine.clone();
         // Runs after the page has been created, which then receives the reports.
         spawn_local(async move {
@@ -152,24 +150,20 @@ impl Engine {
     /// Sends a request and waits for its answer.
     pub(crate) async fn ask(&self, make: impl FnOnce(u64) -> Request) -> Result<Answer, String> {
         self.check()?;
-        let id = self.next_id();
-        let (sender, answer) = oneshot::channel();
-        self.0.answers.borrow_mut().insert(id, sender);
-        self.send(make(id));
-        answer.await.unwrap_or_else(|_| Err(self.end()))
+        self.request(&self.0.answers, make).await.unwrap_or_else(|_| Err(self.end()))
     }
 
     /// The same, but the page does not show an error.
-    pub(crate) async fn ask_quietly(
-        &self,
-        make: impl FnOnce(u64) -> Request,
-    ) -> Result<Answer, String> {
+    pub(crate) async fn ask_quietly(&self, make: impl FnOnce(u64) -> Request) -> Reply {
         self.check()?;
-        let id = self.next_id();
-        let (sender, answer) = oneshot::channel();
-        self.0.looks.borrow_mut().insert(id, sender);
+        self.request(&self.0.looks, make).await.unwrap_or_else(|_| Err(self.end()))
+    }
+
+    fn request(&self, callers: &Callers, make: impl FnOnce(u64) -> Request) -> Receiver<Reply> {
+        let (id, (sender, answer)) = (self.next_id(), oneshot::channel());
+        callers.borrow_mut().insert(id, sender);
         self.send(make(id));
-        answer.await.unwrap_or_else(|_| Err(self.end()))
+        answer
     }
 
     /// Whether a script has used `window.coracle` to read or change the cluster.
@@ -212,13 +206,8 @@ impl Engine {
         if let Err(sentence) = self.check() {
             return looks.iter().map(|_| Err(sentence.clone())).collect();
         }
-        let ask = |look: &Look| {
-            let id = self.next_id();
-            let (sender, answer) = oneshot::channel();
-            self.0.looks.borrow_mut().insert(id, sender);
-            self.send(Request::Look { id, look: look.clone() });
-            answer
-        };
+        let ask =
+            |it: &Look| self.request(&self.0.looks, |id| Request::Look { id, look: it.clone() });
         let asked: Vec<_> = looks.iter().map(ask).collect();
         let mut seen = Vec::new();
         for answer in asked {

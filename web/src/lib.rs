@@ -1,25 +1,26 @@
-//! The laboratory's page, and the components that the console shares with it.
+//! The site, and the cluster view that the console shares with it.
 //!
-//! Two programs use this library: `web/laboratory` calls [`app::start`], and `web/console` draws a
-//! real cluster with the other public items. Yew draws the parts that change seldom, and [`paint`]
-//! those that move. The laboratory's cluster runs in workers, which only [`client`] uses.
+//! `web/laboratory` calls [`app::start`]. `web/console` uses [`cluster_view`] and the layers below
+//! it, and so links neither the engine's client nor the lesson engine.
 //!
-//! | module | holds |
+//! A module imports only from later rows, and has all methods of its types. No type has more than
+//! 40 methods. `xtask/tests/source/layers.rs` enforces this.
+//!
+//! | modules | hold |
 //! |---|---|
+//! | [`app`], [`class`] | the structure of the page; what `web/class` uses for homework |
 //! | [`api`] | `window.coracle` |
-//! | [`app`] | the structure of the page |
-//! | [`components`] | the parts of the page |
-//! | [`laboratory`] | the views, menus and panels around the ring in the laboratory |
-//! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
-//! | [`classroom`] | the front page and the lessons |
-//! | [`class`] | what a third program, `web/class`, uses for homework |
-//! | [`exercise`] | programming exercises |
-//! | [`paint`], [`shapes`], [`tags`] | messages and their labels, arcs, the clock |
-//! | [`words`] | labels and sentences |
-//! | [`state`] | the page's state, and its changes |
-//! | [`hooks`] | connects components to the state and the engine |
+//! | [`classroom`], [`laboratory`] | the front page and lessons; panels, menus and scenarios |
+//! | [`pictures`], [`paint`], [`exercise`] | keys, leases and the like; what moves; the editor |
+//! | [`components`] | the parts that the classroom and the laboratory share |
+//! | [`control`] | actions on the state and the engine, and the hooks for components |
+//! | [`state`] | the site's state: the view, playback, the classroom and the laboratory |
+//! | [`client`], [`library`] | the engine in its workers; lesson files and stored progress |
+//! | [`cluster_view`] | one moment of a cluster, and the ring and the logs that draw it |
+//! | [`widgets`] | dialogs, menus and tables without state |
 //! | [`dom`] | the browser |
-//! | [`client`] | the engine |
+//! | [`words`] | labels and sentences |
+//! | [`model`], [`icon`], [`shapes`] | plain data; icons; the signs in the ring |
 
 mod api;
 pub mod app;
@@ -27,8 +28,8 @@ pub mod class;
 mod classroom;
 mod client;
 pub mod cluster_view;
-pub mod components;
-pub mod control;
+mod components;
+mod control;
 pub mod dom;
 mod exercise;
 pub mod icon;
@@ -38,7 +39,7 @@ mod model;
 mod paint;
 mod pictures;
 mod shapes;
-pub mod state;
+mod state;
 pub mod widgets;
 pub mod words;
 

@@ -1,9 +1,9 @@
 //! The header, and the view that the address selects.
 
 use coracle_lessons::homework::link::Homework;
-use coracle_web::app::header::logo;
 use coracle_web::class::{Way, ways};
 use coracle_web::dom::address;
+use coracle_web::widgets::logo;
 use coracle_web::words::{decide, homework as words};
 use yew::prelude::*;
 

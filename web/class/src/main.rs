@@ -33,7 +33,7 @@ fn main() {
     // A worker has no window, and calls `work`.
     if web_sys::window().is_some() {
         dom::apply_theme(dom::stored_theme());
-        coracle_web::app::render::<app::App>();
+        coracle_web::widgets::render::<app::App>();
     }
 }
 

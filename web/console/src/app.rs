@@ -5,9 +5,8 @@ use std::rc::Rc;
 use coracle_api::console::{GetCluster, GetSession, Session};
 use coracle_ctl::findings::observation::{Observation, Observer};
 use coracle_lab::protocol::Action;
-use coracle_web::cluster_view::live;
-use coracle_web::components::banners::Banners;
-use coracle_web::control::{Controller, use_controller};
+use coracle_web::cluster_view::components::chrome::Notices;
+use coracle_web::cluster_view::{Actions, ViewControl, live, use_view_control};
 use coracle_web::dom::{self, address};
 use yew::platform::spawn_local;
 use yew::prelude::*;
@@ -40,21 +39,25 @@ pub(crate) fn App() -> Html {
             update.force_update();
         }))
     });
-    let control = use_memo((), |()| {
-        let api = Api::clone(&api);
-        Controller::of_console(Callback::from(move |(control, action)| act(&api, control, &action)))
-    });
+    let control = ViewControl::clone(&use_state(ViewControl::live));
+    let actions = Actions(use_callback((), {
+        let (api, control) = (Api::clone(&api), control.clone());
+        move |action, ()| act(&api, control.clone(), &action)
+    }));
     html! {
-        <ContextProvider<Controller> context={Controller::clone(&control)}>
-            <ContextProvider<Api> context={Api::clone(&api)}>
-                // With another token, the page forgets all that it has read.
-                <><Page key={*logins.borrow()} /></>
-            </ContextProvider<Api>>
-        </ContextProvider<Controller>>
+        <ContextProvider<ViewControl> context={control}>
+            <ContextProvider<Actions> context={actions}>
+                <ContextProvider<Api> context={Api::clone(&api)}>
+                    // With another token, the page forgets all that it has read.
+                    <><Page key={*logins.borrow()} /></>
+                </ContextProvider<Api>>
+            </ContextProvider<Actions>>
+        </ContextProvider<ViewControl>>
     }
 }
 
-fn act(api: &Api, control: Controller, action: &Action) {
+fn act(api: &Api, control: ViewControl, action: &Action) {
+    control.close_popover();
     let Some(fault) = live::fault(action) else { return };
     let api = api.clone();
     spawn_local(async move {
@@ -102,7 +105,7 @@ fn Page() -> Html {
         <div class="console">
             <Header session={polled.value.clone()} view={(!is_locked).then_some(place.view)}
                 identity={Option::clone(&identity).filter(|_| !is_locked)} />
-            <Banners />
+            <Notices />
             <main>
                 if let Some(session) = polled.value.filter(|_| !is_locked) {
                     <Views {session} place={Place::clone(&place)} {onplace} {onidentity} />
@@ -193,7 +196,7 @@ struct Followed {
 /// Polls the cluster, and passes it to the picture.
 #[hook]
 fn use_cluster() -> Followed {
-    let control = use_controller();
+    let control = use_view_control();
     let followed = use_state(Followed::default);
     let setter = followed.setter();
     use_poller((), async move |poller| {

@@ -5,9 +5,10 @@ use std::rc::Rc;
 
 use coracle_api::console::Session;
 use coracle_ctl::findings::observation::Observation;
-use coracle_web::app::header::{logo, theme_button};
-use coracle_web::control::{use_controller, use_slice};
+use coracle_web::cluster_view::components::chrome::theme_button;
+use coracle_web::cluster_view::{use_view, use_view_control};
 use coracle_web::dom;
+use coracle_web::widgets::logo;
 use coracle_web::words::classroom;
 use yew::prelude::*;
 
@@ -55,8 +56,8 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Header(props: &Props) -> Html {
-    let (control, api) = (use_controller(), use_api());
-    let theme = use_slice((), |state, ()| state.theme);
+    let (control, api) = (use_view_control(), use_api());
+    let theme = use_view((), |state, ()| state.theme);
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     let session = props.session.clone().unwrap_or_default();
     let link = |view: View| {

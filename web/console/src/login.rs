@@ -2,7 +2,7 @@
 
 use coracle_api::console::LogIn;
 use coracle_lab::protocol::Action;
-use coracle_web::control::use_controller;
+use coracle_web::cluster_view::use_actions;
 use coracle_web::dom::{self, is_in_demo};
 use coracle_web::words::labels::faults::HEAL;
 use yew::platform::spawn_local;
@@ -14,7 +14,7 @@ use crate::words;
 
 #[component]
 pub(super) fn Login() -> Html {
-    let (api, control) = (use_api(), use_controller());
+    let (api, actions) = (use_api(), use_actions());
     let typed = use_mut_ref(LogIn::default);
     let error = use_state(|| None::<String>);
     let input = |field: fn(&mut LogIn) -> &mut String| {
@@ -57,7 +57,7 @@ pub(super) fn Login() -> Html {
             { problem(error.as_deref()) }
             <button class="primary">{ words::LOG_IN }</button>
             // The faults that prevent a log-in must be repairable without one.
-            if is_in_demo() { { button("heal", HEAL, move || control.act(Action::Heal(true))) } }
+            if is_in_demo() { { button("heal", HEAL, move || actions.act(Action::Heal(true))) } }
         </form>
     }
 }

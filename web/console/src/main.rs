@@ -41,5 +41,5 @@ mod values;
 mod words;
 
 fn main() {
-    coracle_web::app::render::<app::App>();
+    coracle_web::widgets::render::<app::App>();
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`actions`] | the argument of `act` |
 //! | [`looks`] | the calls that read the state, and those that wait for a condition |
+//! | [`mod@settled`] | waits until the page shows all effects |
 //! | [`values`] | converts between values of Rust and JavaScript |
 
 mod actions;
@@ -34,7 +35,7 @@ const READS: [&str; 6] = ["state", "diagram", "holds", "trace_hash", "save", "li
 /// Makes the engine available to scripts of this page.
 pub(crate) fn install(control: &Controller) {
     let api = Object::new();
-    set_ready(&api, control.engine());
+    set_ready(&api, &control.engine);
     let own = control.clone();
     method(&api, "settled", control, move |_, _, _| settled(own.clone()));
     method(&api, "state", control, |engine, _, _| state(engine));
@@ -103,7 +104,7 @@ fn method<F: Future<Output = Reply> + 'static>(
     let uses_cluster = name != "settled";
     let only_reads = looks::CALLS.contains(&name) || READS.contains(&name);
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
-        let work = Box::pin(call(control.engine().clone(), first, second));
+        let work = Box::pin(call(control.engine.clone(), first, second));
         if uses_cluster { with_cluster(control.clone(), only_reads, work) } else { promise(work) }
     });
     set(api, name, function.into_js_value().unchecked_ref::<Function>());
@@ -115,15 +116,15 @@ fn with_cluster(
     only_reads: bool,
     work: Pin<Box<dyn Future<Output = Reply>>>,
 ) -> Promise {
-    control.engine().mark_scripted();
+    control.engine.mark_scripted();
     promise(Box::pin(async move {
-        control.catch_up_for_script(only_reads).await;
+        control.director.catch_up_for_script(only_reads).await;
         work.await
     }))
 }
 
 async fn settled(control: Controller) -> Reply {
-    control.settled().await.map(|()| JsValue::UNDEFINED)
+    settled::settled(&control).await.map(|()| JsValue::UNDEFINED)
 }
 
 async fn state(engine: Engine) -> Reply {

@@ -10,8 +10,9 @@ use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::laboratory::menus::Menus;
 use crate::state::classroom::View;
-use crate::state::{Msg, State, Theme};
+use crate::state::{Msg, State};
 use crate::widgets::dropdown::Dropdown;
+use crate::widgets::logo;
 use crate::words::engine;
 use crate::words::labels::header as text;
 
@@ -23,12 +24,12 @@ pub(crate) fn Header() -> Html {
     let is_lesson = use_slice((), |state, ()| {
         matches!(state.classroom.view, View::Lesson(_) | View::Ending(_) | View::Loading)
     });
-    let can_switch = use_slice((), |state, ()| state.offers_laboratory());
+    let can_switch = use_slice((), |state, ()| state.classroom.offers_laboratory());
     let lacks_cluster = use_slice((), |state, ()| {
         matches!(state.classroom.view, View::Ending(_)) || state.classroom.is_discovery()
     });
     let unsaved = use_slice((), |state, ()| unsaved(state));
-    let theme = use_slice((), |state, ()| state.theme);
+    let theme = use_slice((), |state, ()| state.view.theme);
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     let is_small = is_laboratory && is_compact;
     html! {
@@ -72,31 +73,6 @@ fn switch(control: &Controller, is_laboratory: bool) -> Html {
             data-testid={id} title={label}
             onclick={control.on(move |it| it.dispatch(Msg::InLaboratory(!is_laboratory)))}>
             { icon(sign) }<span>{ label }</span>
-        </button>
-    }
-}
-
-pub fn logo() -> Html {
-    html! {
-        <svg class="logo" viewBox="0 0 32 32" aria-hidden="true">
-            <path class="logo-boat" d="M3 11h26a13 12 0 0 1-26 0z" />
-            <path class="logo-rib" d="M11 11q1 7 5 11.5M21 11q-1 7-5 11.5" />
-            <path class="logo-wave" d="M2 28q3.5-3 7 0t7 0 7 0 7 0" />
-        </svg>
-    }
-}
-
-pub fn theme_button(control: &Controller, theme: Theme) -> Html {
-    let (next, sign, label) = match theme {
-        Theme::Auto => (Theme::Light, Icon::Auto, text::THEME_AUTO),
-        Theme::Light => (Theme::Dark, Icon::Sun, text::THEME_LIGHT),
-        Theme::Dark => (Theme::Auto, Icon::Moon, text::THEME_DARK),
-    };
-    let control = control.clone();
-    let onclick = Callback::from(move |_| control.dispatch(Msg::Theme(next)));
-    html! {
-        <button class="quiet" data-testid="theme" {onclick} title={label} aria-label={label}>
-            { icon(sign) }
         </button>
     }
 }

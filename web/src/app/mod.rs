@@ -1,16 +1,19 @@
 //! The structure of the page, and the listeners of the whole window.
 
-pub mod header;
+pub(crate) mod header;
+mod links;
 pub(crate) mod stage;
 
 use yew::prelude::*;
 
 use self::header::Header;
-use self::stage::Stage;
+use self::links::open_link;
+use self::stage::{SelectionPopover, Stage};
 use crate::classroom::Classroom;
+use crate::classroom::actions::ClassroomControl;
 use crate::classroom::goals::GoalBar;
 use crate::classroom::homework::Recording;
-use crate::cluster_view::components::popover::Popover;
+use crate::cluster_view::{Actions, ViewControl};
 use crate::components::banners::Banners;
 use crate::components::consent::Consent;
 use crate::components::explained::Explanation;
@@ -19,40 +22,32 @@ use crate::components::replaying::Replaying;
 use crate::components::terminal::Terminal;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::{self, layout};
+use crate::laboratory::NeedsCluster;
 use crate::laboratory::client::{ActionBar, ClientBar};
 use crate::laboratory::guide::GuidePanel;
 use crate::laboratory::side_panel::SidePanel;
 use crate::laboratory::time_bar::TimeBar;
 use crate::laboratory::views::Views;
-use crate::laboratory::{self, NeedsCluster};
-use crate::state::{Msg, State};
+use crate::state::{Msg, State, workspace};
+use crate::widgets::render;
 use crate::words::labels;
-use crate::{paint, pictures};
+use crate::{api, paint, pictures};
 
 const PAGE: &str = "page";
 /// On this event of the window, the site discards all its state except the cluster and the stored
 /// preferences, and shows its address anew. Browser tests share one loaded page that way.
 const RESET: &str = "coracle-reset";
-const ROOT: &str = "app";
-
 /// Shows the laboratory.
 pub fn start() {
     render::<App>();
-}
-
-/// Replaces the placeholder of `index.html` with a component.
-pub fn render<C: BaseComponent<Properties = ()>>() {
-    match dom::element(ROOT) {
-        Some(root) => yew::Renderer::<C>::with_root(root).render(),
-        None => yew::Renderer::<C>::new().render(),
-    };
 }
 
 #[component]
 fn App() -> Html {
     let control = use_state(|| {
         let control = Controller::new();
-        control.choose_first_view();
+        api::install(&control);
+        ClassroomControl::new(control.clone()).choose_first_view();
         control
     });
     let resets = use_state(|| 0);
@@ -61,6 +56,7 @@ fn App() -> Html {
         move |&count| {
             let listener = dom::Listener::new(dom::window().into(), RESET, move |_| {
                 control.reset();
+                ClassroomControl::new(control.clone()).choose_first_view();
                 resets.set(count + 1);
             });
             move || drop(listener)
@@ -69,20 +65,27 @@ fn App() -> Html {
     use_effect_with((), {
         let control = (*control).clone();
         move |()| {
-            paint::start(control.clone());
+            let classroom = ClassroomControl::new(control.clone());
+            paint::start(control.clone(), move || classroom.react());
             pictures::contents::follow(control.clone());
-            control.open_link(true);
+            open_link(&control, true);
             let moments = {
                 let control = control.clone();
-                dom::address::on_change(move || control.open_link(false))
+                dom::address::on_change(move || open_link(&control, false))
             };
             let keys = dom::on_key(move |key| control.key(key));
             move || drop((keys, moments))
         }
     });
+    let cluster = control.cluster.clone();
+    let actions = Actions(use_callback((), move |action, ()| cluster.act(action)));
     html! {
         <ContextProvider<Controller> context={(*control).clone()}>
-            <Page key={*resets} />
+            <ContextProvider<ViewControl> context={control.view.clone()}>
+                <ContextProvider<Actions> context={actions}>
+                    <Page key={*resets} />
+                </ContextProvider<Actions>>
+            </ContextProvider<ViewControl>>
         </ContextProvider<Controller>>
     }
 }
@@ -96,7 +99,7 @@ fn Page() -> Html {
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     // With each step of a lesson, the terminal forgets its input.
     let attempt = use_slice((), |state, ()| state.classroom.attempt);
-    let rows = use_slice((), |state, ()| state.ring().len());
+    let rows = use_slice((), |state, ()| state.view.ring().len());
     use_window_size();
     html! {
         <div id={PAGE} {class} style={format!("--rows:{rows}")}>
@@ -111,7 +114,7 @@ fn Page() -> Html {
                 <Stage />
                 <section id="panel-inspect" class="panel panel-inspect" tabindex="-1"
                     aria-label={labels::stage::ACTIONS}>
-                    <Popover />
+                    <SelectionPopover />
                 </section>
                 if is_laboratory { <Views /><GuidePanel /> }
                 <section key={attempt} class="panel panel-terminal"
@@ -133,7 +136,7 @@ fn Page() -> Html {
 
 fn layout_classes(state: &State) -> Vec<&'static str> {
     if state.is_laboratory() {
-        return laboratory::layout_classes(state);
+        return workspace::layout_classes(state);
     }
     let terminal = state.controls().terminal.then_some("has-terminal");
     let view = state.classroom.layout().iter().copied();

@@ -7,39 +7,51 @@ use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use crate::classroom::incident::{Applications, Reveal};
-use crate::cluster_view::components::log_table::LogTable;
-use crate::cluster_view::components::ring::RingArea;
+use crate::classroom::moves::MovesOf;
+use crate::cluster_view::components::link_panel::LinkPanel;
+use crate::cluster_view::components::node_menu::NodeActions;
+use crate::cluster_view::components::popover::Popover;
+use crate::cluster_view::components::ring::{Click, RingArea};
+use crate::cluster_view::{Popover as Extent, Selection};
 use crate::components::banners::Violations;
+use crate::components::clients::ClientDetails;
 use crate::components::explained::explained;
+use crate::components::logs::Logs;
+use crate::components::message_panel::MessagePanel;
+use crate::components::node_panel::NodePanel;
 use crate::components::slider::Slider;
+use crate::components::symbol_key::SymbolKey;
 use crate::components::time_bar::SmallTimeBar;
 use crate::control::{use_controller, use_slice};
+use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::laboratory::network::NetworkBar;
 use crate::model::logs;
 use crate::pictures::{Ideas, is_idea, wide};
 use crate::state::State;
+use crate::state::playback::flights;
 use crate::words::labels::{faults, stage as text};
-use crate::words::{raft, situation, symbols};
+use crate::words::{raft, situation};
 
 #[component]
 pub(crate) fn Stage() -> Html {
     let control = use_controller();
     let (pictures, is_focused, nodes) =
-        use_slice((), |state, ()| (state.pictures(), state.is_focused(), state.ring().len()));
+        use_slice((), |state, ()| (state.pictures(), state.is_focused(), state.view.ring().len()));
     // Taking over the disks from another tab creates a new engine, which must be told again.
     let slow_motion = use_slice((), |state, ()| (state.slow_motion(), state.attempt));
     let lesson = use_slice((), |state, ()| state.classroom.mode());
     use_effect_with((slow_motion, lesson), move |((mode, _), lesson)| {
-        control.engine().send(Request::SlowMotion(*mode));
-        control.engine().send(Request::Lesson(*lesson));
+        control.engine.send(Request::SlowMotion(*mode));
+        control.engine.send(Request::Lesson(*lesson));
     });
-    let has_logs = use_slice((), |state, ()| state.has_logs());
+    let has_logs = use_slice((), |state, ()| has_logs(state));
     let is_compact = use_slice((), |state, ()| state.is_compact());
-    let is_racing = use_slice((), |state, ()| state.is_racing);
+    let is_racing = use_slice((), |state, ()| state.playback.is_racing);
     let is_set_up = use_slice((), |state, ()| state.shows_set_up());
-    let (is_concealed, is_revealed) =
-        use_slice((), |state, ()| (state.is_concealed(), state.found.is_some()));
+    let (is_concealed, is_revealed) = use_slice((), |state, ()| {
+        (state.classroom.is_concealed(), state.classroom.found.is_some())
+    });
     if is_concealed {
         return html! {
             <section class="stage is-concealed" aria-label={text::TITLE}>
@@ -52,7 +64,7 @@ pub(crate) fn Stage() -> Html {
         return html! {
             <section class={classes!("stage", pace)} aria-label={text::TITLE}>
                 <Caption />
-                <RingArea />
+                <Ring />
                 if !is_compact { <NetworkBar /> }
             </section>
         };
@@ -70,13 +82,13 @@ pub(crate) fn Stage() -> Html {
                     <div {class}>
                         <div class="cluster-parts">
                             <Caption />
-                            <RingArea />
-                            if has_logs && has_ring { <LogTable /> }
+                            <Ring />
+                            if has_logs && has_ring { <Logs /> }
                             <SymbolKey />
                         </div>
                     </div>
                 </div>
-                if has_logs && !has_ring { <LogTable /> }
+                if has_logs && !has_ring { <Logs /> }
                 { wide(&pictures) }
             </div>
             if is_revealed { <Reveal /> } else { <StepControls /> }
@@ -88,51 +100,39 @@ fn caption(state: &State) -> String {
     if state.fatal.is_some() {
         return text::STOPPED.to_owned();
     }
-    if let Some(node) = state.lab.nodes.iter().find(|node| node.is_joining) {
+    if let Some(node) = state.view.lab.nodes.iter().find(|node| node.is_joining) {
         return raft::joining(node.id);
     }
     // At normal speed, a sentence about an entry would be gone before it is read.
-    let is_slow = state.now(0.0).rate < 0.1 && !state.geometry.plan.is_row;
-    let tells_entry = is_slow && state.is_focused() && state.shows(Symbol::Commits);
+    let is_slow = state.now(0.0).rate < 0.1 && !state.view.geometry.plan.is_row;
+    let tells_entry = is_slow && state.is_focused() && state.view.shows(Symbol::Commits);
     let is_drawn = |entry: &logs::Replication| {
-        state.shows(Symbol::Indexes) || !raft::is_internal(&entry.label)
+        state.view.shows(Symbol::Indexes) || !raft::is_internal(&entry.label)
     };
-    match logs::replication(&state.lab).filter(|entry| tells_entry && is_drawn(entry)) {
+    match logs::replication(&state.view.lab).filter(|entry| tells_entry && is_drawn(entry)) {
         _ if state.shows_set_up() => situation::STARTING.to_owned(),
         Some(entry) => raft::replication(&entry),
-        None if state.is_laboratory() => situation::brief(&state.lab),
-        None if !state.shows(Symbol::Roles) => situation::without_roles(&state.lab),
-        None if !state.shows(Symbol::Terms) => situation::without_terms(&state.lab),
-        None => situation::situation(&state.lab),
+        None if state.is_laboratory() => situation::brief(&state.view.lab),
+        None if !state.view.shows(Symbol::Roles) => situation::without_roles(&state.view.lab),
+        None if !state.view.shows(Symbol::Terms) => situation::without_terms(&state.view.lab),
+        None => situation::situation(&state.view.lab),
     }
 }
 
 /// Whether writes work, for the sign before the caption.
 fn tone(state: &State) -> &'static str {
-    match outlook(&state.lab) {
+    match outlook(&state.view.lab) {
         _ if state.fatal.is_some() => "bad",
-        _ if state.shows_set_up() || situation::is_starting(&state.lab) => "waiting",
+        _ if state.shows_set_up() || situation::is_starting(&state.view.lab) => "waiting",
         Outlook::Commits { .. } => "good",
         Outlook::Waits => "waiting",
         Outlook::Uncertain { .. } | Outlook::Refused { .. } | Outlook::Blocked { .. } => "bad",
     }
 }
 
-/// Explains the symbols that are new in the step.
-#[component]
-pub(crate) fn SymbolKey() -> Html {
-    let new = use_slice((), |state, ()| state.new_symbols());
-    let sentences: Vec<&str> = new.into_iter().filter_map(symbols::sentence).collect();
-    html! {
-        if !sentences.is_empty() {
-            <p class="symbol-key" data-testid="symbol-key">{ sentences.join(" ") }</p>
-        }
-    }
-}
-
 #[component]
 fn Caption() -> Html {
-    let (caption, invited) = use_slice((), |state, ()| (caption(state), state.invited()));
+    let (caption, invited) = use_slice((), |state, ()| (caption(state), state.view.invited()));
     let tone = use_slice((), |state, ()| tone(state));
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let (verdict, reason) = situation::split(&caption);
@@ -156,17 +156,14 @@ fn Caption() -> Html {
 fn StepControls() -> Html {
     let control = use_controller();
     let (controls, delay_us) =
-        use_slice((), |state, ()| (state.controls(), state.lab.network.delay_us));
+        use_slice((), |state, ()| (state.controls(), state.view.lab.network.delay_us));
     if !(controls.time || controls.repair || controls.delay) {
         return html! {};
     }
-    let heal = {
-        let control = control.clone();
-        Callback::from(move |_| control.act(Action::Heal(true)))
-    };
+    let heal = control.on_act(Action::Heal(true));
     let onchange = Callback::from(move |delay| {
         let change = NetworkChange { delay_ms: Some(delay), ..NetworkChange::default() };
-        control.act(Action::Network(change));
+        control.cluster.act(Action::Network(change));
     });
     html! {
         <footer class="step-controls">
@@ -182,4 +179,55 @@ fn StepControls() -> Html {
             }
         </footer>
     }
+}
+
+/// Whether the stage has the table of logs. It keeps its room while a step is prepared.
+fn has_logs(state: &State) -> bool {
+    let pictures = state.pictures();
+    let open = state.classroom.lesson();
+    let symbols = open.and_then(|open| open.lesson.symbols(open.step));
+    let has_symbol = symbols.is_none_or(|symbols| symbols.contains(&Symbol::Logs));
+    pictures.contains(&Picture::Logs) || pictures.contains(&Picture::Cluster) && has_symbol
+}
+
+#[component]
+fn Ring() -> Html {
+    let control = use_controller();
+    let intercept = use_callback((), move |Click { event, at, reach }, ()| {
+        let tagged = dom::marked(&event, "data-message").and_then(|id| id.parse().ok());
+        let message = tagged.or_else(|| {
+            let state = control.store.read();
+            flights::nearest(&state.dots(), at, reach, state.now(dom::now()), &state.view.geometry)
+        });
+        match message {
+            Some(message) => control.playback.select_message(message),
+            None if dom::marked(&event, "data-terminal").is_some() => control.focus_terminal(),
+            None => return false,
+        }
+        true
+    });
+    html! { <RingArea {intercept} /> }
+}
+
+/// The popover with the actions of what is selected.
+#[component]
+pub(super) fn SelectionPopover() -> Html {
+    let (disabled, has_moves, has_details) = use_slice((), |state, ()| {
+        (
+            state.fatal.is_some(),
+            state.classroom.takes_moves(),
+            state.view.popover == Extent::Details,
+        )
+    });
+    let content = move |selection| match selection {
+        Selection::Message(flight) => html! { <MessagePanel {flight} /> },
+        Selection::Command(_) => html! {},
+        selection if has_moves => html! { <MovesOf {selection} /> },
+        Selection::Node(node) => html! {
+            <><NodeActions {node} />if has_details { <NodePanel {node} /> }</>
+        },
+        Selection::Link(a, b) => html! { <LinkPanel {a} {b} /> },
+        Selection::Client(id) => html! { <ClientDetails {id} /> },
+    };
+    html! { <Popover {content} {disabled} /> }
 }

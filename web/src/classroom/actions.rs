@@ -5,22 +5,26 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use coracle_lessons::play::challenge::MOVES_MAX;
 use coracle_lessons::play::goals::Ran;
-use coracle_lessons::play::{self, Facts, Laboratory, Player};
+use coracle_lessons::play::{self, Facts, Laboratory, Player, moment};
 use coracle_lessons::script::Instruction;
 use yew::platform::spawn_local;
+use yew::{Callback, hook};
 
 use super::check::CHECK;
 use super::ending::END;
 use super::{homework, incident, predictions};
-use crate::control::Controller;
-use crate::control::step_cluster::StepCluster;
+use crate::client::Engine;
+use crate::control::{
+    Bench, ClusterControl, Controller, Director, Driver, PlaybackControl, Script, Store,
+    use_controller,
+};
 use crate::dom;
 use crate::library::load::{self, Place};
 use crate::library::record::{self, Solved};
+use crate::state::Msg;
 use crate::state::classroom::{Change, Open, View};
 use crate::state::playback::held::Hold;
 use crate::state::typed::typed;
-use crate::state::{Msg, moment};
 use crate::words::moments;
 
 /// The lesson whose introduction compares etcd with other stores.
@@ -29,11 +33,56 @@ pub(super) const HEADING: &str = "classroom-heading";
 /// The part of a lesson that scrolls.
 pub(super) const PANE: &str = "lesson-pane";
 
-impl Controller {
+/// The learner's navigation, goals and progress. Components get it from [`use_classroom`].
+#[derive(Clone)]
+pub(crate) struct ClassroomControl {
+    pub(super) store: Store,
+    pub(super) engine: Engine,
+    pub(super) driver: Rc<Driver>,
+    pub(super) director: Rc<Director>,
+    pub(super) playback: Rc<PlaybackControl>,
+    pub(super) cluster: Rc<ClusterControl>,
+}
+
+#[hook]
+pub(super) fn use_classroom() -> ClassroomControl {
+    ClassroomControl::new(use_controller())
+}
+
+impl ClassroomControl {
+    pub(crate) fn new(control: Controller) -> ClassroomControl {
+        let Controller { store, engine, driver, director, playback, cluster, .. } = control;
+        ClassroomControl { store, engine, driver, director, playback, cluster }
+    }
+
+    /// A callback for an event whose content does not matter.
+    pub(super) fn on<E>(&self, action: impl Fn(&ClassroomControl) + 'static) -> Callback<E> {
+        let control = self.clone();
+        Callback::from(move |_| action(&control))
+    }
+
+    pub(super) fn on_begin<E>(&self, step: usize) -> Callback<E> {
+        self.on(move |it| it.begin_step(step, None))
+    }
+
+    /// Continues everything that waits for a state of the cluster or the page.
+    pub(crate) fn react(&self) {
+        self.cluster.advance_preset();
+        let won = self.store.read().classroom.won.clone();
+        if let Some(open) = won {
+            self.store.dispatch(Change::Won(None));
+            self.credit(&open);
+        }
+        self.look_for_goals();
+        self.advance_tour();
+        self.director.catch_up_for_laboratory();
+        self.playback.resume_after_message();
+    }
+
     /// Selects the view of the first drawing. The default, the whole laboratory, would take long to
-    /// draw, and would be visible until [`Controller::follow_address`] replaces it.
+    /// draw, and would be visible until [`ClassroomControl::follow_address`] replaces it.
     pub(crate) fn choose_first_view(&self) {
-        self.change(Change::View(match Place::now() {
+        self.store.dispatch(Change::View(match Place::now() {
             Place::Laboratory => View::Closed,
             Place::Tour => View::Tour,
             Place::Course => View::Course,
@@ -44,19 +93,15 @@ impl Controller {
 
     /// Shows the content that the page's address selects, now and after each change.
     pub(crate) fn follow_address(&self) -> dom::Listener {
-        self.change(Change::Done(record::stored()));
+        self.store.dispatch(Change::Done(record::stored()));
         let place = Place::now();
         if matches!(place, Place::Lesson { .. }) {
             // In this case, the page has not opened the visitor's own disks (`www/boot.js`).
-            self.change(Change::Borrowed);
+            self.store.dispatch(Change::Borrowed);
         }
         self.go(place);
         let control = self.clone();
         dom::address::on_fragment(move || control.go(Place::now()))
-    }
-
-    pub(crate) fn change(&self, change: Change) {
-        self.dispatch(Msg::Classroom(change));
     }
 
     fn go(&self, place: Place) {
@@ -66,33 +111,35 @@ impl Controller {
         match place {
             Place::Laboratory => self.leave(),
             Place::Tour => {
-                self.change(Change::View(View::Tour));
+                self.store.dispatch(Change::View(View::Tour));
                 self.fetch_course();
             }
             Place::Course => {
-                self.change(Change::View(View::Course));
+                self.store.dispatch(Change::View(View::Course));
                 self.fetch_course();
             }
             Place::Teach => {
-                self.change(Change::View(View::Teach));
+                self.store.dispatch(Change::View(View::Teach));
                 // The link to this view is at the end of the course.
                 dom::window().scroll_to_with_x_and_y(0.0, 0.0);
                 dom::after_rendering(|| dom::focus(HEADING));
             }
             Place::Comparison => self.fetch_lesson(COMPARED.to_owned(), None),
             Place::Server => {
-                self.change(Change::View(View::Server));
+                self.store.dispatch(Change::View(View::Server));
                 dom::after_rendering(|| dom::focus(HEADING));
             }
             Place::Lesson { name, step } if name.is_empty() => {
                 let file = self.store.read().classroom.file.clone();
                 match file {
                     Some(Ok(lesson)) => self.show(name, lesson, &step),
-                    Some(Err(problems)) => self.change(Change::View(View::Trouble(problems))),
+                    Some(Err(problems)) => {
+                        self.store.dispatch(Change::View(View::Trouble(problems)))
+                    }
                     // The page was reloaded, and no longer has the file.
                     None => {
                         self.go(Place::Course);
-                        self.notice(crate::words::classroom::FILE_GONE);
+                        self.store.notice(crate::words::classroom::FILE_GONE);
                     }
                 }
             }
@@ -115,18 +162,18 @@ impl Controller {
     }
 
     fn replace_cluster(&self, speed: Speed) {
-        self.change(Change::Left);
-        self.dispatch(Msg::Restarted);
-        self.dispatch(Msg::ClearRuns);
+        self.store.dispatch(Change::Left);
+        self.store.dispatch(Msg::Restarted);
+        self.store.dispatch(Msg::ClearRuns);
         let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
-        self.engine().send(Request::Start { settings });
-        self.speed(speed);
+        self.engine.send(Request::Start { settings });
+        self.playback.speed(speed);
     }
 
     /// Returns to the visitor's own cluster, which the lesson has not changed.
     fn leave(&self) {
         let is_borrowed = self.store.read().classroom.is_borrowed;
-        self.change(Change::View(View::Closed));
+        self.store.dispatch(Change::View(View::Closed));
         if is_borrowed {
             dom::reload();
         }
@@ -139,16 +186,16 @@ impl Controller {
         let control = self.clone();
         spawn_local(async move {
             match load::course().await {
-                Ok(course) => control.change(Change::Course(course)),
-                Err(reason) => control.notice(&reason),
+                Ok(course) => control.store.dispatch(Change::Course(course)),
+                Err(reason) => control.store.notice(&reason),
             }
         });
     }
 
     /// Loads a lesson and shows this step, or without one only the introduction.
     fn fetch_lesson(&self, name: String, step: Option<String>) {
-        self.change(Change::Left);
-        self.change(Change::View(View::Loading));
+        self.store.dispatch(Change::Left);
+        self.store.dispatch(Change::View(View::Loading));
         let (control, address) = (self.clone(), dom::address::fragment());
         spawn_local(async move {
             let lesson = load::lesson(&name).await;
@@ -160,13 +207,13 @@ impl Controller {
             if control.store.read().classroom.view == View::Loading
                 && dom::address::fragment() == address
             {
-                control.dispatch(Msg::Hold(Hold::Loaded(recording)));
+                control.store.dispatch(Hold::Loaded(recording));
                 match (lesson, step) {
                     (Ok(lesson), Some(step)) => control.show(name, Rc::new(lesson), &step),
                     (Ok(lesson), None) => control.introduce(name, Rc::new(lesson)),
                     (Err(problems), _) => {
-                        control.change(Change::View(View::Trouble(problems)));
-                        control.engine().end_replay();
+                        control.store.dispatch(Change::View(View::Trouble(problems)));
+                        control.engine.end_replay();
                     }
                 }
             }
@@ -174,7 +221,7 @@ impl Controller {
     }
 
     fn introduce(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
-        self.change(Change::View(View::Comparison(Open::new(name, lesson, 0).into())));
+        self.store.dispatch(Change::View(View::Comparison(Open::new(name, lesson, 0).into())));
         dom::after_rendering(|| dom::focus(HEADING));
     }
 
@@ -183,7 +230,7 @@ impl Controller {
     pub(super) fn open_file(&self, markdown: String) {
         let control = self.clone();
         spawn_local(async move {
-            control.change(Change::File(load::read(&markdown).await.map(Rc::new)));
+            control.store.dispatch(Change::File(load::read(&markdown).await.map(Rc::new)));
             match dom::address::fragment() == load::link("", "") {
                 true => control.go(Place::now()),
                 false => dom::address::go(&load::link("", "")),
@@ -199,27 +246,28 @@ impl Controller {
             return self.end_lesson(name, lesson);
         }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
-        if self.open().is_none_or(|open| open.name != name) {
+        if self.director.open().is_none_or(|open| open.name != name) {
             // A recorded stop starts no cluster, which would end a scenario of the laboratory.
-            self.dispatch(Msg::Restarted);
+            self.store.dispatch(Msg::Restarted);
         }
-        let is_back = self.open().is_some_and(|open| open.name == name && step < open.step);
+        let is_back =
+            self.director.open().is_some_and(|open| open.name == name && step < open.step);
         let task = lesson.steps[step].task.clone();
-        self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
+        self.store.dispatch(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
         let fragment = dom::address::fragment();
         let run = moment::from_fragment(&fragment);
         if moment::is_run(&fragment) && run.is_none() {
-            self.notice(moments::BROKEN);
+            self.store.notice(moments::BROKEN);
         }
         if task.stop.is_some() && run.is_none() {
-            self.change(Change::Step(step));
-            return self.begin_stop(is_back);
+            self.store.dispatch(Change::Step(step));
+            return self.director.begin_stop(is_back);
         }
         self.begin_step(step, run);
         if let (Some((_, moves)), Some(_)) = (fragment.split_once("&moves="), task.challenge) {
             let moves = dom::address::decode(moves.split('&').next().unwrap_or_default());
-            self.change(Change::Linked);
-            self.replay(
+            self.store.dispatch(Change::Linked);
+            self.director.replay(
                 moves.split_terminator(',').take(MOVES_MAX).map(Into::into).collect(),
                 false,
                 true,
@@ -228,26 +276,26 @@ impl Controller {
     }
 
     fn end_lesson(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
-        self.change(Change::Borrowed);
+        self.store.dispatch(Change::Borrowed);
         self.replace_cluster(Speed::Paused);
-        self.engine().end_replay();
+        self.engine.end_replay();
         if !dom::is_embedded() {
             self.fetch_course();
         }
         let last = lesson.steps.len() - 1;
-        self.change(Change::View(View::Ending(Open::new(name, lesson, last).into())));
+        self.store.dispatch(Change::View(View::Ending(Open::new(name, lesson, last).into())));
         dom::after_rendering(|| dom::focus(HEADING));
     }
 
     /// Begins a step with a new cluster. With the `run` of a link, continues from its end.
     pub(super) fn begin_step(&self, step: usize, run: Option<String>) {
         dom::close_details();
-        self.dispatch(Msg::Restarted);
+        self.store.dispatch(Msg::Restarted);
         // What the commands of another step printed is not true here.
-        self.dispatch(Msg::ClearRuns);
-        self.change(Change::Step(step));
+        self.store.dispatch(Msg::ClearRuns);
+        self.store.dispatch(Change::Step(step));
         if run.is_some() {
-            self.change(Change::Linked);
+            self.store.dispatch(Change::Linked);
         }
         let (attempt, task) = {
             let state = self.store.read();
@@ -264,11 +312,13 @@ impl Controller {
             dom::element(PANE).inspect(|pane| pane.set_scroll_top(0));
         });
         match run {
-            None if task.stop.is_some() => return self.begin_stop(false),
-            None if task.challenge.is_some() => return self.replay(Vec::new(), false, false),
+            None if task.stop.is_some() => return self.director.begin_stop(false),
+            None if task.challenge.is_some() => {
+                return self.director.replay(Vec::new(), false, false);
+            }
             _ => {}
         }
-        let cluster = StepCluster { control: self.clone(), attempt };
+        let (control, cluster) = (self.clone(), Bench::new(&self.director, Script::Step));
         spawn_local(async move {
             let mut result = play::prepare(&cluster, &task).await;
             let found = match task.incident {
@@ -283,50 +333,35 @@ impl Controller {
             if !cluster.is_current() {
                 return;
             }
-            let control = cluster.control;
             if is_linked {
                 // The run begins with the commands of the preparation.
                 let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
-                control.dispatch(Msg::ForgetRuns(prepared.count()));
+                control.store.dispatch(Msg::ForgetRuns(prepared.count()));
             }
             // Exercises and discovery steps hide this cluster, and need the CPU for their own.
             let is_paused = is_linked || task.exercise.is_some() || task.discovery.is_some();
-            control.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
-            control.dispatch(Msg::Found(found));
-            control.change(Change::Prepared { attempt, result });
-            control.engine().end_replay();
+            control.playback.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
+            control.store.dispatch(Change::Found(found));
+            control.store.dispatch(Change::Prepared { attempt, result });
+            control.engine.end_replay();
         });
-    }
-
-    pub(super) fn predict(&self, choice: usize) {
-        self.change(Change::Predict(choice));
-    }
-
-    /// Lets time run at a goal at which it would wait for the learner.
-    pub(crate) fn let_time_run(&self) {
-        self.change(Change::Hurry);
-    }
-
-    /// Shows the next hint, or after the last one the solution.
-    pub(super) fn hint(&self) {
-        self.change(Change::Hint);
     }
 
     /// Checks whether the learner has reached a goal. It is called before each repaint.
     pub(crate) fn look_for_goals(&self) {
         // An earlier moment may match the goal although the cluster itself has not reached it.
-        if self.store.read().is_looking_back() {
+        if self.store.read().playback.is_looking_back() {
             return;
         }
         self.look_for_facts();
         let change = {
             let state = self.store.read();
             let classroom = &state.classroom;
-            let look = |open: &Open| open.look(&state.lab, &state.runs, &classroom.facts);
+            let look = |open: &Open| open.look(&state.view.lab, &state.runs, &classroom.facts);
             classroom.lesson().and_then(look)
         };
         let Some(change) = change else { return };
-        self.change(change);
+        self.store.dispatch(change);
         let open = self.store.read().classroom.lesson().cloned();
         if let Some(open) = open.filter(Open::is_done) {
             self.note_homework(&open, None);
@@ -334,7 +369,7 @@ impl Controller {
             if open.earns_credit() {
                 self.credit(&open);
             }
-            self.dispatch(Msg::Reveal);
+            self.store.dispatch(Msg::Reveal);
         }
     }
 
@@ -346,7 +381,7 @@ impl Controller {
         dom::tell_frame(&open.name, &open.step().id);
         let open = open.clone();
         spawn_local(async move {
-            if let Ok(link) = control.engine().link(None).await {
+            if let Ok(link) = control.engine.link(None).await {
                 control.note_homework(&open, homework::answer(&open, &link));
                 control.keep(vec![Solved::new(&place, &link)]);
             }
@@ -357,18 +392,18 @@ impl Controller {
     fn look_for_facts(&self) {
         let (time, attempt, questions) = {
             let state = self.store.read();
-            let questions = state.classroom.questions(&state.lab);
-            (state.lab.time, state.classroom.attempt, questions)
+            let questions = state.classroom.questions(&state.view.lab);
+            (state.view.lab.time, state.classroom.attempt, questions)
         };
         if questions.is_empty() {
             return;
         }
-        self.change(Change::Asked(time));
-        let cluster = StepCluster { control: self.clone(), attempt };
+        self.store.dispatch(Change::Asked(time));
+        let cluster = Bench::new(&self.director, Script::Step);
         spawn_local(async move {
             // An invalid question has no answer, and "Check this lesson" names it.
             let facts = Facts::ask(&cluster, time, questions).await.unwrap_or_default();
-            cluster.control.change(Change::Facts { attempt, facts });
+            cluster.director.store.dispatch(Change::Facts { attempt, facts });
         });
     }
 
@@ -386,19 +421,19 @@ impl Controller {
     /// Runs the script of a button in a lesson. If the effect of the button before it is still
     /// shown in slow motion, that ends first.
     pub(super) fn carry_out(&self, instructions: Vec<Instruction>) {
-        let (lab, is_slow, attempt) = {
+        let (lab, is_slow) = {
             let state = self.store.read();
-            (state.lab.clone(), state.slow_rate.is_some(), state.classroom.attempt)
+            (state.view.lab.clone(), state.playback.slow_rate.is_some())
         };
         if !is_slow {
             return self.instruct_all(&lab, &instructions);
         }
-        let cluster = StepCluster { control: self.clone(), attempt };
-        self.engine().send(Request::CatchUp);
+        let (control, cluster) = (self.clone(), Bench::new(&self.director, Script::Step));
+        self.engine.send(Request::CatchUp);
         spawn_local(async move {
-            let answer = cluster.control.engine().ask_quietly(|id| Request::State { id }).await;
+            let answer = control.engine.ask_quietly(|id| Request::State { id }).await;
             if let (Ok(Answer::State(lab)), true) = (answer, cluster.is_current()) {
-                cluster.control.instruct_all(&lab, &instructions);
+                control.instruct_all(&lab, &instructions);
             }
         });
     }
@@ -407,7 +442,7 @@ impl Controller {
         let player = self.player();
         for instruction in instructions {
             if let Err(reason) = self.instruct(&player, lab, instruction) {
-                self.notice(&reason);
+                self.store.notice(&reason);
             }
         }
     }
@@ -421,18 +456,18 @@ impl Controller {
         match instruction {
             Instruction::Exec(command) => {
                 let node = command.node.as_ref().map(|name| player.find(lab, name)).transpose()?;
-                self.exec(&player.line(&command.line), node, &command.input);
+                self.cluster.exec(&player.line(&command.line), node, &command.input);
             }
-            Instruction::Act(text) => self.act(player.action(lab, text)?),
+            Instruction::Act(text) => self.cluster.act(player.action(lab, text)?),
             Instruction::Acts(texts) => {
                 for text in texts {
-                    self.act(player.action(lab, text)?);
+                    self.cluster.act(player.action(lab, text)?);
                 }
             }
             Instruction::Stop(line) => {
                 let runs = typed(&self.store.read().runs, 0);
                 if let Some(run) = play::to_stop(&runs, line) {
-                    self.interrupt(run);
+                    self.driver.interrupt(run);
                 }
             }
             Instruction::Run(millis) => self.pass(*millis),
@@ -445,12 +480,12 @@ impl Controller {
     /// Advances time at full speed by this duration, and then continues at the former speed.
     fn pass(&self, millis: u32) {
         let control = self.clone();
-        let (speed, attempt) = (self.store.read().speed, self.store.read().attempt);
+        let (speed, attempt) = (self.store.read().playback.speed, self.store.read().attempt);
         spawn_local(async move {
             // If another run has replaced this one, that one restores the speed.
-            let run = control.engine().ask_quietly(|id| Request::Run { id, millis: millis.into() });
+            let run = control.engine.ask_quietly(|id| Request::Run { id, millis: millis.into() });
             if run.await.is_ok() && control.store.read().attempt == attempt {
-                control.speed(speed);
+                control.playback.speed(speed);
             }
         });
     }

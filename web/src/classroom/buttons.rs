@@ -3,8 +3,8 @@
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use super::actions::PANE;
-use crate::control::{Controller, use_controller, use_slice};
+use super::actions::{ClassroomControl, PANE, use_classroom};
+use crate::control::use_slice;
 use crate::dom::layout;
 use crate::icon::{Icon, icon};
 use crate::words::classroom as words;
@@ -17,14 +17,19 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Buttons(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let disabled = use_slice((), |state, ()| state.classroom.is_preparing());
     let buttons =
         props.buttons.iter().map(|(label, script)| button(&control, label, script, disabled));
     html! { <ul class="run-buttons">{ for buttons }</ul> }
 }
 
-fn button(control: &Controller, label: &str, instructions: &[Instruction], disabled: bool) -> Html {
+fn button(
+    control: &ClassroomControl,
+    label: &str,
+    instructions: &[Instruction],
+    disabled: bool,
+) -> Html {
     let onclick = {
         let (control, instructions) = (control.clone(), instructions.to_vec());
         Callback::from(move |event: MouseEvent| {

@@ -10,12 +10,11 @@ use coracle_lessons::{Lesson, play};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::actions::HEADING;
-use crate::control::bench::Bench;
-use crate::control::{Controller, use_controller};
+use super::actions::{ClassroomControl, HEADING, use_classroom};
+use crate::control::{Bench, Script};
 use crate::dom;
 use crate::library::load::link;
-use crate::state::classroom::{Change, View};
+use crate::state::classroom::{Change, Check, View};
 use crate::words::teachers as words;
 
 /// The step in the address of a check. No step of a lesson can have this name.
@@ -23,21 +22,11 @@ pub(super) const CHECK: &str = "_check";
 /// The virtual time that a learner needs before each line of a solution.
 const PAUSE_MS: u32 = 1_000;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Check {
-    /// The lesson's name in links.
-    name: String,
-    lesson: Rc<Lesson>,
-    /// The problems of each step that was checked.
-    problems: Vec<Vec<String>>,
-    is_running: bool,
-}
-
-impl Controller {
+impl ClassroomControl {
     pub(super) fn check_lesson(&self, name: String, lesson: Rc<Lesson>) {
-        self.change(Change::Borrowed);
-        self.change(Change::Left);
-        let bench = Bench::new(self);
+        self.store.dispatch(Change::Borrowed);
+        self.store.dispatch(Change::Left);
+        let bench = Bench::new(&self.director, Script::Directed);
         let mut state =
             Check { name, lesson: lesson.clone(), problems: Vec::new(), is_running: true };
         self.show_check(state.clone());
@@ -45,7 +34,7 @@ impl Controller {
         spawn_local(async move {
             for step in 0..lesson.steps.len() {
                 let problems = problems(&bench, &lesson.steps[..=step]).await;
-                if !bench.cluster.is_current() {
+                if !bench.is_current() {
                     return;
                 }
                 state.problems.push(problems);
@@ -61,7 +50,7 @@ impl Controller {
     }
 
     fn show_check(&self, check: Check) {
-        self.change(Change::View(View::Check(check.into())));
+        self.store.dispatch(Change::View(View::Check(check.into())));
     }
 }
 
@@ -83,7 +72,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Results(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let Check { name, lesson, problems, is_running } = &props.check;
     // At the end, the heading gets the focus of the button that cancels.
     use_effect_with(*is_running, |_| dom::focus(HEADING));

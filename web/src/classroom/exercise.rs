@@ -3,12 +3,12 @@
 use coracle_lessons::homework::file::Evidence;
 use yew::prelude::*;
 
-use super::actions::{HEADING, PANE};
+use super::actions::{HEADING, PANE, use_classroom};
 use super::homework;
 use super::lesson::{End, Props, check_link, hints};
 use super::pane::MoreBelow;
 use super::text::texts;
-use crate::control::{use_controller, use_slice};
+use crate::control::use_slice;
 use crate::dom::{self, layout};
 use crate::exercise::Workbench;
 use crate::library::record::Solved;
@@ -16,7 +16,7 @@ use crate::words::exercise as words;
 
 #[component]
 pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let is_done = use_slice(open.place(), |state, place| {
         state.classroom.done.iter().any(|solved| solved.place == *place)
     });

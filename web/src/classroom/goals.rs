@@ -4,16 +4,17 @@ use coracle_lessons::lesson::Goal;
 use coracle_lessons::play::goals::Stuck;
 use yew::prelude::*;
 
+use super::actions::{ClassroomControl, use_classroom};
 use super::text::texts;
 use crate::components::progress::{self, Progress};
-use crate::control::{Controller, use_controller, use_slice};
-use crate::state::classroom::Open;
+use crate::control::use_slice;
+use crate::state::classroom::{Change, Open};
 use crate::words::classroom as words;
 
 /// The step and its goal, while its cluster is shown in the laboratory.
 #[component]
 pub(crate) fn GoalBar() -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let open = use_slice((), |state, ()| state.classroom.lesson().cloned());
     let Some(open) = open.filter(Open::has_goals) else { return html! {} };
     html! {
@@ -24,7 +25,7 @@ pub(crate) fn GoalBar() -> Html {
     }
 }
 
-pub(super) fn goals(control: &Controller, open: &Open) -> Html {
+pub(super) fn goals(control: &ClassroomControl, open: &Open) -> Html {
     let count = open.task().goals.len();
     // Only a challenge shows the other goals too.
     let current = open.progress.open(open.task()).first().copied().unwrap_or(count);
@@ -77,13 +78,12 @@ fn advice(open: &Open, goal: usize) -> Html {
     }
 }
 
-fn dead_end(control: &Controller, open: &Open, stuck: Stuck) -> Html {
+fn dead_end(control: &ClassroomControl, open: &Open, stuck: Stuck) -> Html {
     let reason = match stuck {
         Stuck::Author(index) => texts(&open.task().stuck[index].say, open),
         Stuck::DisksLost => words::DISKS_LOST.into(),
     };
-    let (control, step) = (control.clone(), open.step);
-    let onclick = Callback::from(move |_| control.begin_step(step, None));
+    let onclick = control.on_begin(open.step);
     html! {
         <p class="advice" data-testid="advice" data-stuck="true">
             <strong>{ words::STUCK }</strong>{ reason }{ " " }
@@ -92,9 +92,8 @@ fn dead_end(control: &Controller, open: &Open, stuck: Stuck) -> Html {
     }
 }
 
-fn waiting(control: &Controller) -> Html {
-    let control = control.clone();
-    let onclick = Callback::from(move |_| control.let_time_run());
+fn waiting(control: &ClassroomControl) -> Html {
+    let onclick = control.on(move |it| it.store.dispatch(Change::Hurry));
     html! {
         <p class="time-waits" data-testid="time-waits">
             { words::TIME_WAITS }{ " " }

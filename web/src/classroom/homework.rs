@@ -7,7 +7,8 @@ use coracle_lessons::homework::file::{Evidence, Work};
 use coracle_lessons::homework::link::{Homework, Student};
 use yew::prelude::*;
 
-use crate::control::{Controller, use_slice};
+use super::actions::ClassroomControl;
+use crate::control::use_slice;
 use crate::dom;
 use crate::state::classroom::Open;
 use crate::words::homework as words;
@@ -175,7 +176,7 @@ pub(super) fn answer(open: &Open, link: &str) -> Option<Evidence> {
     Some(Evidence::Run(link[link.find('#')?..].split('&').next()?.to_owned()))
 }
 
-impl Controller {
+impl ClassroomControl {
     /// Is called when a step ends, with the answer if the attempt counts. Only the first prediction
     /// is kept, because the page then shows the right one.
     pub(super) fn note_homework(&self, open: &Open, answer: Option<Evidence>) {
@@ -187,7 +188,7 @@ impl Controller {
             work.solve(answer, dom::release());
         }
         if !store_work(student, &place, &work) {
-            self.notice(words::NOT_STORED);
+            self.store.notice(words::NOT_STORED);
         }
     }
 }

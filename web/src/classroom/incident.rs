@@ -7,11 +7,12 @@ use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Lab};
 use coracle_lessons::play::VARIANTS;
 use yew::prelude::*;
 
-use crate::control::{use_controller, use_slice};
+use super::actions::use_classroom;
+use crate::control::use_slice;
 use crate::dom;
 use crate::library::load::link;
-use crate::state::Msg;
 use crate::state::classroom::Open;
+use crate::state::{Msg, PlaybackMsg};
 use crate::words::{classroom, incident as words, pictures};
 
 /// The number of an application's latest lines that are shown, and of their characters.
@@ -38,7 +39,7 @@ pub(crate) fn Applications() -> Html {
     let clients = use_slice((), |state, ()| {
         let is_shown =
             |it: &&ClientView| it.does.is_application() && !state.classroom.is_preparing();
-        state.lab.clients.iter().filter(is_shown).cloned().collect::<Vec<_>>()
+        state.view.lab.clients.iter().filter(is_shown).cloned().collect::<Vec<_>>()
     });
     let card = |client: &ClientView| {
         let is_good = client.status == ClientStatus::Served && client.condition == Condition::Up;
@@ -67,7 +68,7 @@ pub(crate) fn Applications() -> Html {
 #[component]
 pub(super) fn Variant() -> Html {
     let place = use_slice((), |state, ()| {
-        let (open, found) = state.classroom.lesson().zip(state.found.as_ref())?;
+        let (open, found) = state.classroom.lesson().zip(state.classroom.found.as_ref())?;
         Some((link(&open.name, &open.step().id), found.seed))
     });
     let Some((address, seed)) = place else { return html! {} };
@@ -88,10 +89,14 @@ pub(super) fn as_found(mut lab: Lab) -> Rc<Lab> {
 /// After the repair: switches between the cluster as the learner found it and the present one.
 #[component]
 pub(crate) fn Reveal() -> Html {
-    let control = use_controller();
-    let is_past = use_slice((), |state, ()| state.is_looking_back());
+    let control = use_classroom();
+    let is_past = use_slice((), |state, ()| state.playback.is_looking_back());
     let onclick = Callback::from(move |_| {
-        control.dispatch(if is_past { Msg::LookBack(None) } else { Msg::Reveal });
+        control.store.dispatch(if is_past {
+            PlaybackMsg::LookBack(None).into()
+        } else {
+            Msg::Reveal
+        });
     });
     let (sentence, label) = if is_past { words::FOUND } else { words::REPAIRED };
     html! {

@@ -5,7 +5,7 @@ use coracle_lessons::lesson::Text;
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use super::actions::{COMPARED, HEADING, PANE};
+use super::actions::{COMPARED, ClassroomControl, HEADING, PANE, use_classroom};
 use super::buttons::{Buttons, Props as ButtonsProps};
 use super::check::CHECK;
 use super::ending::END;
@@ -16,14 +16,13 @@ use super::reading::use_note_of_end;
 use super::terms::Terms;
 use super::text::{explained, texts};
 use super::{moves, prediction};
-use crate::app::stage::SymbolKey;
 use crate::components::clients::Clients;
-use crate::control::director::Phase;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::components::symbol_key::SymbolKey;
+use crate::control::use_slice;
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
 use crate::library::load::{is_foreign, link};
-use crate::state::classroom::{Cluster, Open};
+use crate::state::classroom::{Change, Cluster, Open, Phase};
 use crate::words::{classroom as words, teachers};
 
 const SOLUTION: &str = "classroom-solution";
@@ -35,7 +34,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Lesson(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let open = &props.open;
     use_note_of_end(open);
     let (lesson, step) = (&open.lesson, open.step());
@@ -117,7 +116,7 @@ fn intro(open: &Open, is_folded: bool, terms: &Terms) -> Html {
 }
 
 /// The explanation, after the result of the prediction.
-fn after(control: &Controller, open: &Open, terms: &Terms) -> Html {
+fn after(control: &ClassroomControl, open: &Open, terms: &Terms) -> Html {
     let text = explained(&open.step().after, open, terms);
     if !open.has_goals() {
         return html! { <div class="lesson-text">{ text }</div> };
@@ -133,14 +132,13 @@ fn after(control: &Controller, open: &Open, terms: &Terms) -> Html {
 }
 
 /// If this attempt does not count, says why and offers another one.
-fn no_credit(control: &Controller, open: &Open) -> Html {
+fn no_credit(control: &ClassroomControl, open: &Open) -> Html {
     if open.earns_credit() {
         return html! {};
     }
     // In the explanation, the heading above this text must come into view.
     let class = classes!("hint", (!open.is_done()).then_some("is-revealed"));
-    let (control, step) = (control.clone(), open.step);
-    let onclick = Callback::from(move |_| control.begin_step(step, None));
+    let onclick = control.on_begin(open.step);
     html! {
         <p {class} data-testid="no-credit">
             { if open.is_linked { teachers::LINKED } else { teachers::SHOWN } }{ " " }
@@ -158,7 +156,7 @@ pub(super) fn state(open: &Open) -> &'static str {
     }
 }
 
-pub(super) fn cluster(control: &Controller, open: &Open) -> Html {
+pub(super) fn cluster(control: &ClassroomControl, open: &Open) -> Html {
     let text = match &open.cluster {
         Cluster::Ready => return html! {},
         Cluster::Preparing => {
@@ -166,8 +164,7 @@ pub(super) fn cluster(control: &Controller, open: &Open) -> Html {
         }
         Cluster::Failed(reason) => words::not_prepared(reason),
     };
-    let (control, step) = (control.clone(), open.step);
-    let onclick = Callback::from(move |_| control.begin_step(step, None));
+    let onclick = control.on_begin(open.step);
     html! {
         <p role="alert">{ text }{ " " }<button {onclick}>{ words::AGAIN }</button></p>
     }
@@ -199,7 +196,7 @@ fn Solution(props: &ButtonsProps) -> Html {
     let buttons = use_slice(props.buttons.clone(), |state, buttons| {
         let mut buttons = buttons.clone();
         for (label, _) in &mut buttons {
-            for client in &state.lab.clients {
+            for client in &state.view.lab.clients {
                 *label = label.replace(&crate::words::node(client.id), &client.name);
             }
         }
@@ -225,20 +222,17 @@ pub(super) struct EndProps {
 /// lesson's ending.
 #[component]
 pub(super) fn End(props: &EndProps) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let EndProps { ref open, is_done, ref children } = *props;
     let has_acted = use_slice((), |state, ()| state.actions > 0);
     let go = |step: usize| {
         let address = link(&open.name, open.lesson.steps.get(step).map_or(END, |step| &step.id));
         Callback::from(move |_| dom::address::go(&address))
     };
-    let again = {
-        let (control, step) = (control.clone(), open.step);
-        Callback::from(move |_| control.begin_step(step, None))
-    };
+    let again = control.on_begin(open.step);
     let is_over = is_done || !open.task().counts() && open.task().discovery.is_none();
     let has_cluster = open.task().exercise.is_none() && open.task().discovery.is_none();
-    let hint = Callback::from(move |_| control.hint());
+    let hint = Callback::from(move |_| control.store.dispatch(Change::Hint));
     let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
         <nav class="lesson-end" aria-label={words::STEPS}>

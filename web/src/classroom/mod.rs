@@ -2,17 +2,12 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`state`] | the open lesson, and the learner's progress |
-//! | [`verbs`] | the learner's actions |
-//! | [`load`] | loads lessons |
-//! | [`record`], [`report`] | the solved steps in the browser and in a file; an opened file |
+//! | [`actions`] | the learner's actions |
+//! | [`report`] | the progress as a file |
 //! | [`reading`] | the lessons without tasks that the visitor has finished |
 //! | [`homework`] | stores a student's answers for the homework page |
 //! | [`check`] | plays an author's solutions and mistakes |
-//! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
-//! | [`ways`], [`crumbs`] | the choices in the head of the page; the open lesson there |
-//! | [`director`], [`mod@bench`] | plays the scripts of stories and challenges |
-//! | [`stops`] | opens the stops of a story, from its recording or on the nodes |
+//! | [`crumbs`] | the open lesson in the head of the page |
 //! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
 //! | [`incident`] | steps whose cause is hidden |
 //! | [`exercise`] | steps in which the learner writes code |
@@ -56,19 +51,20 @@ pub(crate) mod tour;
 
 use yew::prelude::*;
 
+use self::actions::use_classroom;
 use self::check::Results;
 use self::comparison::Comparison;
 use self::course::Course;
 use self::lesson::Lesson;
 use self::server::Server;
 use self::tour::TourPanel;
-use crate::control::{use_controller, use_slice};
+use crate::control::use_slice;
 use crate::state::classroom::View;
 use crate::words::classroom as words;
 
 #[component]
 pub(crate) fn Classroom() -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     use_effect_with((), move |()| {
         let listener = control.follow_address();
         move || drop(listener)

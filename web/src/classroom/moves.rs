@@ -7,12 +7,12 @@ use coracle_lessons::play::challenge::names;
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
+use super::actions::{ClassroomControl, use_classroom};
 use super::text::texts;
-use crate::control::director::{Direction, Phase};
-use crate::control::{Controller, use_controller, use_slice};
+use crate::cluster_view::Selection;
+use crate::control::use_slice;
 use crate::library::load::link;
-use crate::state::Selection;
-use crate::state::classroom::{Cluster, Open};
+use crate::state::classroom::{Cluster, Direction, Open, Phase};
 use crate::words::directed as words;
 
 fn label(it: &Move) -> String {
@@ -40,7 +40,7 @@ pub(crate) struct Props {
 /// The moves of a node, link or client, for its popover.
 #[component]
 pub(crate) fn MovesOf(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let moves = use_slice(props.selection.clone(), |state, selection| {
         let rules = state.classroom.lesson().and_then(|open| open.task().challenge.as_ref());
         let applies = |it: &&Move| match *selection {
@@ -54,8 +54,8 @@ pub(crate) fn MovesOf(props: &Props) -> Html {
         let control = control.clone();
         let name = it.name.clone();
         let onclick = Callback::from(move |_| {
-            control.close_popover();
-            control.make_move(&name);
+            control.store.view_control().close_popover();
+            control.director.make_move(&name);
         });
         html! { <button data-testid={format!("pick-{}", it.name)} {onclick}>{ label(it) }</button> }
     };
@@ -67,11 +67,11 @@ pub(crate) fn MovesOf(props: &Props) -> Html {
     }
 }
 
-pub(super) fn buttons(control: &Controller, open: &Open) -> Html {
+pub(super) fn buttons(control: &ClassroomControl, open: &Open) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let button = |it: &Move| {
         let (control, name) = (control.clone(), it.name.clone());
-        let onclick = Callback::from(move |_| control.make_move(&name));
+        let onclick = Callback::from(move |_| control.director.make_move(&name));
         // A disabled button would lose the focus.
         html! {
             <button data-testid={format!("move-{}", it.name)} aria-label={label(it)} {onclick}
@@ -112,12 +112,13 @@ pub(super) fn buttons(control: &Controller, open: &Open) -> Html {
     }
 }
 
-pub(super) fn score(control: &Controller, open: &Open) -> Html {
+pub(super) fn score(control: &ClassroomControl, open: &Open) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let Direction { ref moves, has_rule, .. } = open.direction;
     let replay = |id: &'static str, label: &'static str, moves: &[String], has_rule, is_shown| {
         let (control, moves) = (control.clone(), moves.to_vec());
-        let onclick = Callback::from(move |_| control.replay(moves.clone(), has_rule, is_shown));
+        let onclick =
+            Callback::from(move |_| control.director.replay(moves.clone(), has_rule, is_shown));
         html! { <button data-testid={id} {onclick}>{ label }</button> }
     };
     let best = names(&open.task().solution);
@@ -125,10 +126,7 @@ pub(super) fn score(control: &Controller, open: &Open) -> Html {
     let switch = if has_rule { words::RULE_OFF } else { words::RULE_ON };
     let begun = open.direction.played + usize::from(open.cluster == Cluster::Ready);
     let waiting = moves.len().saturating_sub(begun);
-    let undo = {
-        let control = control.clone();
-        Callback::from(move |_| control.undo())
-    };
+    let undo = control.on(move |it| it.director.undo());
     html! {
         <p class="score">
             <b data-testid="score">

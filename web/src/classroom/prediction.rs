@@ -3,17 +3,16 @@
 use coracle_lessons::lesson::Prediction;
 use yew::prelude::*;
 
+use super::actions::ClassroomControl;
 use super::text::texts;
-use crate::control::Controller;
 use crate::icon::{Icon, icon};
-use crate::state::classroom::Open;
+use crate::state::classroom::{Change, Open};
 use crate::words::classroom as words;
 
-pub(super) fn question(control: &Controller, open: &Open) -> Html {
+pub(super) fn question(control: &ClassroomControl, open: &Open) -> Html {
     let Some(Prediction { question, choices, .. }) = &open.task().predict else { return html! {} };
     let choice = |(number, text): (usize, &Vec<_>)| {
-        let control = control.clone();
-        let onchange = Callback::from(move |_| control.predict(number));
+        let onchange = control.on(move |it| it.store.dispatch(Change::Predict(number)));
         html! {
             <label class="choice">
                 <input type="radio" name="prediction" checked={open.choice == Some(number)}

@@ -4,33 +4,26 @@ use coracle_lessons::homework::file::{BadFile, FILE_BYTES_MAX};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use super::actions::{ClassroomControl, use_classroom};
 use super::homework::PAGE;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::control::use_slice;
 use crate::dom;
 use crate::library::record::{self, Solved};
-use crate::state::classroom::Change;
+use crate::state::classroom::{Change, Report};
 use crate::words::labels::experiment::NO_DOWNLOAD;
 use crate::words::teachers as words;
 
 const HEADING: &str = "report-heading";
 
-/// An opened file of progress. It is separate from the visitor's own progress.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
-    file: String,
-    /// The steps, or why the file cannot be shown.
-    steps: Result<Vec<Solved>, BadFile>,
-}
-
-impl Controller {
+impl ClassroomControl {
     /// Adds steps to the visitor's own progress, and stores it.
     pub(super) fn keep(&self, solved: Vec<Solved>) {
         let mut own = self.own_record();
         record::merge(&mut own, solved);
         if !record::store(&own) {
-            self.notice(words::NOT_STORED);
+            self.store.notice(words::NOT_STORED);
         }
-        self.change(Change::Done(own));
+        self.store.dispatch(Change::Done(own));
     }
 
     /// Includes the steps that another tab has stored.
@@ -41,13 +34,13 @@ impl Controller {
     }
 
     fn report(&self, report: Option<Report>) {
-        self.change(Change::Report(report));
+        self.store.dispatch(Change::Report(report));
     }
 
     fn export(&self) {
         let file = record::to_file(&self.own_record(), &dom::address::with_fragment(""));
         if dom::download("coracle-progress.json", file.as_bytes()).is_err() {
-            self.notice(NO_DOWNLOAD);
+            self.store.notice(NO_DOWNLOAD);
         }
     }
 
@@ -62,7 +55,7 @@ impl Controller {
 }
 
 /// The buttons that export and import progress.
-pub(super) fn buttons(control: &Controller, has_progress: bool) -> Html {
+pub(super) fn buttons(control: &ClassroomControl, has_progress: bool) -> Html {
     let (exporter, importer) = (control.clone(), control.clone());
     let export = Callback::from(move |_| exporter.export());
     let import = Callback::from(move |event| spawn_local(importer.clone().open_report(event)));
@@ -82,7 +75,7 @@ pub(super) fn buttons(control: &Controller, has_progress: bool) -> Html {
 
 #[component]
 pub(super) fn OpenedReport() -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let report = use_slice((), |state, ()| state.classroom.report.clone());
     use_effect_with(report.clone(), |_| dom::focus(HEADING));
     let Some(report) = report else { return html! {} };
@@ -90,7 +83,7 @@ pub(super) fn OpenedReport() -> Html {
         let (control, report) = (control.clone(), report.clone());
         Callback::from(move |_| {
             control.report(None);
-            control.notice(words::ADOPTED);
+            control.store.notice(words::ADOPTED);
             control.keep(report.steps.clone().unwrap_or_default());
         })
     };

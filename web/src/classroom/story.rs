@@ -2,19 +2,18 @@
 
 use yew::prelude::*;
 
-use super::actions::HEADING;
+use super::actions::{HEADING, use_classroom};
 use super::ending::END;
 use super::lesson::{Props, check_link, cluster};
 use super::reading::use_note_of_end;
 use super::text::texts;
 use crate::components::progress;
-use crate::control::director::Phase;
 use crate::control::stops::go_to;
-use crate::control::{use_controller, use_slice};
+use crate::control::use_slice;
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::{is_foreign, link};
-use crate::state::classroom::{Cluster, Open};
+use crate::state::classroom::{Cluster, Open, Phase};
 use crate::state::playback::clip::{ClipPlayer, Control};
 use crate::words::{classroom, directed as words};
 
@@ -23,7 +22,7 @@ const POSITIONS: f64 = 100.0;
 
 #[component]
 pub(super) fn Story(props: &Props) -> Html {
-    let (control, open) = (use_controller(), &props.open);
+    let (control, open) = (use_classroom(), &props.open);
     use_note_of_end(open);
     use_effect_with((), {
         let control = control.clone();
@@ -31,24 +30,19 @@ pub(super) fn Story(props: &Props) -> Html {
             let listeners = dom::on_swipe(move |is_left| {
                 // In the laboratory, a swipe draws a partition.
                 if control.store.read().is_focused() {
-                    control.turn_page(is_left);
+                    control.director.turn_page(is_left);
                 }
             });
             move || drop(listeners)
         }
     });
-    let turn = |is_forward| {
-        let control = control.clone();
-        Callback::from(move |_| control.turn_page(is_forward))
-    };
-    let again = {
-        let (control, step) = (control.clone(), open.step);
-        Callback::from(move |_| control.begin_step(step, None))
-    };
-    let is_playing = use_slice((), |state, ()| state.clip().is_some_and(ClipPlayer::is_playing));
-    let is_awaited = use_slice((), |state, ()| state.awaits_nodes());
+    let turn = |is_forward| control.on(move |it| it.director.turn_page(is_forward));
+    let again = control.on_begin(open.step);
+    let is_playing =
+        use_slice((), |state, ()| state.playback.clip().is_some_and(ClipPlayer::is_playing));
+    let is_awaited = use_slice((), |state, ()| state.playback.awaits_nodes());
     let is_recorded =
-        use_slice((), |state, ()| state.recording.is_some()) && !is_foreign(&open.name);
+        use_slice((), |state, ()| state.playback.recording.is_some()) && !is_foreign(&open.name);
     let (state, note) = match open.direction.phase {
         _ if open.cluster == Cluster::Preparing => ("preparing", words::PREPARING),
         _ if is_awaited => ("catching-up", words::CATCHING_UP),
@@ -129,21 +123,23 @@ struct ScrubberProps {
 /// Plays and pauses the movement of a recorded stop, and shows any moment of it.
 #[component]
 fn Scrubber(props: &ScrubberProps) -> Html {
-    let control = use_controller();
-    let is_playing = use_slice((), |state, ()| state.clip().is_some_and(ClipPlayer::is_playing));
-    let position = use_slice((), |state, ()| (state.stop_part * POSITIONS).round());
+    let control = use_classroom();
+    let is_playing =
+        use_slice((), |state, ()| state.playback.clip().is_some_and(ClipPlayer::is_playing));
+    let position = use_slice((), |state, ()| (state.playback.stop_part * POSITIONS).round());
     let (sign, label) = match () {
         () if is_playing => (Icon::Pause, words::PAUSE),
         () if position < POSITIONS => (Icon::Play, words::CONTINUE),
         () => (Icon::Again, words::REPEAT),
     };
     let onclick = {
-        let control = control.clone();
-        let control = if is_playing { Control::Pause } else { Control::Play };
-        Callback::from(move |_| control.control_stop(control))
+        let wanted = if is_playing { Control::Pause } else { Control::Play };
+        control.on(move |it| it.director.control_stop(wanted))
     };
     let oninput = Callback::from(move |event: InputEvent| {
-        control.control_stop(Control::Seek(dom::number(&event).unwrap_or(0.0) / POSITIONS));
+        control
+            .director
+            .control_stop(Control::Seek(dom::number(&event).unwrap_or(0.0) / POSITIONS));
     });
     // After a drag, the arrow keys turn the pages again.
     let onpointerup = Callback::from(|_| dom::blur());

@@ -4,20 +4,20 @@
 //! into an empty store that neither the visitor nor a script has touched, and does not follow the
 //! writes of a script or a replay: its read would change their experiment.
 
-use coracle_lab::outlook::{Outlook, outlook};
-use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos};
 use coracle_lab::split_words;
 use coracle_lessons::play::leader;
-use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
+use super::actions::{ClassroomControl, use_classroom};
 use crate::components::progress::{self, Progress};
-use crate::control::{Controller, use_controller, use_slice};
+use crate::control::use_slice;
 use crate::icon::{Icon, icon};
+use crate::model::Tour;
 use crate::state::classroom::{Change, View};
 use crate::state::command::Line;
+use crate::state::display::needs_repair;
 use crate::state::runs::Runs;
-use crate::state::{Msg, State};
 use crate::words::labels::faults::HEAL;
 use crate::words::pictures::short;
 use crate::words::tour as words;
@@ -25,37 +25,6 @@ use crate::words::tour as words;
 const WRITE: &str = "put greeting hello";
 /// How long after the election the tour writes by itself.
 const IDLE: Nanos = 5_000 * MILLISECOND;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Tour {
-    #[default]
-    Electing,
-    /// Only commands after the number `after` count.
-    Elected {
-        leader: NodeNumber,
-        at: Nanos,
-        after: u64,
-    },
-    Writing {
-        command: u64,
-        key: String,
-    },
-    Written {
-        leader: NodeNumber,
-        key: String,
-    },
-    Failover {
-        key: String,
-    },
-    Reading {
-        command: u64,
-        key: String,
-    },
-    Done {
-        leader: NodeNumber,
-        key: String,
-    },
-}
 
 /// What the tour does next.
 #[derive(Debug, PartialEq)]
@@ -65,69 +34,42 @@ enum Next {
     Read(String),
 }
 
-impl Tour {
-    /// Each step draws what its sentence explains.
-    pub(crate) fn symbols(&self) -> &'static [Symbol] {
-        use Symbol::{Commits, Heartbeats, Logs, Roles, Timers, Votes, You};
-        match self {
-            Tour::Electing => &[Roles, Timers, Votes],
-            Tour::Elected { .. } => &[Roles, Timers, Heartbeats],
-            Tour::Failover { .. } => &[Roles, Timers, Votes, You, Logs, Commits],
-            _ => &[Roles, Timers, Heartbeats, You, Logs, Commits],
-        }
-    }
-
-    /// The number of finished steps.
-    fn reached(&self) -> usize {
-        match self {
-            Tour::Electing => 0,
-            Tour::Elected { .. } | Tour::Writing { .. } => 1,
-            Tour::Written { .. } => 2,
-            Tour::Failover { .. } | Tour::Reading { .. } => 3,
-            Tour::Done { .. } => 4,
-        }
-    }
-
-    /// With `may_write`, it does not wait for the visitor's write.
-    fn next(&self, lab: &Lab, runs: &Runs, may_write: bool) -> Option<Next> {
-        let now = leader(lab);
-        let go = |tour| Some(Next::Go(tour));
-        match self.clone() {
-            Tour::Electing => {
-                go(Tour::Elected { leader: now?, at: lab.time, after: runs.newest() })
+/// With `may_write`, it does not wait for the visitor's write.
+fn next(tour: &Tour, lab: &Lab, runs: &Runs, may_write: bool) -> Option<Next> {
+    let now = leader(lab);
+    let go = |tour| Some(Next::Go(tour));
+    match tour.clone() {
+        Tour::Electing => go(Tour::Elected { leader: now?, at: lab.time, after: runs.newest() }),
+        Tour::Elected { leader, at, after } => {
+            let puts = runs.all().into_iter().filter(|run| run.id > after);
+            match puts.filter_map(|run| Some((run.id, written_key(&run.line)?))).next_back() {
+                Some((command, key)) => go(Tour::Writing { command, key }),
+                None if now != Some(leader) => go(Tour::Electing),
+                None => (may_write && lab.time > at + IDLE).then_some(Next::Write),
             }
-            Tour::Elected { leader, at, after } => {
-                let puts = runs.all().into_iter().filter(|run| run.id > after);
-                match puts.filter_map(|run| Some((run.id, written_key(&run.line)?))).next_back() {
-                    Some((command, key)) => go(Tour::Writing { command, key }),
-                    None if now != Some(leader) => go(Tour::Electing),
-                    None => (may_write && lab.time > at + IDLE).then_some(Next::Write),
-                }
-            }
-            Tour::Writing { command, key } => match runs.get(command).map(|run| run.code) {
-                Some(None) => None,
-                Some(Some(0)) => go(Tour::Written { leader: now?, key }),
-                _ => go(Tour::Electing),
-            },
-            Tour::Written { leader, key } => {
-                let runs =
-                    lab.nodes.iter().any(|it| it.id == leader && it.condition == Condition::Up);
-                match now.filter(|now| *now != leader) {
-                    _ if !runs => go(Tour::Failover { key }),
-                    Some(leader) => go(Tour::Written { leader, key }),
-                    None => None,
-                }
-            }
-            Tour::Failover { key } => now.map(|_| Next::Read(key)),
-            Tour::Reading { command, key } => match runs.get(command) {
-                Some(run) if run.is_running() => None,
-                // The visitor has deleted the key.
-                Some(run) if run.code == Some(0) && run.output.is_empty() => go(Tour::Electing),
-                Some(run) if run.code == Some(0) => go(Tour::Done { leader: now?, key }),
-                _ => go(Tour::Electing),
-            },
-            Tour::Done { .. } => None,
         }
+        Tour::Writing { command, key } => match runs.get(command).map(|run| run.code) {
+            Some(None) => None,
+            Some(Some(0)) => go(Tour::Written { leader: now?, key }),
+            _ => go(Tour::Electing),
+        },
+        Tour::Written { leader, key } => {
+            let runs = lab.nodes.iter().any(|it| it.id == leader && it.condition == Condition::Up);
+            match now.filter(|now| *now != leader) {
+                _ if !runs => go(Tour::Failover { key }),
+                Some(leader) => go(Tour::Written { leader, key }),
+                None => None,
+            }
+        }
+        Tour::Failover { key } => now.map(|_| Next::Read(key)),
+        Tour::Reading { command, key } => match runs.get(command) {
+            Some(run) if run.is_running() => None,
+            // The visitor has deleted the key.
+            Some(run) if run.code == Some(0) && run.output.is_empty() => go(Tour::Electing),
+            Some(run) if run.code == Some(0) => go(Tour::Done { leader: now?, key }),
+            _ => go(Tour::Electing),
+        },
+        Tour::Done { .. } => None,
     }
 }
 
@@ -137,59 +79,45 @@ fn written_key(line: &str) -> Option<String> {
     words.next().filter(|command| command == "put").and(words.next())
 }
 
-fn is_whole(lab: &Lab) -> bool {
-    let works = |condition: &Condition| matches!(condition, Condition::Up | Condition::Starting);
-    lab.nodes.iter().all(|node| works(&node.condition)) && !lab.links.iter().any(|link| link.cut)
-}
-
-/// Whether the tour cannot go on before a repair.
-pub(crate) fn needs_repair(state: &State) -> bool {
-    let is_blocked = matches!(outlook(&state.lab), Outlook::Blocked { .. });
-    match state.classroom.tour {
-        Tour::Written { .. } => !is_whole(&state.lab),
-        Tour::Done { .. } => false,
-        _ => is_blocked && !is_whole(&state.lab),
-    }
-}
-
-impl Controller {
+impl ClassroomControl {
     /// Continues the tour, if it is shown. It is called before each repaint.
     pub(crate) fn advance_tour(&self) {
         let next = {
             let state = self.store.read();
-            if state.classroom.view != View::Tour || state.is_looking_back() {
+            if state.classroom.view != View::Tour || state.playback.is_looking_back() {
                 return;
             }
-            let is_untouched = state.runs.newest() == 0 && !state.is_greeted;
-            let may_write = is_untouched && !state.has_data() && !self.engine().is_scripted();
+            let is_untouched = state.runs.newest() == 0 && !state.view.is_greeted;
+            let may_write = is_untouched && !state.view.has_data() && !self.engine.is_scripted();
             match &state.classroom.tour {
                 tour @ (Tour::Electing | Tour::Elected { .. }) => {
-                    tour.next(&state.lab, &state.runs, may_write)
+                    next(tour, &state.view.lab, &state.runs, may_write)
                 }
-                _ if !self.engine().has_typed() => Some(Next::Go(Tour::Electing)),
-                tour => tour.next(&state.lab, &state.runs, may_write),
+                _ if !self.engine.has_typed() => Some(Next::Go(Tour::Electing)),
+                tour => next(tour, &state.view.lab, &state.runs, may_write),
             }
         };
         match next {
-            Some(Next::Go(tour)) => self.dispatch(Msg::Classroom(Change::Tour(tour))),
+            Some(Next::Go(tour)) => self.store.dispatch(Change::Tour(tour)),
             Some(Next::Write) => self.write_greeting(),
             Some(Next::Read(key)) => {
-                let command = self.exec(&Line::new("get").argument(&key).finish(), None, &[]);
-                self.dispatch(Msg::Classroom(Change::Tour(Tour::Reading { command, key })));
+                let command =
+                    self.cluster.exec(&Line::new("get").argument(&key).finish(), None, &[]);
+                self.store.dispatch(Change::Tour(Tour::Reading { command, key }));
             }
             None => {}
         }
     }
 
     fn write_greeting(&self) {
-        let node = leader(&self.store.read().lab);
-        self.exec(WRITE, node, &[]);
+        let node = leader(&self.store.read().view.lab);
+        self.cluster.exec(WRITE, node, &[]);
     }
 }
 
 #[component]
 pub(super) fn TourPanel() -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let (tour, needs_repair) =
         use_slice((), |state, ()| (state.classroom.tour.clone(), needs_repair(state)));
     let lessons = use_slice((), |state, ()| state.classroom.course.len());
@@ -239,27 +167,26 @@ pub(super) fn TourPanel() -> Html {
 }
 
 /// The button for the present step, or the ways on at the end.
-fn action(control: &Controller, tour: &Tour, needs_repair: bool) -> Html {
-    let button = |id: &'static str, class: &'static str, label: Html, act: fn(&Controller)| {
-        let control = control.clone();
-        let onclick = Callback::from(move |_| act(&control));
-        html! { <button {class} data-testid={id} {onclick}>{ label }</button> }
-    };
+fn action(control: &ClassroomControl, tour: &Tour, needs_repair: bool) -> Html {
+    let button =
+        |id: &'static str, class: &'static str, label: Html, act: fn(&ClassroomControl)| {
+            html! { <button {class} data-testid={id} onclick={control.on(act)}>{ label }</button> }
+        };
     match tour {
         _ if needs_repair => {
-            button("tour-repair", "", HEAL.into(), |it| it.act(Action::Heal(true)))
+            button("tour-repair", "", HEAL.into(), |it| it.cluster.act(Action::Heal(true)))
         }
         Tour::Elected { .. } => {
             let label = html! { <>{ icon(Icon::Write) }{ words::WRITE }</> };
-            button("tour-write", "", label, Controller::write_greeting)
+            button("tour-write", "", label, ClassroomControl::write_greeting)
         }
         Tour::Done { .. } => html! {
             <p class="tour-ways">
                 <a href="#laboratory">{ words::LABORATORY }</a>
                 <a href="#server">{ words::SERVER }</a>
                 { button("tour-again", "link-button", words::AGAIN.into(), |it| {
-                    it.act(Action::Heal(true));
-                    it.dispatch(Msg::Classroom(Change::Tour(Tour::Electing)));
+                    it.cluster.act(Action::Heal(true));
+                    it.store.dispatch(Change::Tour(Tour::Electing));
                 }) }
             </p>
         },
@@ -270,7 +197,7 @@ fn action(control: &Controller, tour: &Tour, needs_repair: bool) -> Html {
 #[cfg(test)]
 mod tests {
     use coracle_core::trace::Role;
-    use coracle_lab::protocol::NodeView;
+    use coracle_lab::protocol::{NodeNumber, NodeView};
 
     use super::*;
 
@@ -288,14 +215,14 @@ mod tests {
     #[test]
     fn it_writes_by_itself_only_if_it_may_and_accepts_a_typed_write() {
         let (tour, mut runs) = (Tour::Elected { leader: 1, at: 0, after: 0 }, Runs::default());
-        assert_eq!(tour.next(&lab(1, IDLE), &runs, true), None);
-        assert_eq!(tour.next(&lab(1, 2 * IDLE), &runs, false), None);
-        assert_eq!(tour.next(&lab(1, 2 * IDLE), &runs, true), Some(Next::Write));
+        assert_eq!(next(&tour, &lab(1, IDLE), &runs, true), None);
+        assert_eq!(next(&tour, &lab(1, 2 * IDLE), &runs, false), None);
+        assert_eq!(next(&tour, &lab(1, 2 * IDLE), &runs, true), Some(Next::Write));
         runs.begin(4, "put 'my key' 1".into(), None);
         let writing = Tour::Writing { command: 4, key: "my key".into() };
-        assert_eq!(tour.next(&lab(1, 0), &runs, false), Some(Next::Go(writing.clone())));
+        assert_eq!(next(&tour, &lab(1, 0), &runs, false), Some(Next::Go(writing.clone())));
         runs.end(4, 1);
-        assert_eq!(writing.next(&lab(1, 0), &runs, false), Some(Next::Go(Tour::Electing)));
+        assert_eq!(next(&writing, &lab(1, 0), &runs, false), Some(Next::Go(Tour::Electing)));
     }
 
     #[test]
@@ -303,10 +230,10 @@ mod tests {
         let (tour, runs) = (Tour::Written { leader: 1, key: "a".into() }, Runs::default());
         let mut lab = lab(1, 0);
         lab.nodes[2].condition = Condition::Down;
-        assert_eq!(tour.next(&lab, &runs, false), None);
+        assert_eq!(next(&tour, &lab, &runs, false), None);
         lab.nodes[0].condition = Condition::Down;
         assert_eq!(
-            tour.next(&lab, &runs, false),
+            next(&tour, &lab, &runs, false),
             Some(Next::Go(Tour::Failover { key: "a".into() }))
         );
     }

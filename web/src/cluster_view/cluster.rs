@@ -1,13 +1,36 @@
 //! Looks up the nodes and links of the cluster that is shown.
 
-use coracle_lab::protocol::{Condition, LinkView, NodeNumber, NodeView};
+use coracle_core::trace::Role;
+use coracle_lab::protocol::{Condition, Lab, LinkView, NodeNumber, NodeView};
 
 use super::layout::groups;
-use crate::state::State;
+use super::{ClusterView, Selection};
 
-impl State {
+/// The role as which a node is drawn. One that does not run has none, unless it is a learner.
+pub(crate) fn drawn_role(view: &NodeView, has_roles: bool) -> Role {
+    let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
+    let is_known = is_running || view.role == Role::Learner;
+    if has_roles && is_known { view.role } else { Role::Follower }
+}
+
+/// The leader of the newest term.
+pub(crate) fn leader(lab: &Lab) -> Option<NodeNumber> {
+    let up = lab.nodes.iter().filter(|node| node.condition == Condition::Up);
+    let leaders = up.filter(|node| node.role == Role::Leader);
+    leaders.max_by_key(|node| node.term).map(|node| node.id)
+}
+
+impl ClusterView {
     pub(crate) fn node(&self, node: NodeNumber) -> Option<&NodeView> {
         self.lab.nodes.iter().find(|view| view.id == node)
+    }
+
+    /// The node that is selected with the keyboard.
+    pub(crate) fn keyed_node(&self) -> Option<&NodeView> {
+        match self.selection {
+            Some(Selection::Node(node)) if self.is_keyed => self.node(node),
+            _ => None,
+        }
     }
 
     /// Whether the cluster contains data. The revision of an empty store is 1.

@@ -66,15 +66,6 @@ pub(crate) fn concealed(key: &str) -> Option<Command> {
     }
 }
 
-/// The same in the console. Only the demo has actions.
-pub(crate) fn live(key: &str, node: Option<&NodeView>, is_demo: bool) -> Option<Command> {
-    command(key, node).filter(|command| match command {
-        Command::Escape | Command::Panel | Command::SelectNode(_) => true,
-        Command::Act(action) => is_demo && super::live::fault(action).is_some(),
-        _ => false,
-    })
-}
-
 fn on_node(key: &str, node: Option<&NodeView>) -> Option<Command> {
     let is_letter = key.len() == 1 && key.bytes().all(|byte| byte.is_ascii_alphabetic());
     let act = |make: fn(&NodeView) -> Action| match node {

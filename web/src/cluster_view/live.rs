@@ -1,10 +1,16 @@
 //! What the picture needs besides a `Lab` to show a real cluster, and its actions there.
 
-use coracle_api::console::Fault;
-use coracle_lab::protocol::{Action, NodeNumber};
+use std::cell::{Ref, RefCell};
+use std::rc::Rc;
 
-use crate::state::State;
-use crate::words;
+use coracle_api::console::Fault;
+use coracle_lab::protocol::{Action, Lab, NodeNumber};
+
+use super::keys::{self, Command};
+use super::presentation::Presentation;
+use super::subscribers::Subscribers;
+use super::{Actions, ClusterView, ViewControl, ViewMsg, ViewStore};
+use crate::{dom, words};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Live {
@@ -47,7 +53,7 @@ pub fn fault(action: &Action) -> Option<Fault> {
     })
 }
 
-impl State {
+impl ClusterView {
     /// Whether the picture shows a real cluster that has no actions.
     pub(crate) fn is_read_only(&self) -> bool {
         self.live.as_ref().is_some_and(|live| !live.is_demo)
@@ -76,6 +82,53 @@ impl State {
             self.ring().into_iter().filter(is_unknown).collect()
         } else {
             vec![]
+        }
+    }
+}
+
+/// The console's whole state for the picture.
+#[derive(Default)]
+struct LiveStore {
+    view: RefCell<ClusterView>,
+    subscribers: Subscribers,
+}
+
+impl ViewStore for LiveStore {
+    fn view(&self) -> Ref<'_, ClusterView> {
+        self.view.borrow()
+    }
+
+    fn change_view(&self, msg: ViewMsg) {
+        self.view.borrow_mut().change(msg);
+        self.view.borrow_mut().present(Presentation::default());
+        self.subscribers.notify();
+    }
+
+    fn subscribers(&self) -> Subscribers {
+        self.subscribers.clone()
+    }
+}
+
+impl ViewControl {
+    /// The view of a real cluster.
+    pub fn live() -> ViewControl {
+        let control = ViewControl(Rc::new(LiveStore::default()));
+        control.dispatch(ViewMsg::Theme(dom::stored_theme()));
+        control
+    }
+
+    pub fn show_live(&self, lab: Lab, live: Live) {
+        self.dispatch(ViewMsg::Live(Box::new((lab, live))));
+    }
+
+    /// Handles a key in the console, where only the demo has actions. Returns whether it is used.
+    pub fn live_key(&self, key: &str, actions: &Actions) -> bool {
+        let command = keys::command(key, self.read().keyed_node());
+        match command {
+            Some(Command::Act(action)) if !self.read().is_read_only() => {
+                fault(&action).map(|_| actions.act(action)).is_some()
+            }
+            command => command.is_some_and(|command| self.select_by_key(&command)),
         }
     }
 }

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, FollowerView, NodeNumber, NodeView, TAIL};
-use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;
 
+use super::cluster::drawn_role;
+use super::{ClusterView, Selection};
 use crate::model::logs::{self, Pending, Slot};
-use crate::state::{Selection, State};
 use crate::words::{self, raft};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) struct Row {
     pub(crate) progress: Option<FollowerView>,
     /// Whether the step is about other nodes.
     pub(crate) is_receded: bool,
-    /// Whether it is selected, or a scenario is about it.
+    /// Whether it is selected, or the text is about it.
     pub(crate) is_highlighted: bool,
 }
 
@@ -63,7 +63,7 @@ impl Sheet {
     }
 }
 
-impl State {
+impl ClusterView {
     /// The entries for which leaders show their counts of copies.
     pub(crate) fn pending(&self) -> Vec<Pending> {
         if self.live.is_some() || !self.shows(Symbol::Commits) {
@@ -96,7 +96,7 @@ impl State {
         let members = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
         // A story introduces the indexes together with the set-up.
         let is_told = [Symbol::Terms, Symbol::Commits].into_iter().any(|it| self.shows(it));
-        let has_indexes = self.shows(Symbol::Indexes) || self.classroom.is_story() && is_told;
+        let has_indexes = self.shows(Symbol::Indexes) || self.presentation.is_narrated && is_told;
         let commits = lab.nodes.iter().filter(|_| self.live.is_some()).map(|node| node.commit);
         Sheet {
             indexes: first..all.end,
@@ -107,10 +107,7 @@ impl State {
             rows: members.map(|node| self.log_row(node, first..all.end)).collect(),
             symbols: self.symbols().to_vec(),
             has_indexes,
-            // The variables have the names of the Raft paper, which a story has not explained.
-            has_variables: self.pictures().contains(&Picture::Logs)
-                && self.shows(Symbol::Names)
-                && !self.classroom.is_story(),
+            has_variables: self.presentation.has_variables && self.shows(Symbol::Names),
             is_selectable,
         }
     }
@@ -120,13 +117,10 @@ impl State {
         let leader = leaders.max_by_key(|it| it.term);
         let followers = leader.map_or(&[][..], |leader| &leader.followers);
         let is_live = self.live.is_some();
-        let focus = self.focus().nodes;
+        let focus = &self.presentation.focus.nodes;
         Row {
             node: node.id,
-            role: crate::cluster_view::components::node::drawn_role(
-                node,
-                self.shows(Symbol::Roles),
-            ),
+            role: drawn_role(node, self.shows(Symbol::Roles)),
             condition: node.condition.clone(),
             status: match node.condition {
                 Condition::Up if !self.shows(Symbol::Roles) => String::new(),
@@ -151,10 +145,9 @@ mod tests {
     use coracle_lab::protocol::{Lab, LogView};
 
     use super::*;
-    use crate::state::classroom::View;
 
     /// Two nodes whose logs have ten entries of the set-up, and then these.
-    fn state(view: View, labels: &[&str]) -> State {
+    fn view(symbols: &[Symbol], labels: &[&str]) -> ClusterView {
         let node = |id, labels: &[&str]| NodeView {
             id,
             log: LogView { first: 0, terms: vec![(1, 10 + labels.len() as u64)], durable: 0 },
@@ -162,14 +155,14 @@ mod tests {
             ..NodeView::default()
         };
         let lab = Lab { nodes: vec![node(1, labels), node(2, &[])], set_up: 10, ..Lab::default() };
-        let mut state = State { lab, ..State::default() };
-        state.classroom.view = view;
-        state
+        let mut view = ClusterView { lab, ..ClusterView::default() };
+        view.presentation.symbols = Some(symbols.to_vec());
+        view
     }
 
     #[test]
     fn the_set_up_is_folded_and_all_rows_have_the_same_columns() {
-        let sheet = state(View::Closed, &["new leader", "a=1"]).log_sheet();
+        let sheet = view(&Symbol::ALL, &["new leader", "a=1"]).log_sheet();
         assert_eq!((sheet.indexes, sheet.has_set_up), (10..12, true));
         assert_eq!(sheet.rows[0].slots[1].label, "a=1");
         assert!(sheet.rows[1].slots.iter().map(|slot| slot.entry).eq([None, None]));
@@ -177,7 +170,7 @@ mod tests {
 
     #[test]
     fn without_indexes_it_begins_with_a_write_and_keeps_later_empty_entries() {
-        let indexes = |labels| state(View::Tour, labels).log_sheet().indexes;
+        let indexes = |labels| view(&[Symbol::Logs], labels).log_sheet().indexes;
         assert!(indexes(&["new leader"]).is_empty());
         assert_eq!(indexes(&["new leader", "a=1", "new leader", "a=2"]), 11..14);
     }

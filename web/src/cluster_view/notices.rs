@@ -1,6 +1,6 @@
 //! The latest messages to the visitor, which the page shows as banners.
 
-use crate::state::State;
+use super::ClusterView;
 
 const NOTICES_MAX: usize = 3;
 
@@ -13,7 +13,7 @@ pub(crate) struct Notice {
     pub(crate) expires: bool,
 }
 
-impl State {
+impl ClusterView {
     pub(crate) fn notice(&mut self, text: String, expires: bool) {
         self.notice_number += 1;
         self.notices.retain(|notice| notice.text != text);

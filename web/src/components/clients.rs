@@ -16,7 +16,7 @@ const LINES: usize = 4;
 /// All clients.
 #[component]
 pub(crate) fn Clients() -> Html {
-    let clients = use_slice((), |state, ()| state.lab.clients.clone());
+    let clients = use_slice((), |state, ()| state.view.lab.clients.clone());
     if clients.is_empty() {
         return html! {};
     }
@@ -37,8 +37,9 @@ pub(crate) struct Selected {
 /// The panel of a client that was selected in the picture.
 #[component]
 pub(crate) fn ClientDetails(props: &Selected) -> Html {
-    let client =
-        use_slice(props.id, |state, id| state.lab.clients.iter().find(|it| it.id == *id).cloned());
+    let client = use_slice(props.id, |state, id| {
+        state.view.lab.clients.iter().find(|it| it.id == *id).cloned()
+    });
     let Some(client) = client else { return html! {} };
     html! {
         <div class="inspect" data-testid="client-details">
@@ -77,9 +78,7 @@ fn Item(Props { client, is_selected }: &Props) -> Html {
         buttons.push((REMOVE, vec![Action::RemoveClient(id)]));
     }
     let button = |(label, actions): (&'static str, Vec<Action>)| {
-        let control = control.clone();
-        let onclick =
-            Callback::from(move |_| actions.iter().for_each(|act| control.act(act.clone())));
+        let onclick = control.on(move |it| actions.iter().for_each(|a| it.cluster.act(a.clone())));
         let name = format!("{label} {}", client.name);
         html! { <button {onclick} aria-label={name}>{ label }</button> }
     };
@@ -98,7 +97,7 @@ fn Item(Props { client, is_selected }: &Props) -> Html {
 
 /// The nodes to which the client's link is cut.
 fn cut_links(state: &State, client: NodeNumber) -> Vec<NodeNumber> {
-    let mut nodes = state.ring();
-    nodes.retain(|node| state.way(client, *node).cut || state.way(*node, client).cut);
+    let mut nodes = state.view.ring();
+    nodes.retain(|node| state.view.way(client, *node).cut || state.view.way(*node, client).cut);
     nodes
 }

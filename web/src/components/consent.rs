@@ -11,14 +11,11 @@ use crate::words::labels::consent as text;
 pub(crate) fn Consent() -> Html {
     let control = use_controller();
     let is_open = use_slice((), |state, ()| state.asked.is_some());
-    let onclose = {
-        let control = control.clone();
-        Callback::from(move |()| control.dispatch(Msg::Ask(None)))
-    };
+    let onclose = control.on(move |it| it.dispatch(Msg::Ask(None)));
     let onclick = Callback::from(move |_| {
         let asked = control.store.read().asked.clone();
         if let Some(beginning) = asked {
-            control.begin(beginning);
+            control.cluster.begin(beginning);
         }
     });
     html! {

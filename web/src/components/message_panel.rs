@@ -4,11 +4,11 @@ use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
 use yew::prelude::*;
 
-use crate::control::{Controller, use_controller, use_looks, use_slice};
+use crate::cluster_view::{DETAILS, Selection};
+use crate::control::{use_controller, use_looks, use_slice};
 use crate::dom;
-use crate::laboratory::side_panel::DETAILS;
+use crate::state::State;
 use crate::state::workspace::{Change, Details};
-use crate::state::{Selection, State};
 use crate::widgets::dropdown::{option, row};
 use crate::words::labels::message as text;
 use crate::words::{self, Names, messages, panels};
@@ -21,9 +21,9 @@ pub(crate) struct Props {
 /// The remaining time in hundredths of a millisecond, or `None` if the message has arrived or was
 /// lost.
 fn left(state: &State, id: &PacketId) -> Option<u64> {
-    let flights = state.flights.under_way(state.lab.time, true);
+    let flights = state.playback.flights.under_way(state.view.lab.time, true);
     let flight = flights.into_iter().find(|flight| flight.id == *id)?;
-    Some((flight.arrives - state.lab.time) / (MILLISECOND / 100))
+    Some((flight.arrives - state.view.lab.time) / (MILLISECOND / 100))
 }
 
 /// A lesson has no side panel, so its popover also has the fields.
@@ -45,12 +45,13 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     };
     let details = Some(Details::Of(Selection::Message(flight.clone())));
     let inspect = control.on(move |it| {
-        it.close_popover();
+        it.view.close_popover();
         it.arrange(Change::Details(details.clone()));
         dom::after_rendering(|| dom::focus(DETAILS));
     });
+    let resume = control.on(|it| it.playback.toggle_pause());
     let drop = control.on_act(Action::DropMessage(id));
-    let deliver = control.on(move |it| it.deliver(id));
+    let deliver = control.on(move |it| it.playback.deliver(id));
     html! {
         <div class="options" data-testid="message-panel" data-id={id.to_string()}>
             <h2 class="options-heading">{ panels::message_label(&flight) }</h2>
@@ -66,9 +67,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
             } else {
                 if is_paused {
                     <p class="options-note">{ text::PAUSED }
-                        <button class="link-button" onclick={control.on(Controller::toggle_pause)}>
-                            { text::RESUME }
-                        </button>
+                        <button class="link-button" onclick={resume}>{ text::RESUME }</button>
                     </p>
                 }
                 <MessageFields {flight} />
@@ -81,7 +80,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
 pub(crate) fn MessageFields(props: &Props) -> Html {
     let control = use_controller();
     let Flight { id, ref message, .. } = props.flight;
-    let names = Names::of(&control.store.read().lab);
+    let names = Names::of(&control.store.read().view.lab);
     let reason = match use_looks(vec![Look::Exchange(id)], true).first() {
         Some((Look::Exchange(of), Ok(Seen::Exchange(exchange)))) if *of == id => {
             messages::reason(exchange, &names)

@@ -1,12 +1,13 @@
-//! The parts of the page. They read the state with [`crate::control::use_slice`] and act through
-//! [`crate::control::Controller`].
+//! The parts that the classroom and the laboratory share. They read the state with
+//! [`crate::control::use_slice`] and act through [`crate::control::Controller`].
 
-pub mod banners;
+pub(crate) mod banners;
 pub(crate) mod clients;
 pub(crate) mod command;
 pub(crate) mod consent;
 pub(crate) mod explained;
 pub(crate) mod help;
+pub(crate) mod logs;
 pub(crate) mod message_panel;
 pub(crate) mod node_panel;
 pub(crate) mod node_select;
@@ -15,6 +16,7 @@ pub(crate) mod progress;
 pub(crate) mod replaying;
 pub(crate) mod slider;
 pub(crate) mod steps;
+pub(crate) mod symbol_key;
 pub(crate) mod terminal;
 mod terminal_queue;
 mod terminal_run;

@@ -5,8 +5,9 @@ use coracle_lab::protocol::{Action, Condition, FollowerView, NodeNumber, NodeVie
 use yew::prelude::*;
 
 use super::explained::explained;
-use crate::cluster_view::components::node::drawn_role;
+use crate::cluster_view::cluster::drawn_role;
 use crate::cluster_view::components::node_menu::{Item, Props, faults, roles, view};
+use crate::cluster_view::use_view;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::state::State;
 use crate::words::labels::node as text;
@@ -21,12 +22,14 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let is_whole = use_slice((), |state, ()| state.is_laboratory());
     let cut_off = use_slice(props.node, isolated_from);
     let successor = use_slice(props.node, successor);
-    let Some((view, in_menu)) = use_slice(props.node, view) else { return html! {} };
+    let Some((view, in_menu)) = use_view(props.node, view) else { return html! {} };
     let node = view.id;
     let item = |it: Item| button(it.id, it.words, control.on_act(it.action));
     let reconnect = {
         let others = cut_off.clone();
-        control.on(move |it| others.iter().for_each(|other| it.act(Action::Mend(node, *other))))
+        control.on(move |it| {
+            others.iter().for_each(|other| it.cluster.act(Action::Mend(node, *other)))
+        })
     };
     let process = faults(&view).into_iter().map(|it| match it.action {
         Action::Isolate(_) if !cut_off.is_empty() => {
@@ -74,18 +77,18 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
 /// For a leader: the running voter with the most entries that it can reach.
 fn successor(state: &State, leader: &NodeNumber) -> Option<NodeNumber> {
     let can_lead = |it: &&FollowerView| {
-        let node = state.node(it.node).filter(|_| !state.way(*leader, it.node).cut);
+        let node = state.view.node(it.node).filter(|_| !state.view.way(*leader, it.node).cut);
         node.is_some_and(|node| node.condition == Condition::Up && node.role != Role::Learner)
     };
-    let followers = state.node(*leader)?.followers.iter().filter(can_lead);
+    let followers = state.view.node(*leader)?.followers.iter().filter(can_lead);
     followers.max_by_key(|it| it.matched).map(|it| it.node)
 }
 
 /// The other nodes, if the node reaches none of them.
 fn isolated_from(state: &State, node: &NodeNumber) -> Vec<NodeNumber> {
-    let mut others = state.ring();
+    let mut others = state.view.ring();
     others.retain(|other| other != node);
-    if others.iter().all(|other| state.way(*node, *other).cut) { others } else { Vec::new() }
+    if others.iter().all(|other| state.view.way(*node, *other).cut) { others } else { Vec::new() }
 }
 
 /// A button with its id for tests, its label and its explanation.

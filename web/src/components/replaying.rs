@@ -12,8 +12,8 @@ pub(crate) fn Replaying() -> Html {
     let progress = use_slice((), |state, ()| {
         let tenths = |time| time / (100 * MILLISECOND);
         // Rewinding shows frames that were recorded during the replay.
-        let until = state.lab.repeated_until.filter(|_| !state.is_looking_back());
-        until.map(|until| (tenths(state.lab.time), tenths(until).max(1)))
+        let until = state.view.lab.repeated_until.filter(|_| !state.playback.is_looking_back());
+        until.map(|until| (tenths(state.view.lab.time), tenths(until).max(1)))
     });
     let Some((done, all)) = progress else { return html! {} };
     html! {

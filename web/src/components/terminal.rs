@@ -12,18 +12,17 @@ use yew::prelude::*;
 use super::node_select::{Choice, node_select};
 use super::terminal_queue::{Queue, reader};
 use super::terminal_run::RunView;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::control::{Controller, INPUT, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Msg;
 use crate::state::command::complete;
 use crate::state::runs::Run;
-use crate::state::workspace::Change;
-use crate::words;
+use crate::state::workspace::{self, Change};
 use crate::words::labels::{self, terminal as text};
+use crate::words::{self};
 
 const SCROLL: &str = "terminal-output";
-pub(crate) const INPUT: &str = "terminal-input";
 /// How many lines the arrow keys can restore.
 const HISTORY_MAX: usize = 200;
 
@@ -32,7 +31,7 @@ pub(crate) fn Terminal() -> Html {
     let runs = use_slice((), |state, ()| state.shown_runs());
     let runs: Vec<_> = runs.iter().map(Run::through_pipe).collect();
     let is_paused = use_slice((), |state, ()| {
-        let is_present = !state.is_looking_back();
+        let is_present = !state.playback.is_looking_back();
         is_present
             && state.now(0.0).rate == 0.0
             && state.runs.all().iter().any(|run| run.is_running())
@@ -42,7 +41,7 @@ pub(crate) fn Terminal() -> Html {
     let ended = runs.iter().filter(|run| !run.is_running()).count();
     // The browser resets the position of a hidden list.
     let view = use_slice((), |state, ()| {
-        (crate::laboratory::layout_classes(state), state.display.clone(), state.is_concealed())
+        (workspace::layout_classes(state), state.display.clone(), state.classroom.is_concealed())
     });
     let is_large = view.1.is_terminal_large;
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
@@ -160,7 +159,7 @@ fn Prompt(props: &PromptProps) -> Html {
             }
         })
     };
-    let nodes = use_slice((), |state, ()| state.ring());
+    let nodes = use_slice((), |state, ()| state.view.ring());
     let select = node_select(Choice {
         id: "terminal-node",
         label: labels::WHICH_NODE,
@@ -228,7 +227,7 @@ impl Typing {
                 Some(String::new())
             }
             "d" if is_control => self.reader.map(|id| {
-                self.control.input(id, None);
+                self.control.driver.input(id, None);
                 String::new()
             }),
             "l" if is_control => {
@@ -267,6 +266,6 @@ fn interrupt_last(control: &Controller) {
         state.runs.all().iter().rev().find(|run| run.is_running()).map(|run| run.id)
     };
     if let Some(id) = last {
-        control.interrupt(id);
+        control.driver.interrupt(id);
     }
 }

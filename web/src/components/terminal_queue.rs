@@ -112,7 +112,7 @@ impl Queue {
                 Some(parts) => shell::take_transaction(&mut rest, parts),
                 None => std::mem::take(&mut rest).lines().map(str::to_owned).collect(),
             };
-            input.into_iter().for_each(|line| self.control.input(id, Some(line)));
+            input.into_iter().for_each(|line| self.control.driver.input(id, Some(line)));
         }
         let rest = rest.strip_suffix('\n').unwrap_or(rest);
         let runs = self.control.store.read().runs.all();
@@ -136,7 +136,7 @@ impl Queue {
         let is_mistaken = waiting.is_some_and(|put| put.meant().is_some());
         let replaces = is_mistaken && entered.trim_start_matches("etcdctl ").starts_with("put ");
         if replaces {
-            self.control.interrupt(id);
+            self.control.driver.interrupt(id);
         }
         replaces
     }
@@ -185,7 +185,7 @@ impl Queue {
                 let state = self.control.store.read();
                 let run =
                     last.and_then(|(id, ..)| state.runs.get(id)).map(|run| run.through_pipe());
-                (run, state.lab.time, state.attempt != attempt || state.fatal.is_some())
+                (run, state.view.lab.time, state.attempt != attempt || state.fatal.is_some())
             };
             let code = run.as_ref().map_or(Some(0), |run| run.code);
             let (next, since) = last.map_or((Next::AfterEnd, 0), |(_, next, at)| (next, at));
@@ -197,8 +197,8 @@ impl Queue {
                 return self.cancel();
             }
             let is_due = code.is_some() || next == Next::AtOnce && time >= since + HEAD_START;
-            if !is_due || self.control.store.read().is_looking_back() {
-                self.control.rest(POLL_MS).await;
+            if !is_due || self.control.store.read().playback.is_looking_back() {
+                self.control.store.rest(POLL_MS).await;
                 continue;
             }
             // The command stays in the queue until it has begun, so that no second task starts.

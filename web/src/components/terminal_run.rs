@@ -8,8 +8,8 @@ use yew::prelude::*;
 use super::output::Output;
 use super::steps::Waiting;
 use super::terminal_queue::awaits_value;
+use crate::cluster_view::Selection;
 use crate::control::{Controller, use_controller, use_slice};
-use crate::state::Selection;
 use crate::state::command::{Line, quote};
 use crate::state::runs::Run;
 use crate::words::labels::terminal as text;
@@ -28,12 +28,12 @@ pub(super) fn RunView(props: &Props) -> Html {
     let control = use_controller();
     let (run, id) = (&props.run, props.run.id);
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
-    let is_present = use_slice((), |state, ()| !state.is_looking_back());
+    let is_present = use_slice((), |state, ()| !state.playback.is_looking_back());
     let is_running = run.is_running();
     let is_brief = matches!(&run.output[..], [(_, data)]
         if data.len() <= BRIEF_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
     let line = words::command_line(&run.line);
-    let follow = control.on(move |it| it.open_actions(Selection::Command(id)));
+    let follow = control.on(move |it| it.view.open_actions(Selection::Command(id)));
     html! {
         <div class={classes!("run", (is_brief && run.code == Some(0)).then_some("is-brief"))}
             data-testid="run" data-id={id.to_string()} data-code={run.code.map(|it| it.to_string())}
@@ -56,7 +56,9 @@ pub(super) fn RunView(props: &Props) -> Html {
                 }
                 if is_running {
                     <button class="quiet" data-testid="interrupt" title="Ctrl-C"
-                        onclick={control.on(move |it| it.interrupt(id))}>{ text::STOP }</button>
+                        onclick={control.on(move |it| it.driver.interrupt(id))}>
+                        { text::STOP }
+                    </button>
                 }
             </div>
             <pre><Output run={run.clone()} /></pre>
@@ -77,9 +79,9 @@ fn hint(control: &Controller, run: &Run) -> Html {
         let (shown, id, node) = (words::command_line(&line), run.id, run.node);
         let onclick = control.on(move |it| {
             if is_waiting {
-                it.interrupt(id);
+                it.driver.interrupt(id);
             }
-            it.exec(&line, node, &[]);
+            it.cluster.exec(&line, node, &[]);
         });
         Some(html! {
             <>

@@ -84,7 +84,7 @@ impl Shell {
             _ => {
                 // A runbook that names one endpoint expects one result in its pipe.
                 let needs_node = command.is_for_one_node && !filters.is_empty();
-                self.control.exec(
+                self.control.cluster.exec(
                     &line,
                     node.or(self.running_node().filter(|_| needs_node)),
                     &input,
@@ -93,7 +93,7 @@ impl Shell {
         };
         // `put` reads its value up to the end of the input.
         if command.input.is_some() && Kind::of(&line) == Kind::Other {
-            self.control.input(id, None);
+            self.control.driver.input(id, None);
         }
         if !filters.is_empty() {
             let piped = Piped { filters: command.filters.join(" | "), ..Piped::default() };
@@ -105,7 +105,7 @@ impl Shell {
 
     fn running_node(&self) -> Option<NodeNumber> {
         let state = self.control.store.read();
-        state.lab.nodes.iter().find(|node| node.condition == Condition::Up).map(|node| node.id)
+        state.view.lab.nodes.iter().find(|node| node.condition == Condition::Up).map(|node| node.id)
     }
 
     async fn expand(
@@ -143,7 +143,7 @@ impl Shell {
                 if !run.through_pipe().is_running() {
                     break run;
                 }
-                self.control.rest(POLL_MS).await;
+                self.control.store.rest(POLL_MS).await;
             };
             let whole = run.through_pipe();
             // `grep -c` prints 0 and fails.
@@ -180,25 +180,22 @@ impl Shell {
             }
             if piped.code.is_some() {
                 // `head` ends a watch.
-                return self
-                    .control
-                    .engine()
-                    .send(coracle_lab::protocol::Request::Interrupt { id });
+                return self.control.engine.send(coracle_lab::protocol::Request::Interrupt { id });
             }
-            self.control.rest(POLL_MS).await;
+            self.control.store.rest(POLL_MS).await;
         }
     }
 
     /// Shows the first line of a text that is not run, with the reason as its output.
     pub(super) fn answer(&self, entered: &str, sentence: &str, code: i32) {
-        if !self.control.refuses_in_past() {
+        if !self.control.driver.refuses_in_past() {
             self.print(entered.trim(), format!("{sentence}\n"), code);
         }
     }
 
     /// Shows a command that the page has carried out itself.
     fn print(&self, entered: &str, output: String, code: i32) -> u64 {
-        let id = self.control.engine().next_id();
+        let id = self.control.engine.next_id();
         let line = entered.split_once('\n').map_or(entered.into(), |(it, _)| format!("{it} …"));
         let stream = if code == 0 { Stream::Stdout } else { Stream::Stderr };
         self.control.dispatch(Msg::Began { id, line, node: None });

@@ -6,6 +6,7 @@ use yew::prelude::*;
 
 use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
+use crate::state::classroom::Change;
 use crate::state::playback::speed::SPEEDS;
 use crate::words::labels::time as text;
 
@@ -15,8 +16,9 @@ const FEW_SPEEDS: [&str; 3] = ["0.25", "1", "4"];
 #[component]
 pub(crate) fn SmallTimeBar() -> Html {
     let control = use_controller();
-    let (speed, resume, is_slow) =
-        use_slice((), |state, ()| (state.speed, state.resume, state.slow_rate.is_some()));
+    let (speed, resume, is_slow) = use_slice((), |state, ()| {
+        (state.playback.speed, state.playback.resume, state.playback.slow_rate.is_some())
+    });
     let is_named = use_slice((), |state, ()| {
         state.classroom.lesson().is_some_and(|open| {
             let mut texts = [&open.step().text].into_iter().chain(&open.task().hints);
@@ -32,7 +34,7 @@ pub(crate) fn SmallTimeBar() -> Html {
             if is_paused {
                 <button class="square" data-testid="step-message" title={text::STEP_MESSAGE}
                     aria-label={text::STEP_MESSAGE}
-                    onclick={control.on(|it| it.step(Step::Message))}>
+                    onclick={control.on(|it| it.playback.step(Step::Message))}>
                     { icon(Icon::StepMessage) }
                 </button>
             }
@@ -58,8 +60,8 @@ pub(crate) fn pause(control: &Controller, speed: Speed) -> Html {
         if is_paused { (Icon::Play, text::PLAY) } else { (Icon::Pause, text::PAUSE) };
     html! {
         <button class={classes!("square", is_paused.then_some("is-chosen"))} data-testid="pause"
-            data-paused={is_paused.to_string()} onclick={control.on(Controller::toggle_pause)}
-            title={label} aria-label={label}>
+            data-paused={is_paused.to_string()} title={label} aria-label={label}
+            onclick={control.on(|it| it.playback.toggle_pause())}>
             { icon(sign) }
         </button>
     }
@@ -70,8 +72,8 @@ fn speeds(control: &Controller, chosen: Speed) -> Html {
     let choice = |(of, text, id): &(Speed, &'static str, &'static str)| {
         let (control, of) = (control.clone(), *of);
         let onclick = Callback::from(move |_| {
-            control.let_time_run();
-            control.speed(of);
+            control.dispatch(Change::Hurry);
+            control.playback.speed(of);
         });
         html! {
             <button class={classes!("segment", (chosen == of).then_some("is-chosen"))} {onclick}

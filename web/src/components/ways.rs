@@ -4,16 +4,8 @@ use yew::prelude::*;
 
 use crate::control::use_slice;
 use crate::dom;
+use crate::model::Way;
 use crate::words::classroom as words;
-
-/// What a visitor can do here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    Learn,
-    Experiment,
-    Teach,
-    Serve,
-}
 
 #[component]
 pub(crate) fn Ways() -> Html {

@@ -1,45 +1,75 @@
-//! The cluster and the terminal on which the page plays scripts: for a check, a story or a
-//! challenge.
+//! The cluster and the terminal on which the page plays scripts.
 
 use std::cell::Cell;
 
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
-    Action, Answer, Lab, MILLISECOND, Nanos, NodeNumber, Request, Settings, Speed,
+    Action, Answer, Lab, LessonMode, MILLISECOND, Nanos, NodeNumber, Request, Settings, Speed,
 };
-use coracle_lessons::play::Laboratory;
 use coracle_lessons::play::check::Terminal;
+use coracle_lessons::play::{Laboratory, story};
 use coracle_lessons::script::Command;
 
-use super::Controller;
-use super::step_cluster::StepCluster;
-use crate::state::Msg;
+use super::Director;
+use crate::client::Engine;
 use crate::state::typed::{Typed, typed};
+use crate::state::{Msg, PlaybackMsg};
 
 /// A message of 40 ms takes about a second at this speed.
 const SLOWEST: f64 = 0.04;
 
+/// How fast a script is played.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Pace {
+    Full,
+    /// Each `run` takes this many real milliseconds.
+    Within(f64),
+    /// At the visitor's speed, with short runs in slow motion.
+    Scenario,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Script {
+    /// The preparation of a step, which the caller has already begun.
+    Step,
+    /// A story, a challenge or a check, which may start its cluster again.
+    Directed,
+    Scenario,
+}
+
+/// Its calls fail when the visitor has gone on to another step or experiment, so that an unfinished
+/// script does not change that cluster.
 pub(crate) struct Bench {
-    pub(crate) cluster: StepCluster,
-    /// The real milliseconds in which a `run` is shown. Without them, it runs at full speed.
-    pub(crate) shown_ms: Cell<Option<f64>>,
+    pub(crate) director: Director,
+    script: Script,
+    pub(crate) attempt: u32,
+    pub(crate) pace: Cell<Pace>,
     /// A `run` that reaches this time clears it, and ends its script there with an empty error.
     pub(crate) until: Cell<Option<Nanos>>,
 }
 
+fn attempt(director: &Director, script: Script) -> u32 {
+    let state = director.store.read();
+    if script == Script::Scenario { state.attempt } else { state.classroom.attempt }
+}
+
 impl Bench {
-    pub(crate) fn new(control: &Controller) -> Bench {
-        let attempt = control.store.read().classroom.attempt;
-        Bench {
-            cluster: StepCluster { control: control.clone(), attempt },
-            shown_ms: Cell::new(None),
-            until: Cell::new(None),
-        }
+    pub(crate) fn new(director: &Director, script: Script) -> Bench {
+        let (attempt, director) = (attempt(director, script), director.clone());
+        Bench { director, script, attempt, pace: Pace::Full.into(), until: None.into() }
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.attempt == attempt(&self.director, self.script)
+    }
+
+    pub(crate) fn engine(&self) -> Result<&Engine, String> {
+        self.is_current().then_some(&self.director.engine).ok_or_else(String::new)
     }
 
     /// Identifies the run so far, and its time.
     pub(crate) async fn fingerprint(&self) -> Result<String, String> {
-        match self.cluster.engine()?.ask_quietly(|id| Request::TraceHash { id }).await? {
+        match self.engine()?.ask_quietly(|id| Request::TraceHash { id }).await? {
             Answer::Text(hash) => Ok(format!("{hash} {}", self.state().await?.time)),
             _ => Err(String::new()),
         }
@@ -49,59 +79,96 @@ impl Bench {
         if let Some(until) = self.until.get() {
             let left = until.saturating_sub(self.state().await?.time) / MILLISECOND;
             if left < millis.into() {
-                self.cluster.run(left as u32).await?;
+                self.hurry(left as u32).await?;
                 self.until.set(None);
                 return Err(String::new());
             }
         }
         let is_skipped = {
-            let state = self.cluster.control.store.read();
-            state.prefers_reduced_motion
+            let state = self.director.store.read();
+            state.playback.prefers_reduced_motion
                 || state.classroom.lesson().is_some_and(|open| open.direction.skipped > 0)
         };
         let Some(rate) = rate.filter(|_| !is_skipped) else {
-            return self.cluster.run(millis).await;
+            return self.hurry(millis).await;
         };
-        let (limit_ms, speed) = (millis.into(), Speed::Rate(rate.max(SLOWEST)));
-        self.cluster
-            .engine()?
-            .ask_quietly(|id| Request::Show { id, condition: None, limit_ms, speed })
-            .await
-            .map(drop)
+        self.show_at(millis, Speed::Rate(rate.max(SLOWEST))).await
+    }
+
+    /// Multiplies `rate` by the visitor's speed, and waits while that is a pause.
+    async fn show_scenario(&self, millis: u32, rate: f64) -> Result<(), String> {
+        let store = &self.director.store;
+        loop {
+            let speed = store.read().playback.speed;
+            match speed {
+                Speed::Paused if self.is_current() => _ = store.next_change().await,
+                Speed::Rate(own) => return self.show_at(millis, Speed::Rate(own * rate)).await,
+                _ => return self.hurry(millis).await,
+            }
+        }
+    }
+
+    async fn hurry(&self, millis: u32) -> Result<(), String> {
+        self.engine()?.ask_quietly(|id| Request::Run { id, millis: millis.into() }).await.map(drop)
+    }
+
+    async fn show_at(&self, millis: u32, speed: Speed) -> Result<(), String> {
+        let show = |id| Request::Show { id, condition: None, limit_ms: millis.into(), speed };
+        self.engine()?.ask_quietly(show).await.map(drop)
     }
 }
 
 impl Laboratory for Bench {
     async fn start(&self, settings: Settings) -> Result<(), String> {
-        self.cluster.engine()?;
-        self.cluster.control.direct(|it| it.has_restarted = true);
-        self.cluster.control.dispatch(Msg::Restarted);
-        self.cluster.control.dispatch(Msg::ClearRuns);
-        self.cluster.start(settings).await
+        let engine = self.engine()?;
+        if self.script == Script::Directed {
+            self.director.direct(|it| it.has_restarted = true);
+            self.director.store.dispatch(Msg::Restarted);
+            self.director.store.dispatch(Msg::ClearRuns);
+        }
+        engine.send(Request::Speed(Speed::Paused));
+        if self.script != Script::Scenario {
+            engine.send(Request::Lesson(LessonMode::Running));
+        }
+        engine.send(Request::Start { settings });
+        Ok(())
     }
 
     async fn state(&self) -> Result<Lab, String> {
-        self.cluster.state().await
+        match self.engine()?.ask_quietly(|id| Request::State { id }).await? {
+            Answer::State(lab) => Ok(*lab),
+            _ => Err(String::new()),
+        }
     }
 
     async fn look(&self, look: Look) -> Result<Seen, String> {
-        self.cluster.look(look).await
+        self.engine()?.looks(&[look]).await.pop().unwrap_or_else(|| Err(String::new()))
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {
-        self.cluster.act(action).await
+        self.engine()?.ask_quietly(|id| Request::Act { id, action }).await.map(drop)
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
-        self.show(millis, self.shown_ms.get().map(|real| f64::from(millis) / real)).await
+        match self.pace.get() {
+            Pace::Full => self.show(millis, None).await,
+            Pace::Within(real) => self.show(millis, Some(f64::from(millis) / real)).await,
+            Pace::Scenario => self.show_scenario(millis, story::scenario_rate(millis)).await,
+        }
     }
 
     async fn stride(&self, millis: u32) -> Result<(), String> {
-        self.show(millis, self.shown_ms.get().map(|_| 1.0)).await
+        match self.pace.get() {
+            Pace::Scenario => self.show_scenario(millis, 1.0).await,
+            pace => self.show(millis, (pace != Pace::Full).then_some(1.0)).await,
+        }
     }
 
+    /// The terminal does not show this command.
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
-        self.cluster.exec(command, node).await
+        let input = command.input.iter().map(|line| format!("{line}\n")).collect::<String>();
+        let (_, printed, _) = self.engine()?.exec_with(&command.line, node, &input, None).await?;
+        Ok(printed)
     }
 }
 
@@ -109,19 +176,19 @@ impl Terminal for Bench {
     type Run = Typed;
 
     fn begin(&self, command: &Command, node: Option<NodeNumber>) {
-        if self.cluster.is_current() {
-            self.cluster.control.dispatch(Msg::LookBack(None));
-            self.cluster.control.begin_command(&command.line, node, &command.input);
+        if self.is_current() {
+            self.director.store.dispatch(PlaybackMsg::LookBack(None));
+            self.director.driver.begin_command(&command.line, node, &command.input);
         }
     }
 
     fn interrupt(&self, id: u64) {
-        if let Ok(engine) = self.cluster.engine() {
+        if let Ok(engine) = self.engine() {
             engine.send(Request::Interrupt { id });
         }
     }
 
     fn runs(&self) -> Vec<Typed> {
-        typed(&self.cluster.control.store.read().runs, 0)
+        typed(&self.director.store.read().runs, 0)
     }
 }

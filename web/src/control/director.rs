@@ -3,6 +3,9 @@
 //! Before it continues, it compares the run with the one that its last script has left. If
 //! anything else has changed the cluster, it plays all scripts again on a new one.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
 use coracle_lab::protocol::{Action, Request, Speed};
 use coracle_lessons::lesson::Move;
 use coracle_lessons::play::goals::Progress;
@@ -11,45 +14,34 @@ use coracle_lessons::play::{Laboratory, Player, challenge};
 use coracle_lessons::script::Instruction;
 use wasm_bindgen_futures::spawn_local;
 
-use super::Controller;
-use super::bench::Bench;
 use super::stops::go_to;
-use crate::state::Msg;
-use crate::state::classroom::{Change, Open};
+use super::{Bench, Driver, Pace, Script, Store};
+use crate::client::Engine;
+use crate::state::PlaybackMsg;
+use crate::state::classroom::{Change, Direction, Open, Phase};
 use crate::state::playback::held::{Hold, Turn};
 use crate::words::directed as words;
 
 /// The real milliseconds of a turn.
 const TURN_MS: f64 = 1_500.0;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Phase {
-    /// The visitor controls the cluster.
-    #[default]
-    Free,
-    Moving,
-    Stopped,
+/// An action of the reader that waits until the nodes have caught up.
+pub(super) type Postponed = Box<dyn FnOnce()>;
+
+#[derive(Clone)]
+pub(crate) struct Director {
+    pub(crate) store: Store,
+    pub(crate) engine: Engine,
+    pub(super) driver: Rc<Driver>,
+    pub(super) postponed: Rc<RefCell<Vec<Postponed>>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Direction {
-    pub(crate) phase: Phase,
-    /// Of the run at the end of the last script.
-    fingerprint: String,
-    /// How often the reader has asked for the next stop during the movement.
-    pub(crate) skipped: usize,
-    /// The chosen moves, and how many of them are played.
-    pub(crate) moves: Vec<String>,
-    pub(crate) played: usize,
-    /// Whether the step has started a new cluster.
-    pub(crate) has_restarted: bool,
-    /// Whether the nodes are on their way to a recorded stop.
-    pub(crate) is_catching_up: bool,
-    /// Whether the rule is on that the challenge switches off.
-    pub(crate) has_rule: bool,
-}
+impl Director {
+    pub(super) fn new(driver: Rc<Driver>) -> Director {
+        let Driver { store, engine } = Driver::clone(&driver);
+        Director { store, engine, driver, postponed: Rc::default() }
+    }
 
-impl Controller {
     pub(crate) fn open(&self) -> Option<Open> {
         self.store.read().classroom.lesson().cloned()
     }
@@ -57,13 +49,13 @@ impl Controller {
     pub(crate) fn direct(&self, change: impl FnOnce(&mut Direction)) {
         let Some(Open { mut direction, .. }) = self.open() else { return };
         change(&mut direction);
-        self.change(Change::Direction(direction));
+        self.store.dispatch(Change::Direction(direction));
     }
 
     /// Begins the open challenge with these moves. With `is_shown`, the learner sees each turn.
     pub(crate) fn replay(&self, moves: Vec<String>, has_rule: bool, is_shown: bool) {
-        self.change(Change::Rewind);
-        self.dispatch(Msg::Hold(Hold::Forget));
+        self.store.dispatch(Change::Rewind);
+        self.store.dispatch(Hold::Forget);
         let played = if is_shown { 0 } else { moves.len() };
         self.direct(|it| *it = Direction { moves, played, has_rule, ..Direction::default() });
         self.play_moves();
@@ -82,15 +74,15 @@ impl Controller {
             return self.direct(|it| it.moves = moves);
         }
         let played = moves.len();
-        let turn = self.store.read().turns.get(&played).filter(|_| !has_rule).cloned();
-        self.change(Change::Rewind);
+        let turn = self.store.read().playback.turns.get(&played).filter(|_| !has_rule).cloned();
+        self.store.dispatch(Change::Rewind);
         self.direct(|it| *it = Direction { moves, played, ..Direction::default() });
         if has_rule {
-            self.dispatch(Msg::Hold(Hold::Forget));
+            self.store.dispatch(Hold::Forget);
         }
         if let Some(Turn { still, progress }) = turn {
-            self.dispatch(Msg::Hold(Hold::Still(still.into())));
-            self.change(Change::Progress(progress.into()));
+            self.store.dispatch(Hold::Still(still.into()));
+            self.store.dispatch(Change::Progress(progress.into()));
         }
         self.play_moves();
     }
@@ -98,22 +90,22 @@ impl Controller {
     pub(crate) fn make_move(&self, name: &str) {
         let Some(open) = self.open() else { return };
         if open.is_over() {
-            return self.notice(words::OVER);
+            return self.store.notice(words::OVER);
         }
         if open.direction.moves.len() == challenge::MOVES_MAX {
-            return self.notice(words::TOO_MANY);
+            return self.store.notice(words::TOO_MANY);
         }
-        self.dispatch(Msg::LookBack(None));
+        self.store.dispatch(PlaybackMsg::LookBack(None));
         self.direct(|it| it.moves.push(name.to_owned()));
         match open.direction.phase {
-            Phase::Moving => self.engine().send(Request::Hurry),
+            Phase::Moving => self.engine.send(Request::Hurry),
             _ => self.play_moves(),
         }
     }
 
     fn play_moves(&self) {
         self.direct(|it| it.phase = Phase::Moving);
-        let bench = Bench::new(self);
+        let bench = Bench::new(self, Script::Directed);
         spawn_local(async move { bench.finish(bench.play_moves().await).await });
     }
 
@@ -124,13 +116,14 @@ impl Controller {
             return true;
         };
         let Some(rules) = &open.task().challenge else {
-            self.change(Change::Left);
+            self.store.dispatch(Change::Left);
             // This ends the movement, which would pause time later.
-            self.engine().send(Request::Run { id: self.engine().next_id(), millis: 0.0 });
-            self.speed(Speed::Rate(1.0));
+            self.engine.send(Request::Run { id: self.engine.next_id(), millis: 0.0 });
+            self.store.dispatch(PlaybackMsg::LookBack(None));
+            self.driver.set_speed(Speed::Rate(1.0));
             return true;
         };
-        let lab = self.store.read().lab.clone();
+        let lab = self.store.read().view.lab.clone();
         let is_it = |it: &&Move| match &it.script[..] {
             [Instruction::Act(text)] => {
                 open.player.action(&lab, text).is_ok_and(|it| Some(&it) == action)
@@ -139,7 +132,7 @@ impl Controller {
         };
         match rules.moves.iter().find(is_it) {
             Some(found) => self.make_move(&found.name),
-            None => self.notice(words::ONLY_MOVES),
+            None => self.store.notice(words::ONLY_MOVES),
         }
         false
     }
@@ -148,19 +141,19 @@ impl Controller {
 impl Bench {
     /// The open step, unless the visitor has gone on.
     pub(crate) fn open(&self) -> Result<Open, String> {
-        self.cluster.control.open().filter(|_| self.cluster.is_current()).ok_or_else(String::new)
+        self.director.open().filter(|_| self.is_current()).ok_or_else(String::new)
     }
 
     pub(crate) fn prepared(&self, result: Result<Player, String>) {
-        self.cluster.control.change(Change::Prepared { attempt: self.cluster.attempt, result });
+        self.director.store.dispatch(Change::Prepared { attempt: self.attempt, result });
     }
 
     /// Replaces a held picture by the present state of the nodes.
     pub(crate) async fn release(&self) -> Result<(), String> {
         // If the engine has ended, the page says so.
-        let _ = self.cluster.engine()?.ask_quietly(|id| Request::Frame { id }).await;
+        let _ = self.engine()?.ask_quietly(|id| Request::Frame { id }).await;
         self.open()?;
-        self.cluster.control.dispatch(Msg::Hold(Hold::Release));
+        self.director.store.dispatch(Hold::Release);
         Ok(())
     }
 
@@ -169,7 +162,7 @@ impl Bench {
         let still = Still { lab: self.state().await?, call: LatestCall::of(self).await };
         let turn = Box::new(Turn { still, progress: progress.clone() });
         self.open()?;
-        self.cluster.control.dispatch(Msg::Hold(Hold::Keep { moves, turn }));
+        self.director.store.dispatch(Hold::Keep { moves, turn });
         Ok(())
     }
 
@@ -188,28 +181,28 @@ impl Bench {
     }
 
     async fn play_moves(&self) -> Result<(), String> {
-        let (control, open) = (&self.cluster.control, self.open()?);
+        let (director, open) = (&self.director, self.open()?);
         let Direction { mut played, ref fingerprint, .. } = open.direction;
         let mut game = (open.player.clone(), open.progress.clone());
         if fingerprint.is_empty() || *fingerprint != self.fingerprint().await? {
             game = self.repeat_moves(&open).await?;
         }
-        self.shown_ms.set(Some(TURN_MS));
+        self.pace.set(Pace::Within(TURN_MS));
         loop {
             self.open()?;
-            control.change(Change::Progress(game.1.clone().into()));
-            control.direct(|it| it.played = played);
+            director.store.dispatch(Change::Progress(game.1.clone().into()));
+            director.direct(|it| it.played = played);
             let now = self.open()?;
             let Some(name) = now.direction.moves.get(played).filter(|_| !now.is_over()) else {
-                control.direct(|it| it.moves.truncate(played));
+                director.direct(|it| it.moves.truncate(played));
                 if now.is_done() && now.earns_credit() {
-                    control.credit(&now);
+                    director.store.dispatch(Change::Won(Some(now.into())));
                 }
                 return Ok(());
             };
             let refusal = challenge::turn(self, open.task(), &mut game, name).await?;
             if let Some(reason) = refusal {
-                control.notice(&words::no_effect(&reason));
+                director.store.notice(&words::no_effect(&reason));
             }
             played += 1;
             self.keep_turn(played, &game.1).await?;
@@ -219,17 +212,17 @@ impl Bench {
     /// Notes the end of a script, and continues with what the visitor has asked for meanwhile.
     pub(crate) async fn finish(&self, result: Result<(), String>) {
         let fingerprint = self.fingerprint().await.unwrap_or_default();
-        let (control, Ok(open)) = (&self.cluster.control, self.open()) else { return };
-        control.engine().send(Request::Speed(Speed::Paused));
-        control.direct(|it| (it.phase, it.fingerprint) = (Phase::Stopped, fingerprint));
+        let (director, Ok(open)) = (&self.director, self.open()) else { return };
+        director.engine.send(Request::Speed(Speed::Paused));
+        director.direct(|it| (it.phase, it.fingerprint) = (Phase::Stopped, fingerprint));
         if let Err(reason) = result {
-            control.direct(|it| it.fingerprint.clear());
-            control.dispatch(Msg::Hold(Hold::Release));
+            director.direct(|it| it.fingerprint.clear());
+            director.store.dispatch(Hold::Release);
             self.prepared(Err(reason));
         } else if open.direction.skipped > 0 {
             go_to(&open, open.step + open.direction.skipped);
         } else if open.direction.played < open.direction.moves.len() {
-            control.play_moves();
+            director.play_moves();
         }
     }
 }

@@ -42,10 +42,10 @@ impl Asking {
     async fn run(self, is_live: bool) {
         let mut asked = None;
         while self.is_wanted.get() {
-            let present = self.control.store.read().lab.clone();
+            let present = self.control.store.read().view.lab.clone();
             if asked.as_ref() != Some(&present) {
                 asked = Some(present);
-                let seen = self.control.looks(&self.looks).await;
+                let seen = self.control.engine.looks(&self.looks).await;
                 if !self.is_wanted.get() {
                     return;
                 }
@@ -54,7 +54,7 @@ impl Asking {
             if !is_live {
                 return;
             }
-            self.control.rest(PAUSE_MS).await;
+            self.control.store.rest(PAUSE_MS).await;
         }
     }
 }

@@ -3,81 +3,66 @@
 //! A story with a recording is shown from that, and its nodes stand still. They catch up only when
 //! the reader or a script needs them. Other stories are played by their nodes.
 
-use std::rc::Rc;
-
 use coracle_lab::protocol::{Nanos, Request, Settings, Speed, StorageKind};
-use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Step;
 use coracle_lessons::play::{Player, story};
 use wasm_bindgen_futures::spawn_local;
 
-use super::Controller;
-use super::bench::Bench;
-use super::director::Phase;
+use super::director::Postponed;
+use super::{Bench, Director, Pace, Script};
 use crate::dom;
 use crate::library::load::{Place, is_foreign, link};
-use crate::state::Msg;
-use crate::state::classroom::{Change, Open};
+use crate::state::classroom::{Change, Open, Phase, Reached};
+use crate::state::guide::GuideMsg;
 use crate::state::playback::clip::{ClipPlayer, Control};
 use crate::state::playback::held::Hold;
+use crate::state::{Msg, PlaybackMsg};
 use crate::words::directed as words;
 
 /// The real milliseconds of a movement in a story without a recording.
 const MOVEMENT_MS: f64 = 3_000.0;
 const POSTPONED_MAX: usize = 100;
 
-/// An action of the reader that waits until the nodes have caught up.
-pub(crate) type Postponed = Box<dyn FnOnce(&Controller)>;
-
-/// The stop at whose end the nodes stood last.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Reached {
-    lesson: Rc<Lesson>,
-    step: usize,
-    fingerprint: String,
-    player: Player,
-}
-
-impl Controller {
+impl Director {
     /// Plays the open stop. A recorded one stands at its end if the reader `has_seen_it`.
     pub(crate) fn begin_stop(&self, has_seen_it: bool) {
         let Some(open) = self.open() else { return };
-        let bench = Bench::new(self);
+        let bench = Bench::new(self, Script::Directed);
         self.postponed.take();
-        self.dispatch(Msg::Playing(None));
-        self.dispatch(Msg::Guide(None));
-        self.engine().end_replay();
-        let recording = self.store.read().recording.clone();
+        self.store.dispatch(Msg::Playing(None));
+        self.store.dispatch(Msg::Guide(GuideMsg::Set(None)));
+        self.engine.end_replay();
+        let recording = self.store.read().playback.recording.clone();
         let Some(recording) = recording.filter(|_| !is_foreign(&open.name)) else {
             self.direct(|it| it.phase = Phase::Moving);
             return spawn_local(async move { bench.finish(bench.play_stop().await).await });
         };
-        self.engine().send(Request::Speed(Speed::Paused));
+        self.engine.send(Request::Speed(Speed::Paused));
         if !self.store.read().is_alive {
             // `coracle.ready` waits for a cluster, and this one starts fastest.
             let settings =
                 Settings { nodes: 1, storage: StorageKind::Memory, ..Settings::default() };
-            self.engine().send(Request::Start { settings });
+            self.engine.send(Request::Start { settings });
         }
         self.direct(|it| it.phase = Phase::Stopped);
         bench.prepared(Ok(Player::default()));
-        let playback = ClipPlayer::new(recording, open.step, self.store.read().symbols());
-        self.dispatch(Msg::Hold(Hold::Stop(playback.into())));
-        if !has_seen_it && !self.store.read().prefers_reduced_motion {
+        let playback = ClipPlayer::new(recording, open.step, self.store.read().view.symbols());
+        self.store.dispatch(Hold::Stop(playback.into()));
+        if !has_seen_it && !self.store.read().playback.prefers_reduced_motion {
             self.control_stop(Control::Play);
         }
     }
 
     /// Plays, pauses or scrubs the recording. It returns if the nodes have taken over.
     pub(crate) fn control_stop(&self, control: Control) {
-        let is_live = self.store.read().clip().is_none();
+        let is_live = self.store.read().playback.clip().is_none();
         if let Some(open) = self.open().filter(|_| is_live) {
-            let part = self.store.read().stop_part;
-            self.change(Change::Step(open.step));
+            let part = self.store.read().playback.stop_part;
+            self.store.dispatch(Change::Step(open.step));
             self.begin_stop(true);
-            self.dispatch(Msg::Hold(Hold::Control(Control::Seek(part))));
+            self.store.dispatch(Hold::Control(Control::Seek(part)));
         }
-        self.dispatch(Msg::Hold(Hold::Control(control)));
+        self.store.dispatch(Hold::Control(control));
     }
 
     /// Goes to the next stop of a story, or to the one before.
@@ -88,7 +73,7 @@ impl Controller {
         let step = open.lesson.steps.iter().position(|it| it.id == name).unwrap_or(open.step);
         if is_forward && step == open.step && open.direction.phase == Phase::Moving {
             self.direct(|it| it.skipped += 1);
-            self.engine().send(Request::Hurry);
+            self.engine.send(Request::Hurry);
         } else {
             go_to(&open, if is_forward { step + 1 } else { step.saturating_sub(1) });
         }
@@ -107,29 +92,34 @@ impl Controller {
 
     /// Returns whether the nodes of a story are behind its picture. `action` is then called when
     /// they have caught up, unless the reader has gone to another stop.
-    pub(crate) fn postpones(&self, action: impl FnOnce(&Controller) + 'static) -> bool {
+    pub(crate) fn postpones<C: Clone + 'static>(
+        &self,
+        caller: &C,
+        action: impl FnOnce(&C) + 'static,
+    ) -> bool {
         let is_behind = {
             let state = self.store.read();
             let is_played = state.classroom.is_story() && state.classroom.phase() == Phase::Moving;
-            state.clip().is_some() || is_played && state.classroom.is_preparing()
+            state.playback.clip().is_some() || is_played && state.classroom.is_preparing()
         };
         if is_behind {
-            self.postpone(Box::new(action));
+            let caller = caller.clone();
+            self.postpone(Box::new(move || action(&caller)));
         }
         is_behind
     }
 
     fn postpone(&self, action: Postponed) {
         if self.postponed.borrow().len() == POSTPONED_MAX {
-            return self.notice(words::TOO_MANY_WAIT);
+            return self.store.notice(words::TOO_MANY_WAIT);
         }
         self.postponed.borrow_mut().push(action);
-        self.dispatch(Msg::Hold(Hold::Await));
-        let bench = Bench::new(self);
+        self.store.dispatch(Hold::Await);
+        let bench = Bench::new(self, Script::Directed);
         spawn_local(async move {
-            let control = &bench.cluster.control;
+            let director = &bench.director;
             if bench.catch_up().await.is_ok() {
-                control.postponed.take().into_iter().for_each(|action| action(control));
+                director.postponed.take().into_iter().for_each(|action| action());
             }
         });
     }
@@ -137,12 +127,12 @@ impl Controller {
     /// Gives a script of `window.coracle` the nodes at the end of the recorded stop. If the script
     /// only reads, the recording plays on.
     pub(crate) async fn catch_up_for_script(&self, only_reads: bool) {
-        while self.store.read().clip().is_some() {
+        while self.store.read().playback.clip().is_some() {
             if !only_reads {
                 self.control_stop(Control::Seek(1.0));
-                self.dispatch(Msg::Hold(Hold::Await));
+                self.store.dispatch(Hold::Await);
             }
-            if Bench::new(self).catch_up().await.is_ok() {
+            if Bench::new(self, Script::Directed).catch_up().await.is_ok() {
                 return;
             }
         }
@@ -152,11 +142,11 @@ impl Controller {
     pub(crate) fn catch_up_for_laboratory(&self) {
         let is_needed = {
             let state = self.store.read();
-            !state.is_focused() && state.clip().is_some() && !state.awaits_nodes()
+            !state.is_focused() && state.playback.clip().is_some() && !state.playback.awaits_nodes()
         };
         if is_needed {
-            self.dispatch(Msg::Hold(Hold::Control(Control::Seek(1.0))));
-            self.postpones(|_| {});
+            self.store.dispatch(Hold::Control(Control::Seek(1.0)));
+            self.postpone(Box::new(|| {}));
         }
     }
 }
@@ -170,32 +160,33 @@ impl Bench {
     async fn play_stop(&self) -> Result<(), String> {
         let open = self.open()?;
         let player = self.reach_beginning(&open).await?;
-        self.cluster.control.dispatch(Msg::LookBack(None));
+        self.director.store.dispatch(PlaybackMsg::LookBack(None));
         self.prepared(Ok(player.clone()));
-        self.shown_ms.set(Some(MOVEMENT_MS));
+        self.pace.set(Pace::Within(MOVEMENT_MS));
         self.reach_end(&open, player).await
     }
 
     /// Brings the nodes to the end of the recorded stop. If an action waits, brings them to the
     /// moment that is shown instead, and shows them. Callers take turns.
     async fn catch_up(&self) -> Result<(), String> {
-        let control = &self.cluster.control;
-        while self.open()?.direction.is_catching_up || control.store.read().classroom.is_preparing()
+        let director = &self.director;
+        while self.open()?.direction.is_catching_up
+            || director.store.read().classroom.is_preparing()
         {
-            let _ = control.store.next_change().await;
+            let _ = director.store.next_change().await;
         }
-        let is_awaited = control.store.read().awaits_nodes();
-        let until = match control.store.read().clip() {
+        let is_awaited = director.store.read().playback.awaits_nodes();
+        let until = match director.store.read().playback.clip() {
             Some(playback) => (is_awaited && playback.part() < 1.0).then(|| playback.time()),
             None => return Ok(()),
         };
-        control.direct(|it| it.is_catching_up = true);
+        director.direct(|it| it.is_catching_up = true);
         let result = self.reach(until).await;
         if is_awaited || result.is_err() {
             self.release().await?;
         }
         self.open()?;
-        control.direct(|it| it.is_catching_up = false);
+        director.direct(|it| it.is_catching_up = false);
         result.inspect_err(|reason| self.prepared(Err(reason.clone())))
     }
 
@@ -214,7 +205,7 @@ impl Bench {
 
     /// Where the nodes stand, unless something else has changed them since.
     async fn reached(&self, open: &Open) -> Result<Option<Reached>, String> {
-        let reached = self.cluster.control.store.read().classroom.reached.clone();
+        let reached = self.director.store.read().classroom.reached.clone();
         let Some(reached) = reached.filter(|it| it.lesson == open.lesson) else { return Ok(None) };
         Ok((reached.fingerprint == self.fingerprint().await?).then_some(reached))
     }
@@ -234,7 +225,7 @@ impl Bench {
             None => story::prepare(self, steps).await?,
         };
         self.open()?;
-        self.cluster.control.dispatch(Msg::ClearRuns);
+        self.director.store.dispatch(Msg::ClearRuns);
         Ok(player)
     }
 
@@ -243,7 +234,7 @@ impl Bench {
         let fingerprint = self.fingerprint().await?;
         self.prepared(Ok(player.clone()));
         let reached = Reached { lesson: open.lesson.clone(), step: open.step, fingerprint, player };
-        self.cluster.control.change(Change::Reached(reached.into()));
+        self.director.store.dispatch(Change::Reached(reached.into()));
         Ok(())
     }
 }

@@ -1,44 +1,58 @@
-//! The page's state, and its subscribers.
-//!
-//! Frames arrive sixty times a second. If all components were rendered each time, the page would be
-//! slow. Each component therefore selects a slice of the state, and is rendered only when that has
-//! changed.
+//! Holds the site's state, and notifies the components that follow it.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
+use coracle_lab::protocol::{Lab, NodeView, Settings};
 use futures_channel::oneshot;
-use yew::prelude::*;
 
-use super::use_controller;
+use crate::cluster_view::subscribers::Subscribers;
+use crate::cluster_view::{ClusterView, ViewControl, ViewMsg, ViewStore};
+use crate::dom;
 use crate::state::{Msg, State};
-
-type Watcher = Rc<dyn Fn(&State)>;
-/// The function that ends an effect.
-type End = Box<dyn FnOnce()>;
 
 #[derive(Default)]
 struct Inner {
     state: RefCell<State>,
-    watchers: RefCell<Vec<(u64, Watcher)>>,
-    next: RefCell<u64>,
+    subscribers: Subscribers,
     dispatched: Cell<u64>,
     /// The next change drops them.
     waiting: RefCell<Vec<oneshot::Sender<()>>>,
+    /// Dropping a sender ends its [`Store::rest`].
+    rests: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
-#[derive(Clone, Default)]
-pub struct Store(Rc<Inner>);
+#[derive(Clone)]
+pub(crate) struct Store(Rc<Inner>);
 
 impl Store {
-    pub fn read(&self) -> Ref<'_, State> {
+    pub(super) fn new() -> Store {
+        let inner = Inner::default();
+        inner.state.borrow_mut().view.lab = expected();
+        Store(Rc::new(inner))
+    }
+
+    pub(crate) fn read(&self) -> Ref<'_, State> {
         self.0.state.borrow()
     }
 
+    /// Reads a value, and releases the state before the caller changes it.
+    pub(crate) fn get<T>(&self, select: impl FnOnce(&State) -> T) -> T {
+        select(&self.read())
+    }
+
+    pub(crate) fn view_control(&self) -> ViewControl {
+        ViewControl(Rc::new(self.clone()))
+    }
+
+    pub(crate) fn notice(&self, sentence: &str) {
+        self.view_control().notice(sentence);
+    }
+
     /// Changes the state, and calls all subscribers.
-    pub(crate) fn dispatch(&self, msg: Msg) {
+    pub(crate) fn dispatch(&self, msg: impl Into<Msg>) {
         self.0.dispatched.update(|count| count + 1);
-        self.dispatch_all([msg]);
+        self.dispatch_all([msg.into()]);
     }
 
     /// The number of calls of [`Store::dispatch`]. The engine's reports are not among them.
@@ -48,18 +62,9 @@ impl Store {
 
     /// Makes several changes, and then calls all subscribers once.
     pub(crate) fn dispatch_all(&self, msgs: impl IntoIterator<Item = Msg>) {
-        {
-            let mut state = self.0.state.borrow_mut();
-            msgs.into_iter().for_each(|msg| state.reduce(msg));
-        }
+        msgs.into_iter().for_each(|msg| self.0.state.borrow_mut().reduce(msg));
         self.0.waiting.take();
-        // Subscribers may be added or removed during the calls.
-        let watchers: Vec<_> =
-            self.0.watchers.borrow().iter().map(|(_, watcher)| watcher.clone()).collect();
-        let state = self.read();
-        for watcher in watchers {
-            watcher(&state);
-        }
+        self.0.subscribers.notify();
     }
 
     /// Ends with the first change after this call.
@@ -71,59 +76,36 @@ impl Store {
         change
     }
 
-    /// Calls `watcher` now and after each change, until the subscription is dropped.
-    fn watch(&self, watcher: impl Fn(&State) + 'static) -> Subscription {
-        // On a busy page, the state can change between a rendering and its effects.
-        watcher(&self.read());
-        let number = *self.0.next.borrow();
-        *self.0.next.borrow_mut() += 1;
-        self.0.watchers.borrow_mut().push((number, Rc::new(watcher)));
-        Subscription { store: self.clone(), number }
+    /// The pause of a task that looks at the state regularly. [`Store::end_rests`] ends it early.
+    pub(crate) async fn rest(&self, millis: u32) {
+        let (end, ended) = oneshot::channel();
+        self.0.rests.borrow_mut().retain(|end| !end.is_canceled());
+        self.0.rests.borrow_mut().push(end);
+        dom::ends_within(millis, ended).await;
     }
 
-    pub(crate) fn is(&self, other: &Store) -> bool {
-        Rc::ptr_eq(&self.0, &other.0)
+    pub(crate) fn end_rests(&self) {
+        self.0.rests.take();
     }
 }
 
-struct Subscription {
-    store: Store,
-    number: u64,
-}
+impl ViewStore for Store {
+    fn view(&self) -> Ref<'_, ClusterView> {
+        Ref::map(self.read(), |state| &state.view)
+    }
 
-impl Drop for Subscription {
-    fn drop(&mut self) {
-        self.store.0.watchers.borrow_mut().retain(|(number, _)| *number != self.number);
+    fn change_view(&self, msg: ViewMsg) {
+        self.dispatch(msg);
+    }
+
+    fn subscribers(&self) -> Subscribers {
+        self.0.subscribers.clone()
     }
 }
 
-/// Returns what `select` finds in the state for `key`. The component is rendered again when the
-/// result changes.
-#[hook]
-pub fn use_slice<K, T>(key: K, select: fn(&State, &K) -> T) -> T
-where
-    K: PartialEq + Clone + 'static,
-    T: PartialEq + Clone + 'static,
-{
-    let control = use_controller();
-    let update = use_force_update();
-    let shown = use_mut_ref(|| None::<T>);
-    let current = select(&control.store.read(), &key);
-    *shown.borrow_mut() = Some(current.clone());
-    let watch = move |key: &K| {
-        let key = key.clone();
-        let subscription = control.store.watch(move |state| {
-            let current = select(state, &key);
-            let is_same = shown.borrow().as_ref() == Some(&current);
-            if !is_same {
-                *shown.borrow_mut() = Some(current);
-                update.force_update();
-            }
-        });
-        Box::new(move || drop(subscription)) as End
-    };
-    // Boxed, because Yew's code for an effect would otherwise be compiled for every `T`.
-    let watch: Box<dyn FnOnce(&K) -> End> = Box::new(watch);
-    use_effect_with(key, watch);
-    current
+/// The cluster that the page shows until the first frame arrives.
+fn expected() -> Lab {
+    let nodes = 1..=Settings::default().nodes;
+    let nodes = nodes.map(|id| NodeView { id, ..NodeView::default() }).collect();
+    Lab { nodes, ..Lab::default() }
 }

@@ -3,7 +3,7 @@
 use wasm_bindgen::JsCast;
 use web_sys::{CanvasRenderingContext2d, HtmlCanvasElement, Path2d};
 
-use crate::cluster_view::layout::geometry::Point;
+use crate::model::Point;
 
 pub(crate) struct Canvas {
     element: HtmlCanvasElement,

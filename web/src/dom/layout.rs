@@ -3,7 +3,7 @@
 use web_sys::Element;
 
 use super::{document, element, root, set_attribute, window};
-use crate::cluster_view::layout::geometry::{Rect, Room};
+use crate::model::{Rect, Room};
 
 /// The font sizes of pictures, in `rem`.
 const SIZES: [f64; 8] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15];

@@ -38,8 +38,7 @@ use web_sys::{
     PointerEvent, ResizeObserver, Url, Window,
 };
 
-use crate::cluster_view::layout::geometry::Point;
-use crate::state::Theme;
+use crate::model::Point;
 
 /// Every page has a window and a document.
 pub fn window() -> Window {
@@ -256,6 +255,15 @@ pub(crate) fn is_projected() -> bool {
 pub(crate) fn project(is_projected: bool) {
     // Fails only for invalid names.
     let _ = root().toggle_attribute_with_force(PROJECTOR, is_projected);
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Theme {
+    /// The theme of the operating system.
+    #[default]
+    Auto,
+    Light,
+    Dark,
 }
 
 const THEME: &str = "coracle-theme";

@@ -9,7 +9,7 @@ use super::network::PartitionAndHeal;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::state::Tab;
+use crate::model::Tab;
 use crate::state::command::Line;
 use crate::state::workspace::{Change, Draft};
 use crate::widgets::dropdown::{Dropdown, heading, opener, option, remark};
@@ -18,14 +18,12 @@ use crate::words::panels;
 use crate::words::pictures::clipped;
 
 fn write(control: &Controller) {
-    let (Draft { key, value }, node) = {
-        let state = control.store.read();
-        (state.workspace.draft.clone(), state.target())
-    };
-    if control.refuses_in_past() {
+    let (Draft { key, value }, node) =
+        control.store.get(|it| (it.workspace.draft.clone(), it.target()));
+    if control.driver.refuses_in_past() {
         return;
     }
-    control.exec(&Line::new("put").argument(&key).argument(&value).finish(), node, &[]);
+    control.cluster.exec(&Line::new("put").argument(&key).argument(&value).finish(), node, &[]);
     // The next write then differs from this one in the logs.
     if let Ok(number) = value.parse::<u32>() {
         control.arrange(Change::Draft(Draft { key, value: (u64::from(number) + 1).to_string() }));
@@ -39,7 +37,7 @@ fn read(control: &Controller, copy_of: Option<NodeNumber>) {
         (state.workspace.draft.key.clone(), copy_of.or(state.target()), state.is_compact())
     };
     let line = Line::new("get").flag("consistency", copy_of.map_or("", |_| "s")).argument(&key);
-    control.exec(&line.finish(), node, &[]);
+    control.cluster.exec(&line.finish(), node, &[]);
     if is_compact {
         control.arrange(Change::Tab(Tab::Client));
     }
@@ -93,7 +91,7 @@ pub(crate) fn ClientBar() -> Html {
 #[component]
 fn Read() -> Html {
     let control = use_controller();
-    let nodes = use_slice((), |state, ()| state.ring());
+    let nodes = use_slice((), |state, ()| state.view.ring());
     let from = |node: &NodeNumber| {
         let node = *node;
         html! {

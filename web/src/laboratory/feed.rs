@@ -8,10 +8,11 @@ use yew::prelude::*;
 use crate::components::explained::marked;
 use crate::components::node_select::{Choice, node_select};
 use crate::control::use_slice;
+use crate::dom;
 use crate::state::feed::{Filter, Line, Topic};
 use crate::widgets::dropdown::{Dropdown, checkbox, opener};
 use crate::words::labels::feed as text;
-use crate::{dom, paint};
+use crate::words::timeline;
 
 const LIST: &str = "feed-lines";
 /// How many lines are shown. Older ones are kept for a narrower filter.
@@ -30,7 +31,7 @@ pub(super) fn FeedPanel(props: &Props) -> Html {
         let filter = filter.clone();
         move |node| filter.set(Filter { node: *node, ..(*filter).clone() })
     });
-    let nodes = use_slice((), |state, ()| state.ring());
+    let nodes = use_slice((), |state, ()| state.view.ring());
     let is_reading = use_state_eq(|| false);
     let onscroll = is_reading
         .setter()
@@ -66,7 +67,9 @@ fn Lines(props: &LinesProps) -> Html {
     let kept = use_mut_ref(Vec::<Rc<Line>>::new);
     let fresh =
         use_slice((props.filter.clone(), props.is_reading), |state, (filter, is_reading)| {
-            let is_due = |line: &Rc<Line>| !state.is_looking_back() || line.at <= state.lab.time;
+            let is_due = |line: &Rc<Line>| {
+                !state.playback.is_looking_back() || line.at <= state.view.lab.time
+            };
             let lines =
                 || state.feed.lines(filter).into_iter().rev().filter(is_due).take(SHOWN_MAX);
             (!is_reading).then(|| lines().collect::<Vec<_>>())
@@ -96,7 +99,7 @@ fn LineView(props: &LineProps) -> Html {
     let topic = topic.id();
     html! {
         <li class={format!("feed-{topic}")} data-topic={topic} data-node={node.to_string()}>
-            <time>{ paint::format_clock(at) }</time>
+            <time>{ timeline::format_clock(at) }</time>
             <span>{ marked(text) }</span>
         </li>
     }

@@ -1,59 +1,48 @@
 //! The scenario that plays: the text of its stop, and the ways to the other stops.
 
 use std::rc::Rc;
+use std::slice;
 
+use coracle_lessons::lesson::{Text, plain};
 use yew::prelude::*;
 
+use super::scenarios::play;
 use crate::components::explained::explained;
 use crate::components::output::Output;
 use crate::components::progress;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::control::{Controller, INPUT, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
+use crate::state::guide::{Guide, GuideMsg, Phase};
 use crate::state::runs::Run;
-use crate::state::scenarios::{Change, Phase, Scenario};
 use crate::state::{Msg, State};
 use crate::words::{self, scenarios as text};
 
 /// What the panel shows.
 #[derive(Clone, PartialEq)]
 struct Shown {
-    scenario: &'static Scenario,
-    phase: Phase,
-    is_folded: bool,
+    guide: Guide,
     /// The index of the visible stop, or of the next one.
     stop: usize,
-    reached: usize,
-    title: String,
-    text: String,
     outputs: Vec<Rc<Run>>,
 }
 
 fn shown(state: &State, (): &()) -> Option<Shown> {
-    let guide = state.guide.as_ref()?;
+    let guide = Guide { is_folded: !state.shows_guide(), ..state.guide.clone()? };
     let is_past_it = guide.phase == Phase::Stopped;
     let stop = state.stop().unwrap_or(guide.told.len() - usize::from(is_past_it));
     let mut outputs = state.shown_runs();
-    let count = state.stop().map_or(0, |stop| guide.scenario.stops[stop].outputs);
+    let count = state.told().and_then(|step| step.task.stop.as_ref()?.outputs).unwrap_or(0);
     outputs.drain(..outputs.len().saturating_sub(count));
-    Some(Shown {
-        scenario: guide.scenario,
-        phase: guide.phase,
-        is_folded: !state.shows_guide(),
-        stop,
-        reached: guide.told.len(),
-        title: state.told().map(|told| told.title.clone()).unwrap_or_default(),
-        text: state.told().map(|told| told.text.clone()).unwrap_or_default(),
-        outputs,
-    })
+    Some(Shown { guide, stop, outputs })
 }
 
 #[component]
 pub(crate) fn GuidePanel() -> Html {
     let control = use_controller();
     let Some(shown) = use_slice((), shown) else { return html! {} };
-    let (count, stop) = (shown.scenario.stops.len(), shown.stop);
-    let state = match shown.phase {
+    let (guide, stop, count) = (&shown.guide, shown.stop, shown.guide.story.steps.len());
+    let state = match shown.guide.phase {
         Phase::Moving => "moving",
         Phase::Stopped => "stopped",
         Phase::Lost => "lost",
@@ -64,18 +53,19 @@ pub(crate) fn GuidePanel() -> Html {
     });
     html! {
         <section class="guide" data-testid="guide" data-state={state}
-            data-stop={shown.reached.min(stop + 1).to_string()} aria-label={shown.scenario.title}>
+            data-stop={guide.told.len().min(stop + 1).to_string()}
+            aria-label={guide.story.title.clone()}>
             <div class="guide-head">
-                <b>{ text::heading(shown.scenario.title) }</b>
+                <b>{ text::heading(&guide.story.title) }</b>
                 <span>{ text::stop(count.min(stop + 1), count) }</span>
                 { progress::bar(stop, count) }
-                if shown.is_folded {
+                if guide.is_folded {
                     <button class="link-button" data-testid="guide-resume" onclick={unfold}>
                         { text::RESUME }
                     </button>
                 }
             </div>
-            if !shown.is_folded {
+            if !guide.is_folded {
                 <div class="guide-text" role="status" tabindex="0">{ said(&shown) }</div>
                 { ways(&control, &shown) }
             }
@@ -83,11 +73,19 @@ pub(crate) fn GuidePanel() -> Html {
     }
 }
 
+fn paragraph(text: &Text) -> Html {
+    match text {
+        Text::Plain(text) => explained(text),
+        Text::Element(tag, parts) if tag == "code" => html! { <code>{ plain(parts) }</code> },
+        Text::Element(tag, parts) => html! {
+            <@{tag.clone()}>{ for parts.iter().map(paragraph) }</@>
+        },
+        Text::Link(..) | Text::Image(..) | Text::Buttons(_) => plain(slice::from_ref(text)).into(),
+    }
+}
+
 fn said(shown: &Shown) -> Html {
-    let piece = |(index, piece): (usize, &str)| match index % 2 {
-        0 => explained(piece),
-        _ => html! { <code>{ piece }</code> },
-    };
+    let step = &shown.guide.story.steps[shown.stop];
     let output = |run: &Rc<Run>| {
         html! {
             <div class="guide-output" data-testid="guide-output">
@@ -96,13 +94,13 @@ fn said(shown: &Shown) -> Html {
             </div>
         }
     };
-    match shown.phase {
+    match shown.guide.phase {
         Phase::Moving => html! { <p class="faint">{ text::MOVING }</p> },
         Phase::Lost => html! { <p>{ text::LOST }</p> },
         Phase::Stopped => html! {
             <>
-                <h2>{ &shown.title }</h2>
-                <p>{ for shown.text.split('`').enumerate().map(piece) }</p>
+                <h2>{ &step.title }</h2>
+                { for step.text.iter().map(paragraph) }
                 { for shown.outputs.iter().map(output) }
             </>
         },
@@ -110,15 +108,15 @@ fn said(shown: &Shown) -> Html {
 }
 
 fn revisit(control: &Controller, stop: usize) {
-    control.pause();
-    control.dispatch(Msg::Scenario(Change::Revisited(stop)));
+    control.playback.pause();
+    control.dispatch(Msg::Guide(GuideMsg::Revisited(stop)));
 }
 
 /// "Back" and "Next" are never disabled, because they would lose the focus.
 fn ways(control: &Controller, shown: &Shown) -> Html {
-    let Shown { scenario, phase, stop, reached, .. } = *shown;
+    let (guide, phase, stop) = (shown.guide.clone(), shown.guide.phase, shown.stop);
     let is_over =
-        phase == Phase::Lost || phase == Phase::Stopped && stop + 1 == scenario.stops.len();
+        phase == Phase::Lost || phase == Phase::Stopped && stop + 1 == guide.story.steps.len();
     let has_back = stop > 0 && phase == Phase::Stopped;
     let back = control.on(move |it| {
         if has_back {
@@ -127,15 +125,15 @@ fn ways(control: &Controller, shown: &Shown) -> Html {
     });
     let next = control.on(move |it| match phase {
         Phase::Moving => {}
-        _ if is_over => it.begin_scenario(scenario),
-        _ if stop + 1 < reached => revisit(it, stop + 1),
-        _ => it.next_stop(),
+        _ if is_over => play(it, Guide { told: Vec::new(), ..guide.clone() }),
+        _ if stop + 1 < guide.told.len() => revisit(it, stop + 1),
+        _ => play(it, guide.clone()),
     });
     let try_it = control.on(|it| {
         it.focus_terminal();
-        let resume = it.store.read().resume;
-        it.speed(resume);
-        dom::after_rendering(|| dom::focus(crate::components::terminal::INPUT));
+        let resume = it.store.read().playback.resume;
+        it.playback.speed(resume);
+        dom::after_rendering(|| dom::focus(INPUT));
     });
     html! {
         <nav aria-label={text::STOPS}>

@@ -1,16 +1,17 @@
 //! The menus in the laboratory's header.
 
+use coracle_lessons::lesson::Entry;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::NeedsCluster;
+use super::scenarios::{SCENARIO, list};
 use super::settings::Settings;
-use crate::control::{Controller, SCENARIO, use_controller, use_slice};
+use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::Beginning;
 use crate::state::presets::Preset;
-use crate::state::scenarios::Scenario;
 use crate::widgets::dropdown::{Dropdown, heading, opener, option, remark, shortcut};
 use crate::words::labels::{experiment, header as text};
 use crate::words::scenarios;
@@ -42,14 +43,21 @@ pub(crate) fn Menus() -> Html {
 #[component]
 fn Scenarios() -> Html {
     let control = use_controller();
-    let guided = use_slice((), |state, ()| state.guide.as_ref().map(|guide| guide.scenario.id));
+    let guided = use_slice((), |state, ()| state.guide.as_ref().map(|guide| guide.name.clone()));
+    let all = use_slice((), |state, ()| state.scenarios.clone());
+    use_effect_with((), {
+        let control = control.clone();
+        // Without the list, the menu has only the presets.
+        move |()| spawn_local(async move { _ = list(&control).await })
+    });
     let playing = use_slice((), |state, ()| state.playing.as_ref().map(|it| it.preset));
-    let link = |scenario: &'static Scenario| {
+    let link = |scenario: &Entry| {
         html! {
-            <a class="option" href={format!("{SCENARIO}{}", scenario.id)} title={scenario.about}
+            <a class="option" href={format!("{SCENARIO}{}", scenario.id)}
+                title={scenario.about.clone()}
                 data-testid={format!("scenario-{}", scenario.id)}
-                aria-current={(guided == Some(scenario.id)).then_some("true")}>
-                { scenario.title }
+                aria-current={(guided.as_ref() == Some(&scenario.id)).then_some("true")}>
+                { &scenario.title }
             </a>
         }
     };
@@ -58,7 +66,7 @@ fn Scenarios() -> Html {
         let is_playing = playing == Some(preset);
         html! {
             <button class="option" data-testid={format!("preset-{}", preset.id())} title={about}
-                onclick={control.on(move |it| it.play((!is_playing).then_some(preset)))}
+                onclick={control.on(move |it| it.cluster.play((!is_playing).then_some(preset)))}
                 aria-pressed={is_playing.to_string()}>
                 <span>{ name }</span>
                 if is_playing { { remark(scenarios::STOP) } }
@@ -67,7 +75,7 @@ fn Scenarios() -> Html {
     };
     html! {
         <>
-            { heading(scenarios::GUIDED) }{ for scenarios::ALL.into_iter().map(link) }
+            { heading(scenarios::GUIDED) }{ for all.iter().map(link) }
             <hr />
             { heading(scenarios::PRESETS) }{ for Preset::ALL.into_iter().map(button) }
         </>
@@ -77,13 +85,14 @@ fn Scenarios() -> Html {
 #[component]
 fn Share() -> Html {
     let control = use_controller();
+    let copy = control.on(|it| it.cluster.copy_link());
     let onchange = {
         let control = control.clone();
         Callback::from(move |event: Event| {
             let control = control.clone();
             spawn_local(async move {
                 match dom::chosen_file(event).await {
-                    Some(text) => control.begin_if_allowed(Beginning::Saved(text)),
+                    Some(text) => control.cluster.begin_if_allowed(Beginning::Saved(text)),
                     None => control.notice(experiment::UNREADABLE),
                 }
             });
@@ -91,8 +100,8 @@ fn Share() -> Html {
     };
     html! {
         <>
-            { option("copy-link", experiment::LINK, shortcut("S"), control.on(Controller::copy_link)) }
-            { option("save", experiment::SAVE, html! {}, control.on(Controller::save)) }
+            { option("copy-link", experiment::LINK, shortcut("S"), copy) }
+            { option("save", experiment::SAVE, html! {}, control.on(|it| it.cluster.save())) }
             <label class="option">
                 { experiment::LOAD }
                 <input class="hidden" type="file" accept=".json,application/json"

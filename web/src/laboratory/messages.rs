@@ -4,9 +4,9 @@
 use coracle_lab::protocol::{CLIENT, Flight, Speed};
 use yew::prelude::*;
 
+use crate::cluster_view::Selection;
 use crate::control::{use_controller, use_slice};
 use crate::shapes;
-use crate::state::Selection;
 use crate::words::labels::stage as text;
 use crate::words::{self, panels};
 
@@ -17,9 +17,11 @@ const SHOWN_MAX: usize = 24;
 pub(super) fn Messages() -> Html {
     let control = use_controller();
     let (flights, picked) = use_slice((), |state, ()| {
-        let is_still = state.speed == Speed::Paused || state.lab.is_paused();
-        let flights = is_still.then(|| state.flights.under_way(state.lab.time, state.heartbeats));
-        let picked = match &state.selection {
+        let is_still = state.playback.speed == Speed::Paused || state.view.lab.is_paused();
+        let flights = is_still.then(|| {
+            state.playback.flights.under_way(state.view.lab.time, state.playback.heartbeats)
+        });
+        let picked = match &state.view.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
@@ -30,7 +32,7 @@ pub(super) fn Messages() -> Html {
     let more = flights.len().saturating_sub(SHOWN_MAX);
     let button = |flight: &Flight| {
         let (control, id) = (control.clone(), flight.id);
-        let onclick = Callback::from(move |_| control.select_message(id));
+        let onclick = Callback::from(move |_| control.playback.select_message(id));
         let Flight { from, to, message, .. } = flight;
         let way = format!("{}→{} {}", short(*from), short(*to), words::kind(message.kind).0);
         // The label begins with the visible text, so that people can select the button by voice.

@@ -5,10 +5,10 @@ use coracle_lab::protocol::{Action, MAX_NODES, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
 use super::NeedsCluster;
+use crate::cluster_view::cluster::leader;
 use crate::components::slider::Slider;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::icon::{Icon, icon};
-use crate::state::presets::leader;
 use crate::widgets::dropdown::{Dropdown, heading, opener, option, shortcut};
 use crate::words::labels::faults as text;
 use crate::words::{node_first, panels};
@@ -16,7 +16,7 @@ use crate::words::{node_first, panels};
 #[component]
 pub(crate) fn NetworkBar() -> Html {
     let control = use_controller();
-    let count = use_slice((), |state, ()| state.ring().len());
+    let count = use_slice((), |state, ()| state.view.ring().len());
     let network = html! { <>{ icon(Icon::Tools) }{ opener(text::NETWORK) }</> };
     html! {
         <div class="network-bar">
@@ -42,8 +42,8 @@ pub(crate) fn NetworkBar() -> Html {
 }
 
 pub(super) fn remove_last(control: &Controller) {
-    let last = control.store.read().ring().pop();
-    last.into_iter().for_each(|node| control.act(Action::RemoveNode(node)));
+    let last = control.store.read().view.ring().pop();
+    last.into_iter().for_each(|node| control.cluster.act(Action::RemoveNode(node)));
 }
 
 #[component]
@@ -61,7 +61,7 @@ pub(super) fn AddNode() -> Html {
 #[component]
 pub(super) fn PartitionAndHeal() -> Html {
     let control = use_controller();
-    let disabled = use_slice((), |state, ()| state.ring().len() < 2);
+    let disabled = use_slice((), |state, ()| state.view.ring().len() < 2);
     let label = html! { <>{ icon(Icon::Cut) }{ text::PARTITION }</> };
     html! {
         <>
@@ -80,9 +80,9 @@ pub(super) fn PartitionAndHeal() -> Html {
 #[component]
 fn Partitions() -> Html {
     let control = use_controller();
-    let (nodes, leader) = use_slice((), |state, ()| (state.ring(), leader(&state.lab)));
+    let (nodes, leader) = use_slice((), |state, ()| (state.view.ring(), leader(&state.view.lab)));
     let voters: Vec<NodeNumber> = use_slice((), |state, ()| {
-        outlook::voters(&state.lab).nodes.iter().map(|it| it.id).collect()
+        outlook::voters(&state.view.lab).nodes.iter().map(|it| it.id).collect()
     });
     let chosen = use_state(Vec::<NodeNumber>::new);
     let partition = |group: &[NodeNumber]| {
@@ -137,10 +137,10 @@ fn neighbours(nodes: &[NodeNumber], first: usize, count: usize) -> Vec<NodeNumbe
 #[component]
 pub(super) fn NetworkOptions() -> Html {
     let control = use_controller();
-    let network = use_slice((), |state, ()| state.lab.network);
+    let network = use_slice((), |state, ()| state.view.lab.network);
     let change = |make: fn(f64) -> NetworkChange| {
         let control = control.clone();
-        Callback::from(move |value| control.act(Action::Network(make(value))))
+        Callback::from(move |value| control.cluster.act(Action::Network(make(value))))
     };
     let millis = |micros: u32| f64::from(micros) / 1000.0;
     let percent = |ppm: u32| f64::from(ppm) / 10_000.0;

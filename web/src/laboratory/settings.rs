@@ -6,10 +6,11 @@ use yew::prelude::*;
 use super::NeedsCluster;
 use super::network::{AddNode, NetworkOptions, remove_last};
 use super::time_bar::SpeedOptions;
+use crate::cluster_view::ViewMsg;
 use crate::components::ways::Ways;
-use crate::control::{Controller, seed_of, use_controller, use_slice};
-use crate::dom;
-use crate::state::{Beginning, Msg, Theme};
+use crate::control::{Controller, use_controller, use_slice};
+use crate::dom::{self, Theme};
+use crate::state::{Beginning, Msg};
 use crate::widgets::dropdown::{option, row, shortcut};
 use crate::words::engine;
 use crate::words::labels::{experiment as text, faults, header, time};
@@ -17,19 +18,19 @@ use crate::words::labels::{experiment as text, faults, header, time};
 #[component]
 pub(super) fn Settings() -> Html {
     let control = use_controller();
-    let (theme, is_projected) = use_slice((), |state, ()| (state.theme, state.is_projected));
+    let (theme, is_projected) = use_slice((), |state, ()| (state.view.theme, state.is_projected));
     let is_compact = use_slice((), |state, ()| state.is_compact());
     let themes =
         [(Theme::Auto, header::SYSTEM), (Theme::Light, header::LIGHT), (Theme::Dark, header::DARK)];
     let set_theme = {
         let control = control.clone();
-        Callback::from(move |theme| control.dispatch(Msg::Theme(theme)))
+        Callback::from(move |theme| control.dispatch(ViewMsg::Theme(theme)))
     };
     let project = control.on(move |it| it.dispatch(Msg::Projected(!is_projected)));
     let projector = if is_projected { header::END_PROJECTOR } else { header::PROJECTOR };
     let help = control.on(|it| it.dispatch(Msg::Help(true)));
     let remove = option("remove-node", faults::REMOVE_NODE, html! {}, control.on(remove_last));
-    let back = control.on(|it| it.step_in_record(true));
+    let back = control.on(|it| it.playback.step_in_record(true));
     html! {
         <>
             if is_compact && !dom::is_embedded() { <Ways /><hr /> }
@@ -55,13 +56,15 @@ fn Experiment() -> Html {
     let control = use_controller();
     let reason = use_slice((), |state, ()| state.storage.clone());
     let kind = reason.as_ref().map(StorageReason::kind).unwrap_or_default();
-    let seed = use_state(|| control.store.read().lab.seed.to_string());
-    let nodes = use_state(|| control.store.read().ring().len().max(1) as NodeNumber);
+    let seed = use_state(|| control.store.read().view.lab.seed.to_string());
+    let nodes = use_state(|| control.store.read().view.ring().len().max(1) as NodeNumber);
     let chosen = use_state(|| None::<StorageKind>);
     let storage = chosen.unwrap_or(kind);
     let begin = {
         let nodes = *nodes;
-        move |it: &Controller, seed| it.begin_if_allowed(Beginning::New { seed, nodes, storage })
+        move |it: &Controller, seed| {
+            it.cluster.begin_if_allowed(Beginning::New { seed, nodes, storage })
+        }
     };
     let typed = seed_of(&seed);
     let buttons = html! {
@@ -121,5 +124,28 @@ fn select<T: Copy + PartialEq + 'static>(
                 { options }
             </select>
         </label>
+    }
+}
+
+/// The seed from a visitor's input: a number, or the hash of any other text.
+fn seed_of(text: &str) -> u64 {
+    let hash = |text: &str| {
+        // FNV-1a, so that a text gives the same seed in every browser.
+        text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+        })
+    };
+    text.trim().parse().unwrap_or_else(|_| hash(text.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_is_a_number_or_a_word() {
+        assert_eq!(seed_of(" 42 "), 42);
+        assert_eq!(seed_of("coracle"), seed_of("coracle "));
+        assert_ne!(seed_of("coracle"), seed_of("Coracle"));
     }
 }

@@ -5,6 +5,7 @@ use yew::prelude::*;
 use super::NeedsCluster;
 use super::feed::FeedPanel;
 use super::forms::Forms;
+use crate::cluster_view::{DETAILS, Selection};
 use crate::components::clients::ClientDetails;
 use crate::components::message_panel::MessageFields;
 use crate::components::node_panel::NodePanel;
@@ -12,12 +13,8 @@ use crate::components::steps::CommandPanel;
 use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::state::Selection;
 use crate::state::workspace::{Change, Details};
 use crate::words::labels::{CLOSE, side_panel as text};
-
-/// The element that gets the focus when the keyboard opens the details.
-pub(crate) const DETAILS: &str = "details";
 
 #[component]
 pub(crate) fn SidePanel() -> Html {
@@ -28,7 +25,7 @@ pub(crate) fn SidePanel() -> Html {
     // A button that disappears with its effect, or with the panel, must pass the focus on.
     let subject = use_slice((), |state, ()| match state.details() {
         Some(Details::Of(Selection::Node(node))) => {
-            state.node(*node).map(|it| (it.role, it.condition.clone()))
+            state.view.node(*node).map(|it| (it.role, it.condition.clone()))
         }
         _ => None,
     });
@@ -46,7 +43,7 @@ pub(crate) fn SidePanel() -> Html {
         _ => None,
     };
     let close = control.on(|it| {
-        if !it.return_focus(".side-panel *") {
+        if !it.view.return_focus(".side-panel *") {
             dom::focus("events");
         }
         it.arrange(Change::SidePanel(false));

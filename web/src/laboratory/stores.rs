@@ -18,9 +18,10 @@ const NAME: &str = "key";
 #[component]
 pub(super) fn Stores() -> Html {
     let (nodes, newest) = use_slice((), |state, ()| {
-        let is_past = state.is_looking_back();
-        let revision = |node: NodeNumber| state.node(node).map_or(1, |view| view.revision.max(1));
-        let revisions = state.ring().into_iter().map(|node| (node, revision(node)));
+        let is_past = state.playback.is_looking_back();
+        let revision =
+            |node: NodeNumber| state.view.node(node).map_or(1, |view| view.revision.max(1));
+        let revisions = state.view.ring().into_iter().map(|node| (node, revision(node)));
         let newest = revisions.clone().map(|(_, revision)| revision).max();
         // For an earlier moment, each node shows the revision that it had then.
         let asked = revisions.map(|(node, revision)| (node, if is_past { revision } else { 0 }));

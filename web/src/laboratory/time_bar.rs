@@ -11,9 +11,9 @@ use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::paint::CLOCK;
-use crate::state::Msg;
 use crate::state::playback::speed::{self, SPEEDS};
 use crate::state::workspace::Change;
+use crate::state::{PlaybackMsg, classroom};
 use crate::widgets::dropdown::{Dropdown, checkbox, opener, option, remark, shortcut};
 use crate::words::labels::{feed, time as text};
 use crate::words::timeline as past;
@@ -21,7 +21,7 @@ use crate::words::timeline as past;
 #[component]
 pub(crate) fn TimeBar() -> Html {
     let control = use_controller();
-    let (speed, resume) = use_slice((), |state, ()| (state.speed, state.resume));
+    let (speed, resume) = use_slice((), |state, ()| (state.playback.speed, state.playback.resume));
     let (is_compact, has_panel) =
         use_slice((), |state, ()| (state.is_compact(), state.has_side_panel()));
     let step = |id: &'static str, sign, label: &'static str, onclick: Callback<MouseEvent>| {
@@ -31,8 +31,8 @@ pub(crate) fn TimeBar() -> Html {
             </button>
         }
     };
-    let back = control.on(|it| it.step_in_record(true));
-    let forward = control.on(|it| it.step(Step::Event));
+    let back = control.on(|it| it.playback.step_in_record(true));
+    let forward = control.on(|it| it.playback.step(Step::Event));
     let events = control.on(move |it| it.arrange(Change::SidePanel(!has_panel)));
     html! {
         <section class="time-bar" aria-label={text::ALL}>
@@ -67,10 +67,10 @@ fn speed_label(speed: Speed) -> Html {
 #[component]
 fn Clock() -> Html {
     let control = use_controller();
-    let status = use_slice((), |state, ()| match state.speed {
-        _ if state.is_looking_back() => None,
+    let status = use_slice((), |state, ()| match state.playback.speed {
+        _ if state.playback.is_looking_back() => None,
         Speed::Paused => Some(text::PAUSED),
-        _ if state.slow_rate.is_some() => Some(text::SLOW_MOTION),
+        _ if state.playback.slow_rate.is_some() => Some(text::SLOW_MOTION),
         _ => Some(text::RUNNING),
     });
     // The menu disappears, so the timeline gets its focus.
@@ -80,8 +80,8 @@ fn Clock() -> Html {
             dom::after_rendering(|| dom::focus(RANGE));
         })
     };
-    let now = leave(|it| it.dispatch(Msg::LookBack(None)));
-    let go_on = leave(Controller::continue_from_here);
+    let now = leave(|it| it.dispatch(PlaybackMsg::LookBack(None)));
+    let go_on = leave(|it| it.playback.continue_from_here());
     html! {
         <div class="clock">
             // Screen readers do not announce a running timer.
@@ -104,20 +104,20 @@ fn Clock() -> Html {
 #[component]
 pub(super) fn SpeedOptions() -> Html {
     let control = use_controller();
-    let resume = use_slice((), |state, ()| state.resume);
-    let (is_slow, has_heartbeats) =
-        use_slice((), |state, ()| (state.wants_slow_motion, state.heartbeats));
-    let set = |make: fn(bool) -> Msg| {
+    let resume = use_slice((), |state, ()| state.playback.resume);
+    let (is_slow, has_beats) =
+        use_slice((), |state, ()| (state.playback.wants_slow_motion, state.playback.heartbeats));
+    let set = |make: fn(bool) -> PlaybackMsg| {
         let control = control.clone();
         Callback::from(move |is_on| control.dispatch(make(is_on)))
     };
-    let step = control.on(|it| it.step(Step::Message));
+    let step = control.on(|it| it.playback.step(Step::Message));
     let oninput = {
         let control = control.clone();
         Callback::from(move |event: InputEvent| {
             if let Some((speed, ..)) = dom::number(&event).and_then(|it| SPEEDS.get(it as usize)) {
-                control.let_time_run();
-                control.speed(*speed);
+                control.dispatch(classroom::Change::Hurry);
+                control.playback.speed(*speed);
             }
         })
     };
@@ -131,8 +131,8 @@ pub(super) fn SpeedOptions() -> Html {
                     aria-valuetext={speed::label(resume)} {oninput} />
                 <output>{ speed::label(resume) }</output>
             </label>
-            { checkbox("slow-motion", text::SLOW_DOWN, is_slow, set(Msg::SlowMotion)) }
-            { checkbox("heartbeats", text::HEARTBEATS, has_heartbeats, set(Msg::Heartbeats)) }
+            { checkbox("slow-motion", text::SLOW_DOWN, is_slow, set(PlaybackMsg::SlowMotion)) }
+            { checkbox("heartbeats", text::HEARTBEATS, has_beats, set(PlaybackMsg::Heartbeats)) }
             <hr />
             <button class="option" data-testid="step-message" data-stays="" onclick={step}>
                 <span>{ text::STEP_MESSAGE }</span>{ shortcut(",") }

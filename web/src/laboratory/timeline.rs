@@ -11,7 +11,7 @@ use yew::prelude::*;
 use crate::cluster_view::components::node::term_class;
 use crate::control::{use_controller, use_slice};
 use crate::dom::{self, layout};
-use crate::state::Msg;
+use crate::state::PlaybackMsg;
 use crate::state::playback::marks::{self, Kind, Mark, Placed};
 use crate::words::timeline as text;
 
@@ -28,7 +28,10 @@ pub(super) fn Timeline() -> Html {
     let control = use_controller();
     let (end, at) = use_slice((), |state, ()| {
         let end = (state.present().time / MILLISECOND).next_multiple_of(STEP_MS);
-        let at = state.sought.or(state.is_looking_back().then_some(state.lab.time));
+        let at = state
+            .playback
+            .sought
+            .or(state.playback.is_looking_back().then_some(state.view.lab.time));
         (end, at.map_or(end, |at| at / MILLISECOND))
     });
     // The last frame before the pause must not change the scale under the pointer.
@@ -38,7 +41,7 @@ pub(super) fn Timeline() -> Html {
         let held = held.setter();
         control.on(move |it| {
             held.set(Some(span));
-            it.pause();
+            it.playback.pause();
         })
     };
     let release = held.setter().to_callback().reform(|_: PointerEvent| None);
@@ -46,8 +49,8 @@ pub(super) fn Timeline() -> Html {
         let control = control.clone();
         Callback::from(move |event: InputEvent| {
             match dom::number(&event).map(|millis| millis as u64).filter(|millis| *millis < end) {
-                Some(millis) => control.seek(millis * MILLISECOND),
-                None => control.dispatch(Msg::LookBack(None)),
+                Some(millis) => control.playback.seek(millis * MILLISECOND),
+                None => control.dispatch(PlaybackMsg::LookBack(None)),
             }
         })
     };
@@ -75,7 +78,7 @@ struct MarksProps {
 
 #[component]
 fn Marks(props: &MarksProps) -> Html {
-    let all: Rc<Vec<Mark>> = use_slice((), |state, ()| state.marks.all.clone());
+    let all: Rc<Vec<Mark>> = use_slice((), |state, ()| state.playback.marks.all.clone());
     let width = use_state_eq(|| 0.0);
     use_effect_with((), {
         let setter = width.setter();

@@ -5,11 +5,11 @@ use yew::prelude::*;
 
 use super::feed::FeedPanel;
 use super::stores::Stores;
-use crate::cluster_view::components::log_table::LogTable;
+use crate::components::logs::Logs;
 use crate::control::{Controller, use_controller, use_slice};
+use crate::model::Tab;
 use crate::pictures::Ideas;
 use crate::pictures::diagram::Diagram;
-use crate::state::Tab;
 use crate::state::workspace::Change;
 use crate::widgets::dropdown::{Dropdown, opener, option, remark};
 use crate::words::views::{self as text, View};
@@ -72,7 +72,7 @@ fn open(control: &Controller, tab: Tab) -> Callback<MouseEvent> {
 
 fn body(tab: Tab) -> Html {
     match tab {
-        Tab::Logs => html! { <LogTable /> },
+        Tab::Logs => html! { <Logs /> },
         Tab::Keys => html! { <Stores /> },
         Tab::Picture(Picture::Diagram) => html! { <Diagram /> },
         Tab::Picture(_) => html! { <Ideas /> },

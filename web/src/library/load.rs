@@ -4,12 +4,14 @@ use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Entry;
 use coracle_lessons::play::recording::{Recording, can_be_recorded};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::dom;
 use crate::words::classroom as text;
 
-/// The lessons of this site, in the language of the page.
-const FOLDER: &str = "lessons/en";
+/// The directories of lessons and stories, in the language of the page.
+const COURSE: &str = "lessons/en";
+pub(crate) const SCENARIOS: &str = "scenarios/en";
 
 /// The part of the page that the address selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,23 +89,22 @@ pub(crate) fn image(lesson: &str, address: &str) -> Option<String> {
     }
 }
 
-pub async fn course() -> Result<Vec<Entry>, String> {
-    let file = dom::fetch(&format!("{FOLDER}/index.json")).await?;
+/// Loads a file that the site's build has converted: the lesson or story `name`, or `index`.
+pub(crate) async fn published<T: DeserializeOwned>(from: &str, name: &str) -> Result<T, String> {
+    let file = dom::fetch(&format!("{from}/{name}.json")).await?;
     serde_json::from_str(&file).map_err(|_| text::OTHER_BUILD.to_owned())
+}
+
+pub async fn course() -> Result<Vec<Entry>, String> {
+    published(COURSE, "index").await
 }
 
 /// Loads a lesson of this site by its name, or another one by its address. An error is a list of
 /// mistakes.
 pub async fn lesson(name: &str) -> Result<Lesson, Vec<String>> {
-    let is_elsewhere = name.contains("://");
-    let address = match is_elsewhere {
-        true => name.to_owned(),
-        false => format!("{FOLDER}/{name}.json"),
-    };
-    let file = dom::fetch(&address).await.map_err(|reason| vec![reason])?;
-    match is_elsewhere {
-        true => read(&file).await,
-        false => serde_json::from_str(&file).map_err(|_| vec![text::OTHER_BUILD.to_owned()]),
+    match name.contains("://") {
+        true => read(&dom::fetch(name).await.map_err(|reason| vec![reason])?).await,
+        false => published(COURSE, name).await.map_err(|reason| vec![reason]),
     }
 }
 

@@ -6,8 +6,6 @@ use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
-use crate::words::raft;
-
 /// The number of visible indexes.
 const COLUMNS: u64 = 40;
 
@@ -67,14 +65,6 @@ pub(crate) struct Slot {
     /// `None` if only other nodes have an entry here.
     pub(crate) entry: Option<Entry>,
     pub(crate) label: String,
-}
-
-/// Whether the picture has the last entry of a node's log.
-pub(crate) fn ends_visibly(lab: &Lab, node: NodeNumber, has_internal: bool) -> bool {
-    lab.nodes.iter().find(|view| view.id == node).is_some_and(|view| {
-        let is_write = view.tail.last().is_some_and(|label| !raft::is_internal(label));
-        view.log.next() > lab.set_up && (has_internal || is_write)
-    })
 }
 
 /// The places of a node's log at these indexes.

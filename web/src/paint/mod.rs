@@ -4,21 +4,25 @@
 
 pub(crate) mod tags;
 
-use coracle_lab::protocol::{Condition, MILLISECOND, MessageKind, Nanos, NodeNumber};
+use coracle_lab::protocol::{Condition, MessageKind};
 use yew::platform::spawn_local;
 
 use self::tags::Tag;
+use crate::cluster_view::Selection;
+use crate::cluster_view::components::node::{ARC_LENGTH, arc_id};
 use crate::cluster_view::components::popover::{POPOVER, Placer};
-use crate::cluster_view::layout::geometry::{Geometry, Point};
+use crate::cluster_view::components::ring::CANVAS;
+use crate::cluster_view::layout::geometry::Geometry;
 use crate::control::Controller;
 use crate::dom::canvas::{Canvas, Ink, Shape};
+use crate::model::Point;
+use crate::state::State;
 use crate::state::playback::clip::{ClipPlayer, Control};
 use crate::state::playback::flights::{Dot, Moment, Placed};
 use crate::state::playback::held::Hold;
-use crate::state::{Msg, Selection, State};
+use crate::words::timeline::format_clock;
 use crate::{dom, shapes};
 
-pub(crate) const CANVAS: &str = "message-canvas";
 pub(crate) const CLOCK: &str = "clock";
 /// The minimum interval between two pictures at full speed, in milliseconds. Movements cannot be
 /// followed then, and the cluster needs the processor.
@@ -28,14 +32,6 @@ const RACING_MS: f64 = 95.0;
 const STILL_MS: u32 = 500;
 /// A recording advances by at most this between two pictures, so it waits while its tab is hidden.
 const ADVANCE_MS_MAX: f64 = 100.0;
-/// The length of a complete arc, in its own units.
-pub(crate) const ARC_LENGTH: f64 = 1000.0;
-
-/// The id of the arc around a node.
-pub(crate) fn arc_id(node: NodeNumber) -> String {
-    format!("arc-{node}")
-}
-
 /// A message on the canvas.
 #[derive(PartialEq)]
 struct Mark {
@@ -75,8 +71,8 @@ struct Painter {
     painted: f64,
 }
 
-/// Paints for as long as the page lives.
-pub(crate) fn start(control: Controller) {
+/// Paints for as long as the page lives, and calls `react` before each picture.
+pub(crate) fn start(control: Controller, react: impl Fn() + 'static) {
     let mut painter = Painter {
         canvas: None,
         dot: Shape::new(shapes::DOT),
@@ -92,10 +88,10 @@ pub(crate) fn start(control: Controller) {
         loop {
             let _ = dom::animation_frame().await;
             let change = control.store.next_change();
-            control.react();
-            if control.store.read().clip().is_some_and(ClipPlayer::is_playing) {
+            react();
+            if control.store.read().playback.clip().is_some_and(ClipPlayer::is_playing) {
                 let passed = (dom::now() - painter.painted).min(ADVANCE_MS_MAX);
-                control.store.dispatch_all([Msg::Hold(Hold::Control(Control::Advance(passed)))]);
+                control.store.dispatch_all([Hold::Control(Control::Advance(passed)).into()]);
             }
             let is_moving = painter.repaint(&control.store.read());
             // Each animation frame costs processor time, even if it draws nothing.
@@ -109,14 +105,22 @@ pub(crate) fn start(control: Controller) {
 impl Painter {
     /// Returns whether the next picture may differ even if the state does not change.
     fn repaint(&mut self, state: &State) -> bool {
-        let (now, is_racing) = (dom::now(), state.is_racing);
+        let (now, is_racing) = (dom::now(), state.playback.is_racing);
         if !is_racing || now - self.painted >= RACING_MS {
             self.painted = now;
             self.paint(state, now);
         }
-        self.placer.place(state);
         let (now, soon) = (state.now(now), state.now(now + 1.0));
-        let moves = |dot: &Dot| dot.place(now, &state.geometry) != dot.place(soon, &state.geometry);
+        let message = match &state.view.selection {
+            Some(Selection::Message(it)) => {
+                state.playback.flights.place(it.id, now, &state.view.geometry)
+            }
+            _ => None,
+        };
+        self.placer.place(&state.view, message);
+        let moves = |dot: &Dot| {
+            dot.place(now, &state.view.geometry) != dot.place(soon, &state.view.geometry)
+        };
         // A popover follows its element when the page scrolls.
         let has_popover = dom::element(POPOVER).is_some();
         let is_advancing = is_racing || now.time != soon.time;
@@ -133,7 +137,7 @@ impl Painter {
         if self.canvas.as_ref().is_none_or(|canvas| !canvas.is_shown()) {
             self.canvas = Canvas::find(CANVAS);
         }
-        self.dots(state, now, &state.geometry);
+        self.dots(state, now, &state.view.geometry);
     }
 
     fn read_colors(&mut self) {
@@ -152,7 +156,7 @@ impl Painter {
     }
 
     fn dots(&mut self, state: &State, now: Moment, ring: &Geometry) {
-        let picked = match &state.selection {
+        let picked = match &state.view.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
@@ -167,7 +171,8 @@ impl Painter {
             let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
             let has_tag = tag.is_some() && !is_heartbeat;
             // A crashed node has its own cross, and needs none for each message that it misses.
-            let is_down = state.node(flight.to).is_some_and(|it| it.condition == Condition::Down);
+            let is_down =
+                state.view.node(flight.to).is_some_and(|it| it.condition == Condition::Down);
             if placed.is_lost && is_down && tag.is_none() {
                 continue;
             }
@@ -221,7 +226,7 @@ impl Painter {
 }
 
 fn arcs(state: &State, now: Moment) {
-    for node in &state.lab.nodes {
+    for node in &state.view.lab.nodes {
         let timer = node.election.filter(|_| node.condition == Condition::Up);
         let part = timer.map_or(0.0, |(heard, deadline)| {
             let total = deadline.saturating_sub(heard).max(1) as f64;
@@ -231,22 +236,5 @@ fn arcs(state: &State, now: Moment) {
             let value = format!("{} {ARC_LENGTH}", (part * ARC_LENGTH) as u32);
             dom::update_attribute(&arc, "stroke-dasharray", &value);
         }
-    }
-}
-
-/// Formats virtual time as minutes, seconds and milliseconds.
-pub(crate) fn format_clock(time: Nanos) -> String {
-    let millis = time / MILLISECOND;
-    format!("{}:{:02}.{:03}", millis / 60_000, millis / 1000 % 60, millis % 1000)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_clock_counts_milliseconds() {
-        assert_eq!(format_clock(0), "0:00.000");
-        assert_eq!(format_clock(61_234_567_000), "1:01.234");
     }
 }

@@ -4,15 +4,14 @@ use coracle_lab::protocol::{CLIENT, Flight, LinkView, MessageKind};
 use coracle_lessons::symbol::Symbol;
 
 use crate::cluster_view::components::node::term_class;
-use crate::cluster_view::layout::geometry::{Geometry, LETTER, Point, Rect};
+use crate::cluster_view::components::ring::{TAGS, TAGS_MAX};
+use crate::cluster_view::layout::geometry::{Geometry, LETTER};
+use crate::model::{Point, Rect};
 use crate::state::State;
 use crate::state::playback::flights::{self, Moment, Placed};
 use crate::words::raft;
 use crate::{dom, shapes};
 
-/// The element whose children show the labels, and their number.
-pub(crate) const TAGS: &str = "message-tags";
-pub(crate) const TAGS_MAX: usize = 16;
 /// How far a label can be from its message.
 const DISTANCE_MAX: u32 = 140;
 /// The room for the dot of a message.
@@ -47,17 +46,17 @@ impl<'a> Tag<'a> {
     ) -> Option<Tag<'a>> {
         let has_lane = |tag: &Tag| tag.flight.from == flight.from && tag.flight.to == flight.to;
         // In a recording, a lost message stays where it has ended.
-        let is_gone = placed.is_lost && state.clip().is_none();
+        let is_gone = placed.is_lost && state.playback.clip().is_none();
         if newer.len() == TAGS_MAX || newer.iter().any(has_lane) || is_gone || now.rate > 1.0 {
             return None;
         }
         let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
         // In the laboratory, an entry is known by its colour.
         let is_append = flight.message.kind == MessageKind::Append;
-        let has_names = state.shows(Symbol::Names) && !(is_append && state.is_laboratory());
-        let label = match is_heartbeat && state.clip().is_some() {
+        let has_names = state.view.shows(Symbol::Names) && !(is_append && state.is_laboratory());
+        let label = match is_heartbeat && state.playback.clip().is_some() {
             true => raft::HEARTBEAT.to_owned(),
-            false => raft::tag(flight, &state.lab, has_names)?,
+            false => raft::tag(flight, &state.view.lab, has_names)?,
         };
         // The laboratory's ring has no terminal that would explain where these come from.
         let label = match state.is_laboratory() {
@@ -75,19 +74,20 @@ impl<'a> Tag<'a> {
             others.push(Rect::around(placed.at, DOT, DOT));
             placed.at
         } else {
-            let (start, end) = state.geometry.lane(flight.from, flight.to)?;
-            let lane = (start, start.towards(end, flights::reach(flight, &state.geometry)));
+            let (start, end) = state.view.geometry.lane(flight.from, flight.to)?;
+            let lane = (start, start.towards(end, flights::reach(flight, &state.view.geometry)));
             // Among many nodes, a message that has no room for its label remains a dot.
-            let is_crowded = state.geometry.is_crowded() || flight.lost && state.is_laboratory();
+            let is_crowded =
+                state.view.geometry.is_crowded() || flight.lost && state.is_laboratory();
             let middle = (!is_crowded).then(|| lane.0.towards(lane.1, 0.5));
-            on_lane(&state.geometry, lane, placed.at, (width, height), &others).or(middle)?
+            on_lane(&state.view.geometry, lane, placed.at, (width, height), &others).or(middle)?
         };
         let wanted = Rect::around(at, width, height);
-        let area = state.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
-        let look = match state.node(flight.from) {
+        let area = state.view.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
+        let look = match state.view.node(flight.from) {
             _ if placed.is_lost => "is-lost".to_owned(),
             Some(leader) if is_entry => {
-                format!("is-entry {}", term_class(leader.term, state.shows(Symbol::Terms)))
+                format!("is-entry {}", term_class(leader.term, state.view.shows(Symbol::Terms)))
             }
             _ if flight.message.answer => "is-answer".to_owned(),
             _ => String::new(),
@@ -99,14 +99,14 @@ impl<'a> Tag<'a> {
 
 /// The places of the texts that come and go in the ring: leaders' counts, and labels of links.
 pub(crate) fn texts(state: &State) -> Vec<Rect> {
-    let ring = &state.geometry;
+    let ring = &state.view.geometry;
     let label = |link: &LinkView| {
         let text = link.own.and_then(|own| raft::link(own.delay_us, own.loss_ppm))?;
         let middle = ring.place(link.from)?.towards(ring.place(link.to)?, 0.5);
         Some(Rect::around(middle, text.len() as f64 * LETTER, 12.0))
     };
-    let tallies = state.pending().into_iter().filter_map(|entry| ring.tally(entry.leader));
-    tallies.chain(state.lab.links.iter().filter_map(label)).collect()
+    let tallies = state.view.pending().into_iter().filter_map(|entry| ring.tally(entry.leader));
+    tallies.chain(state.view.lab.links.iter().filter_map(label)).collect()
 }
 
 /// The distance from the centre of a label to its edge in a direction.

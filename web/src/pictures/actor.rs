@@ -6,9 +6,9 @@ use yew::prelude::*;
 
 use super::scene::Scene;
 use super::{group, span};
+use crate::cluster_view::Selection;
 use crate::components::command::with_whole_flags;
 use crate::control::{use_controller, use_slice};
-use crate::state::Selection;
 use crate::words::labels::terminal::STOP;
 use crate::words::{classroom, pictures as text};
 
@@ -48,12 +48,12 @@ fn ClientActor(props: &ClientProps) -> Html {
     let control = use_controller();
     let ClientProps { id, ref name, doing, condition } = *props;
     // The large picture of the cluster has its own shape for the client.
-    let is_only = use_slice((), |state, ()| state.geometry.plan.is_row);
+    let is_only = use_slice((), |state, ()| state.view.geometry.plan.is_row);
     let onclick = Callback::from(move |event: MouseEvent| {
         // A click by a key has no count.
         match event.detail() {
-            0 => control.open_actions(Selection::Client(id)),
-            _ => control.select(Some(Selection::Client(id))),
+            0 => control.view.open_actions(Selection::Client(id)),
+            _ => control.view.select(Some(Selection::Client(id))),
         }
     });
     html! {
@@ -76,7 +76,7 @@ struct CommandProps {
 fn CommandActor(props: &CommandProps) -> Html {
     let control = use_controller();
     let CommandProps { id, ref line, is_running } = *props;
-    let onclick = Callback::from(move |_| control.interrupt(id));
+    let onclick = Callback::from(move |_| control.driver.interrupt(id));
     html! {
         <div class={classes!("actor", (!is_running).then_some("is-ended"))}>
             <code class={classes!("actor-command", (line.len() > 30).then_some("is-long"))}>

@@ -2,36 +2,20 @@
 
 use std::rc::Rc;
 
-use coracle_lab::looks::activity::{Activity, Transaction};
-use coracle_lab::looks::history::History;
-use coracle_lab::looks::{Key, KeysOf, Lease, Look, NodeOf, Seen};
+use coracle_lab::looks::activity::Transaction;
+use coracle_lab::looks::{Key, KeysOf, Look, NodeOf, Seen};
 use coracle_lab::protocol::{Condition, Nanos};
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;
 use crate::control::Controller;
+use crate::state::contents::Contents;
 use crate::state::{Msg, State};
 
 /// The real milliseconds between two rounds of queries.
 const INTERVAL_MS: u32 = 100;
 /// The maximum number of comparisons of a transaction that are shown.
 pub(super) const COMPARISONS_MAX: usize = 6;
-
-/// The answers of the engine.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Contents {
-    pub(super) history: Rc<History>,
-    pub(crate) activity: Activity,
-    pub(super) leases: Vec<Lease>,
-    /// What the comparisons of the latest transaction saw: a key, a revision, and the key's fields
-    /// then, unless it did not exist.
-    pub(super) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
-    /// The keys of the step's buttons that the store has had. `history` forgets a deleted key after
-    /// a few revisions.
-    pub(super) written: Vec<Vec<u8>>,
-    /// Whether no node with the latest data runs, so that `history` is the last known state.
-    pub(super) is_outdated: bool,
-}
 
 /// If this is unchanged, so is the store.
 #[derive(Clone, Default, PartialEq)]
@@ -83,7 +67,7 @@ pub(crate) fn follow(control: Controller) {
     spawn_local(async move {
         let mut known: Option<Version> = None;
         loop {
-            control.rest(INTERVAL_MS).await;
+            control.store.rest(INTERVAL_MS).await;
             let (wanted, attempt, before) = {
                 let state = control.store.read();
                 (version(&state), state.attempt, state.contents.clone())
@@ -115,7 +99,7 @@ async fn ask(
         let is_needed = has_changed || before.is_outdated || before.history.revision == 0;
         looks.extend(is_needed.then(|| Look::History(store.section.clone())));
     }
-    let answers = control.looks(&looks).await;
+    let answers = control.engine.looks(&looks).await;
     let is_behind = before.history.revision > 0 && has_only_older_copies(&control.store.read());
     for seen in answers {
         match seen {
@@ -156,7 +140,7 @@ async fn compared(control: &Controller, contents: &Contents) -> Vec<(Vec<u8>, i6
             found.push(known.clone());
         } else if let Ok(key) = String::from_utf8(comparison.key.clone()) {
             let look = Look::Keys(KeysOf { key: Some(key), revision, ..KeysOf::default() });
-            if let Some(Ok(Seen::Keys(mut keys))) = control.looks(&[look]).await.pop() {
+            if let Some(Ok(Seen::Keys(mut keys))) = control.engine.looks(&[look]).await.pop() {
                 found.push((comparison.key.clone(), revision, keys.keys.pop()));
             }
         }

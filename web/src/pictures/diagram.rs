@@ -8,7 +8,7 @@ use yew::prelude::*;
 
 use crate::control::{use_controller, use_slice};
 use crate::dom;
-use crate::state::Msg;
+use crate::state::PlaybackMsg;
 
 #[component]
 pub(crate) fn Diagram() -> Html {
@@ -24,7 +24,10 @@ pub(crate) fn Diagram() -> Html {
             Some(open) if !open.task().scene.is_empty() => open.player.formed_at,
             _ => 0,
         };
-        let moment = state.is_looking_back().then(|| (state.lab.time as f64 / 1e6).to_string());
+        let moment = state
+            .playback
+            .is_looking_back()
+            .then(|| (state.view.lab.time as f64 / 1e6).to_string());
         ((!state.classroom.is_preparing()).then_some(version), since / MILLISECOND, moment)
     });
     use_effect_with((), {
@@ -41,18 +44,18 @@ pub(crate) fn Diagram() -> Html {
     let onchange = Callback::from(move |event: Event| {
         let Some(chosen) = dom::marked(&event, "data-chosen") else { return };
         let Ok(time) = chosen.parse() else {
-            control.dispatch(Msg::LookBack(None));
-            return control.speed(*speed.borrow());
+            control.dispatch(PlaybackMsg::LookBack(None));
+            return control.playback.speed(*speed.borrow());
         };
-        if !control.store.read().is_looking_back() {
-            speed.replace(control.store.read().speed);
-            control.pause();
+        if !control.store.read().playback.is_looking_back() {
+            speed.replace(control.store.read().playback.speed);
+            control.playback.pause();
         }
         let control = control.clone();
         spawn_local(async move {
-            match control.looks(&[Look::Moment(time)]).await.pop() {
-                Some(Ok(Seen::Moment(moment))) => control.dispatch(Msg::Moment(moment)),
-                _ => control.look_back(time),
+            match control.engine.looks(&[Look::Moment(time)]).await.pop() {
+                Some(Ok(Seen::Moment(moment))) => control.dispatch(PlaybackMsg::Moment(moment)),
+                _ => control.playback.look_back(time),
             }
         });
     });

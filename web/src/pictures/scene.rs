@@ -57,26 +57,26 @@ impl Scene {
             purpose: run.purpose.clone(),
             code: run.code,
         };
-        let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
+        let down = state.view.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
         let mut scene = Scene {
             down: down.map(|node| node.id).collect(),
             store: contents.history.clone(),
             activity: contents.activity.clone(),
             leases: contents.leases.clone(),
             compared: contents.compared.clone(),
-            clients: state.lab.clients.clone(),
+            clients: state.view.lab.clients.clone(),
             commands: state.shown_runs().iter().map(typed).collect(),
             offered: state.classroom.lesson().map(|open| offered(open.step())).unwrap_or_default(),
             written: contents.written.clone(),
-            is_past: state.is_looking_back(),
+            is_past: state.playback.is_looking_back(),
             is_outdated: contents.is_outdated,
         };
-        let since = prepared_at(state);
+        let since = state.classroom.prepared_at();
         scene.activity.calls.retain(|call| call.origin.at >= since);
         scene.activity.transactions.retain(|it| it.origin.at >= since);
         if scene.is_past {
-            let revision = state.lab.nodes.iter().map(|node| node.revision).max().unwrap_or(1);
-            scene.go_back(state.lab.time, revision);
+            let revision = state.view.lab.nodes.iter().map(|node| node.revision).max().unwrap_or(1);
+            scene.go_back(state.view.lab.time, revision);
         }
         scene
     }
@@ -167,11 +167,6 @@ pub(super) fn written_keys(state: &State, store: &History) -> Vec<Vec<u8>> {
     let mut keys = put_keys(&offered(open.step()));
     keys.retain(|key| state.contents.written.contains(key) || has_had(store, key));
     keys
-}
-
-/// The time before which calls belong to the preparation of a step.
-pub(crate) fn prepared_at(state: &State) -> Nanos {
-    state.classroom.lesson().map_or(0, |open| open.player.ready_at)
 }
 
 fn offered(step: &Step) -> Vec<Offered> {

@@ -5,18 +5,11 @@ use std::collections::BTreeMap;
 use coracle_core::trace::{Event, Note, Role};
 use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Record, What};
 
+use crate::model::Order;
 use crate::words::{Names, trace};
 
 /// Elections of which the votes are remembered, the newest terms.
 const ELECTIONS_MAX: usize = 20;
-
-/// What makes a node stand for election before its time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    Visitor,
-    /// The leader hands over to it.
-    Leader,
-}
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Causes {

@@ -1,22 +1,19 @@
 //! The state of the course: the open lesson, and the learner's progress.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, LessonMode, Nanos};
 use coracle_lessons::Lesson;
+use coracle_lessons::homework::file::BadFile;
 use coracle_lessons::lesson::{Entry, Step, Task};
 use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::{Facts, Player};
 
 use super::runs::Runs;
 use super::typed::typed;
-use crate::classroom::check::Check;
-use crate::classroom::report::Report;
-use crate::classroom::tour::Tour;
-use crate::components::ways::Way;
-use crate::control::director::{Direction, Phase};
-use crate::control::stops::Reached;
 use crate::library::record::Solved;
+use crate::model::{Tour, Way};
 
 /// The content beside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +42,7 @@ pub(crate) enum View {
     Trouble(Vec<String>),
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Classroom {
     pub(crate) view: View,
     pub(crate) tour: Tour,
@@ -66,6 +63,12 @@ pub(crate) struct Classroom {
     pub(crate) reached: Option<Reached>,
     /// The virtual time of the last question to the nodes, and whether they have answered it.
     asked: (Nanos, bool),
+    /// The cluster as the learner found it, in an incident.
+    pub(crate) found: Option<Rc<Lab>>,
+    /// A challenge that the learner has won, until it is credited.
+    pub(crate) won: Option<Box<Open>>,
+    /// For the name of each lesson, the step in which the table has explained a no-op entry.
+    empty_entry_steps: BTreeMap<String, usize>,
 }
 
 /// An open lesson and its current step.
@@ -99,6 +102,60 @@ pub(crate) enum Cluster {
     Ready,
     /// It could not be prepared. Contains the reason.
     Failed(String),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The visitor controls the cluster.
+    #[default]
+    Free,
+    Moving,
+    Stopped,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Direction {
+    pub(crate) phase: Phase,
+    /// Of the run at the end of the last script.
+    pub(crate) fingerprint: String,
+    /// How often the reader has asked for the next stop during the movement.
+    pub(crate) skipped: usize,
+    /// The chosen moves, and how many of them are played.
+    pub(crate) moves: Vec<String>,
+    pub(crate) played: usize,
+    /// Whether the step has started a new cluster.
+    pub(crate) has_restarted: bool,
+    /// Whether the nodes are on their way to a recorded stop.
+    pub(crate) is_catching_up: bool,
+    /// Whether the rule is on that the challenge switches off.
+    pub(crate) has_rule: bool,
+}
+
+/// The stop at whose end the nodes stood last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reached {
+    pub(crate) lesson: Rc<Lesson>,
+    pub(crate) step: usize,
+    pub(crate) fingerprint: String,
+    pub(crate) player: Player,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Check {
+    /// The lesson's name in links.
+    pub(crate) name: String,
+    pub(crate) lesson: Rc<Lesson>,
+    /// The problems of each step that was checked.
+    pub(crate) problems: Vec<Vec<String>>,
+    pub(crate) is_running: bool,
+}
+
+/// An opened file of progress. It is separate from the visitor's own progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) file: String,
+    /// The steps, or why the file cannot be shown.
+    pub(crate) steps: Result<Vec<Solved>, BadFile>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -136,6 +193,9 @@ pub(crate) enum Change {
     Reached(Box<Reached>),
     Predict(usize),
     Hint,
+    Found(Option<Rc<Lab>>),
+    Won(Option<Box<Open>>),
+    EmptyEntryExplained,
     /// The step continues the run of a link or of a saved experiment.
     Linked,
 }
@@ -196,6 +256,9 @@ impl Classroom {
                 }
             }),
             Change::Predict(choice) => self.open(|open| open.choice = Some(choice)),
+            Change::Found(found) => self.found = found,
+            Change::Won(open) => self.won = open,
+            Change::EmptyEntryExplained => self.note_empty_entry(),
             Change::Hint => self.open(|open| open.hints += 1),
             Change::Linked => self.open(|open| open.is_linked = true),
         }
@@ -265,6 +328,35 @@ impl Classroom {
     /// Whether the view fills the window, and the cluster runs unseen.
     pub(crate) fn hides_cluster(&self) -> bool {
         matches!(self.view, View::Course | View::Teach | View::Ending(_)) || self.is_discovery()
+    }
+
+    /// Whether a lesson is open whose cluster the learner may see.
+    pub(crate) fn offers_laboratory(&self) -> bool {
+        let is_unused = self.is_exercise() || self.is_discovery();
+        self.lesson().is_some() && !self.is_concealed() && !is_unused
+    }
+
+    /// Whether the page hides the cluster, because the learner has to find what is wrong with it.
+    pub(crate) fn is_concealed(&self) -> bool {
+        self.lesson().is_some_and(|open| open.task().incident.is_some() && !open.is_done())
+    }
+
+    pub(super) fn note_empty_entry(&mut self) {
+        if let View::Lesson(open) = &self.view {
+            self.empty_entry_steps.entry(open.name.clone()).or_insert(open.step);
+        }
+    }
+
+    /// Whether the table explains a new leader's empty entry. A lesson does so in one step.
+    pub(crate) fn explains_empty_entry(&self) -> bool {
+        self.lesson().is_none_or(|open| {
+            self.empty_entry_steps.get(&open.name).is_none_or(|step| *step == open.step)
+        })
+    }
+
+    /// The time before which calls belong to the preparation of a step.
+    pub(crate) fn prepared_at(&self) -> Nanos {
+        self.lesson().map_or(0, |open| open.player.ready_at)
     }
 
     pub(crate) fn is_story(&self) -> bool {

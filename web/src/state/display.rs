@@ -1,15 +1,16 @@
 //! Which pictures and controls the page shows. A lesson and the tour show only those that they
 //! need, and the laboratory has all.
 
-use coracle_lab::protocol::{SlowMotion, Speed};
+use coracle_lab::outlook::{Outlook, outlook};
+use coracle_lab::protocol::{Condition, Lab, SlowMotion, Speed};
 use coracle_lessons::lesson::{Picture, Task};
 use coracle_lessons::script::Instruction;
-use coracle_lessons::symbol::Symbol;
 
-use super::classroom::{Cluster, View};
+use super::State;
+use super::classroom::{Cluster, Phase, View};
 use super::workspace::Change;
-use super::{Popover, State, Tab};
-use crate::control::director::Phase;
+use crate::cluster_view::Popover;
+use crate::model::{Tab, Tour};
 
 /// The visitor's choices. They end with the step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,31 +81,21 @@ impl State {
     pub(crate) fn is_focused(&self) -> bool {
         match self.classroom.view {
             View::Closed => false,
-            _ => !(self.display.is_in_laboratory && self.offers_laboratory()),
+            _ => !(self.display.is_in_laboratory && self.classroom.offers_laboratory()),
         }
     }
 
     pub(crate) fn is_laboratory(&self) -> bool {
-        !self.is_focused() && self.live.is_none()
-    }
-
-    /// Whether a lesson is open whose cluster the learner may see.
-    pub(crate) fn offers_laboratory(&self) -> bool {
-        let is_unused = self.classroom.is_exercise() || self.classroom.is_discovery();
-        self.classroom.lesson().is_some() && !self.is_concealed() && !is_unused
+        !self.is_focused()
     }
 
     pub(super) fn show_in_laboratory(&mut self, is_wanted: bool) {
         // A lesson has no way back from an earlier moment.
-        self.look_back(None);
+        self.playback.look_back(&mut self.view.lab, None);
         self.display = Display::default();
-        let tab = match self.pictures().into_iter().find(|it| *it != Picture::Cluster) {
-            None | Some(Picture::Logs) => Tab::Logs,
-            Some(picture) => Tab::Picture(picture),
-        };
-        self.change_workspace(Change::Tab(tab));
+        self.change_workspace(Change::Tab(Tab::of(&self.pictures())));
         self.change_workspace(Change::SidePanel(false));
-        (self.display.is_in_laboratory, self.popover) = (is_wanted, Popover::Closed);
+        (self.display.is_in_laboratory, self.view.popover) = (is_wanted, Popover::Closed);
     }
 
     pub(super) fn show_terminal(&mut self) {
@@ -113,36 +104,6 @@ impl State {
         if self.is_compact() && self.is_laboratory() {
             self.change_workspace(Change::Tab(Tab::Client));
         }
-    }
-
-    /// Whether the stage has the table of logs. It keeps its room while a step is prepared.
-    pub(crate) fn has_logs(&self) -> bool {
-        let pictures = self.pictures();
-        let open = self.classroom.lesson();
-        let symbols = open.and_then(|open| open.lesson.symbols(open.step));
-        let has_symbol = symbols.is_none_or(|symbols| symbols.contains(&Symbol::Logs));
-        pictures.contains(&Picture::Logs) || pictures.contains(&Picture::Cluster) && has_symbol
-    }
-
-    /// Whether the table explains a new leader's empty entry. A lesson does so in one step.
-    pub(crate) fn explains_empty_entry(&self) -> bool {
-        self.is_focused()
-            && self.classroom.lesson().is_none_or(|open| {
-                self.empty_entry_steps.get(&open.name).is_none_or(|step| *step == open.step)
-            })
-    }
-
-    pub(super) fn note_empty_entry(&mut self) {
-        if let Some(open) = self.classroom.lesson() {
-            self.empty_entry_steps.entry(open.name.clone()).or_insert(open.step);
-        }
-    }
-
-    /// Whether the page hides the cluster, because the learner has to find what is wrong with it.
-    pub(crate) fn is_concealed(&self) -> bool {
-        self.classroom
-            .lesson()
-            .is_some_and(|open| open.task().incident.is_some() && !open.is_done())
     }
 
     pub(crate) fn pictures(&self) -> Vec<Picture> {
@@ -166,25 +127,42 @@ impl State {
         let has_commands = self.runs.newest() > 0 && self.classroom.view != View::Tour;
         controls.terminal |= self.display.has_terminal || has_commands;
         // The controls must not depend on the solution of an incident.
-        if self.is_concealed() {
+        if self.classroom.is_concealed() {
             controls = Controls { terminal: true, time: true, ..Controls::default() };
         }
         // Keys, scripts and a click on a message can also change the speed.
-        controls.time |= is_ready && self.speed != Speed::Rate(1.0);
+        controls.time |= is_ready && self.playback.speed != Speed::Rate(1.0);
         controls
     }
 
     /// Time slows down only if the messages are visible.
     pub(crate) fn slow_motion(&self) -> SlowMotion {
-        let is_visible = !self.geometry.plan.is_row && self.guide.is_none() && !self.is_concealed();
+        let is_visible = !self.view.geometry.plan.is_row
+            && self.guide.is_none()
+            && !self.classroom.is_concealed();
         match self.classroom.lesson().map(|open| &open.cluster) {
-            _ if !self.wants_slow_motion || !is_visible => SlowMotion::Off,
+            _ if !self.playback.wants_slow_motion || !is_visible => SlowMotion::Off,
             _ if self.classroom.phase() != Phase::Free => SlowMotion::Off,
             Some(Cluster::Ready) => SlowMotion::All,
             Some(_) => SlowMotion::Off,
             None if matches!(self.classroom.view, View::Check(_)) => SlowMotion::Off,
             None => SlowMotion::Writes,
         }
+    }
+}
+
+fn is_whole(lab: &Lab) -> bool {
+    let works = |condition: &Condition| matches!(condition, Condition::Up | Condition::Starting);
+    lab.nodes.iter().all(|node| works(&node.condition)) && !lab.links.iter().any(|link| link.cut)
+}
+
+/// Whether the tour cannot go on before a repair.
+pub(crate) fn needs_repair(state: &State) -> bool {
+    let is_blocked = matches!(outlook(&state.view.lab), Outlook::Blocked { .. });
+    match state.classroom.tour {
+        Tour::Written { .. } => !is_whole(&state.view.lab),
+        Tour::Done { .. } => false,
+        _ => is_blocked && !is_whole(&state.view.lab),
     }
 }
 

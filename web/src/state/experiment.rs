@@ -5,7 +5,7 @@ use std::rc::Rc;
 use coracle_lab::protocol::{NodeNumber, StorageKind};
 
 use super::State;
-use crate::classroom::tour::Tour;
+use crate::model::Tour;
 
 /// An experiment to begin, which deletes the current data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,9 +23,9 @@ impl State {
     pub(super) fn begin_anew(&mut self) {
         self.runs.abandon();
         self.forget();
-        self.found = None;
+        self.classroom.found = None;
         // The visitor may be choosing an action in a held picture.
-        self.selection.take_if(|_| self.held.is_none());
+        self.view.selection.take_if(|_| self.playback.held.is_none());
         self.workspace.details = None;
         self.playing = None;
         self.guide = None;
@@ -33,29 +33,30 @@ impl State {
         self.fatal = None;
         self.asked = None;
         // The remaining notices are about the loaded experiment.
-        self.notices.retain(|notice| notice.expires);
+        self.view.notices.retain(|notice| notice.expires);
     }
 
     pub(super) fn reset(&mut self) {
         let old = std::mem::take(self);
-        self.lab = old.present().clone();
+        self.view.lab = old.present().clone();
         (self.is_alive, self.storage, self.fatal) = (old.is_alive, old.storage, old.fatal);
         // Tasks that are still running recognise by these numbers that they are outdated.
         (self.attempt, self.classroom.attempt) = (old.attempt + 1, old.classroom.attempt + 1);
-        self.notice_number = old.notice_number;
+        self.view.notice_number = old.view.notice_number;
+        self.scenarios = old.scenarios;
     }
 
     /// Removes the data of the previous run.
     pub(super) fn forget(&mut self) {
-        if let (Some(_), Some((_, flights))) = (&self.held, &mut self.present) {
+        if let (Some(_), Some((_, flights))) = (&self.playback.held, &mut self.playback.present) {
             flights.clear();
         } else {
-            self.flights.clear();
-            self.present = None;
+            self.playback.flights.clear();
+            self.playback.present = None;
         }
         self.feed.clear();
-        self.past.clear();
-        (self.marks, self.sought) = Default::default();
+        self.playback.past.clear();
+        (self.playback.marks, self.playback.sought) = Default::default();
         self.runs.begin_anew();
         self.contents = Rc::default();
         self.actions = 0;

@@ -3,9 +3,9 @@
 //! A scenario reads the laboratory's state with each frame and returns the next actions, because
 //! they depend on which node leads. The engine records them like a visitor's actions.
 
-use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
 
+use crate::cluster_view::cluster::leader;
 use crate::words::labels::scenarios;
 
 /// How many times the leader is disconnected.
@@ -147,13 +147,6 @@ impl Playing {
     }
 }
 
-/// The leader of the newest term.
-pub(crate) fn leader(lab: &Lab) -> Option<NodeNumber> {
-    let up = lab.nodes.iter().filter(|node| node.condition == Condition::Up);
-    let leaders = up.filter(|node| node.role == Role::Leader);
-    leaders.max_by_key(|node| node.term).map(|node| node.id)
-}
-
 fn up(lab: &Lab) -> Vec<NodeNumber> {
     let up = lab.nodes.iter().filter(|node| node.condition == Condition::Up);
     up.map(|node| node.id).collect()
@@ -178,6 +171,7 @@ fn groups(lab: &Lab, leader_in_majority: bool) -> Option<Vec<Vec<NodeNumber>>> {
 
 #[cfg(test)]
 mod tests {
+    use coracle_core::trace::Role;
     use coracle_lab::protocol::NodeView;
 
     use super::*;

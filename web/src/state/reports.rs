@@ -2,10 +2,10 @@
 
 use coracle_lab::protocol::{Answer, Frame, Outcome, Record, Report, Speed, StorageReason, What};
 
+use super::classroom::Phase;
 use super::runs::Source;
-use super::scenarios::Phase;
-use super::{Selection, State, feed};
-use crate::control::director;
+use super::{State, feed};
+use crate::cluster_view::Selection;
 use crate::words::{engine, moments, raft};
 
 impl State {
@@ -19,23 +19,26 @@ impl State {
             Report::Exit { id, code } => {
                 self.runs.end(id, code);
                 // At full speed, the last frame is too old to tell.
-                if !self.is_racing && self.lab.speed != Speed::Paused && !self.is_looking_back() {
-                    self.runs.note_lag(id, &self.lab);
+                if !self.playback.is_racing
+                    && self.view.lab.speed != Speed::Paused
+                    && !self.playback.is_looking_back()
+                {
+                    self.runs.note_lag(id, &self.view.lab);
                 }
             }
-            Report::Done { result: Err(sentence), .. } => self.notice(sentence, true),
+            Report::Done { result: Err(sentence), .. } => self.view.notice(sentence, true),
             Report::Done { result: Ok(Answer::OtherCourse(course)), .. } => match course.outcome {
                 Outcome::Same => {}
-                Outcome::ProbablySame => self.notice(moments::OLDER.to_owned(), true),
+                Outcome::ProbablySame => self.view.notice(moments::OLDER.to_owned(), true),
                 // A repetition can take long, and the visitor may be absent at its end.
-                Outcome::Changed => self.notice(moments::changed(course.left_out), false),
-                Outcome::Doubtful => self.notice(course.to_string(), false),
+                Outcome::Changed => self.view.notice(moments::changed(course.left_out), false),
+                Outcome::Doubtful => self.view.notice(course.to_string(), false),
             },
             Report::Done { result: Ok(_), .. } => {}
             Report::Storage(reason) => {
                 if reason == StorageReason::Lost {
-                    self.notices.clear();
-                    self.notice(engine::storage(&reason), false);
+                    self.view.notices.clear();
+                    self.view.notice(engine::storage(&reason), false);
                 }
                 self.storage = Some(reason);
             }
@@ -54,22 +57,24 @@ impl State {
         self.is_alive = true;
         // A recording plays smoothly while the cluster catches up behind it.
         let is_fast = frame.is_hurried || frame.lab.speed == Speed::Full;
-        self.is_racing = is_fast && self.clip().is_none();
+        self.playback.is_racing = is_fast && self.playback.clip().is_none();
         let is_event = frame.records.iter().any(feed::is_event);
         for Record { node, what, .. } in &frame.records {
             self.actions += usize::from(matches!(what, What::Acted(_)));
-            if matches!(what, What::Failed(_)) && self.node(*node).is_some_and(|it| it.is_joining) {
-                self.notice(raft::not_joined(*node), false);
+            if matches!(what, What::Failed(_))
+                && self.view.node(*node).is_some_and(|it| it.is_joining)
+            {
+                self.view.notice(raft::not_joined(*node), false);
             }
         }
         self.feed.absorb(&frame);
-        self.marks.absorb(&frame);
-        let flights = match &mut self.present {
+        self.playback.marks.absorb(&frame);
+        let flights = match &mut self.playback.present {
             Some((_, flights)) => flights,
-            None => &mut self.flights,
+            None => &mut self.playback.flights,
         };
         flights.absorb(&frame, real);
-        if self.classroom.is_story() && self.classroom.phase() != director::Phase::Free {
+        if self.classroom.is_story() && self.classroom.phase() != Phase::Free {
             flights.draw_exactly();
         }
         // The messages of a step's preparation would all be drawn at once when the step begins.
@@ -78,23 +83,26 @@ impl State {
         }
         let time = frame.lab.time;
         self.runs.mark(time);
-        self.past.keep(&frame.lab, is_event, || flights.under_way(time, true));
-        if let Some((present, _)) = &mut self.present {
+        self.playback.past.keep(&frame.lab, is_event, || flights.under_way(time, true));
+        if let Some((present, _)) = &mut self.playback.present {
             *present = frame.lab;
             return;
         }
-        // A scenario pauses time between the parts of the way to its next stop.
-        let is_guided = self.guide.as_ref().is_some_and(|guide| guide.phase == Phase::Moving);
+        let mut slow_rate = frame.slow_rate;
         // No frame has a speed from before the page's latest choice: `Engine` replaces it.
-        if frame.lab.speed != self.speed && !(is_guided && frame.lab.is_paused()) {
-            self.choose_speed(frame.lab.speed);
+        match frame.lab.speed {
+            speed if speed == self.playback.speed => {}
+            speed if !self.is_guided() => self.playback.choose_speed(speed),
+            // A scenario's pauses and slow motion do not replace the visitor's speed.
+            Speed::Rate(rate) => slow_rate = Some(rate),
+            Speed::Paused | Speed::Full => {}
         }
-        (self.lab, self.slow_rate) = (frame.lab, frame.slow_rate);
-        (self.frame_at, self.is_waiting) = (real, frame.is_waiting);
-        if let Some(Selection::Node(node)) = self.selection
-            && self.node(node).is_none()
+        (self.view.lab, self.playback.slow_rate) = (frame.lab, slow_rate);
+        (self.playback.frame_at, self.playback.is_waiting) = (real, frame.is_waiting);
+        if let Some(Selection::Node(node)) = self.view.selection
+            && self.view.node(node).is_none()
         {
-            self.selection = None;
+            self.view.selection = None;
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Tests of how messages change the state.
 
-use coracle_lab::protocol::{Answer, Frame, MILLISECOND, Report};
+use coracle_lab::protocol::{Answer, Frame, Lab, MILLISECOND, NodeView, Report, Speed};
 
 use super::*;
+use crate::cluster_view::{Popover, Selection, ViewMsg};
 
 fn frame(time: u64, speed: Speed) -> Msg {
     let nodes = vec![NodeView { id: 1, ..NodeView::default() }];
@@ -13,42 +14,42 @@ fn frame(time: u64, speed: Speed) -> Msg {
 #[test]
 fn time_advances_slightly_between_frames() {
     let mut state = State::default();
-    state.reduce(Msg::Speed(Speed::Rate(0.5)));
+    state.reduce(PlaybackMsg::Speed(Speed::Rate(0.5)).into());
     state.reduce(frame(MILLISECOND, Speed::Rate(0.5)));
     assert_eq!(state.now(110.0).time, 6 * MILLISECOND);
     assert_eq!(state.now(9_999.0).time, MILLISECOND + 17 * MILLISECOND / 2);
-    state.reduce(Msg::Speed(Speed::Paused));
+    state.reduce(PlaybackMsg::Speed(Speed::Paused).into());
     assert_eq!(state.now(110.0).time, MILLISECOND);
 }
 
 #[test]
 fn a_pause_remembers_the_speed() {
     let mut state = State::default();
-    state.reduce(Msg::Speed(Speed::Rate(0.1)));
-    state.reduce(Msg::Speed(Speed::Paused));
-    assert_eq!(state.resume, Speed::Rate(0.1));
+    state.reduce(PlaybackMsg::Speed(Speed::Rate(0.1)).into());
+    state.reduce(PlaybackMsg::Speed(Speed::Paused).into());
+    assert_eq!(state.playback.resume, Speed::Rate(0.1));
 }
 
 #[test]
 fn the_page_adopts_the_engines_speed() {
     let mut state = State::default();
     state.reduce(frame(0, Speed::Full));
-    assert_eq!(state.speed, Speed::Full);
+    assert_eq!(state.playback.speed, Speed::Full);
     state.reduce(frame(100, Speed::Paused));
-    assert_eq!((state.speed, state.resume), (Speed::Paused, Speed::Full));
+    assert_eq!((state.playback.speed, state.playback.resume), (Speed::Paused, Speed::Full));
 }
 
 #[test]
 fn selecting_a_node_opens_its_panel_and_hides_the_hint() {
     let mut state = State::default();
     state.reduce(frame(0, Speed::Rate(1.0)));
-    state.reduce(Msg::Select(Some(Selection::Node(1))));
-    assert!(state.is_greeted && state.has_side_panel());
-    assert_eq!(state.popover, Popover::Closed);
-    state.reduce(Msg::Select(Some(Selection::Link(1, 2))));
+    state.reduce(ViewMsg::Select(Some(Selection::Node(1))).into());
+    assert!(state.view.is_greeted && state.has_side_panel());
+    assert_eq!(state.view.popover, Popover::Closed);
+    state.reduce(ViewMsg::Select(Some(Selection::Link(1, 2))).into());
     assert!(state.has_side_panel(), "the ring must not move under the link's popover");
-    assert_eq!(state.popover, Popover::Actions);
-    state.reduce(Msg::Select(None));
+    assert_eq!(state.view.popover, Popover::Actions);
+    state.reduce(ViewMsg::Select(None).into());
     assert!(!state.has_side_panel());
 }
 
@@ -57,9 +58,9 @@ fn failures_are_shown() {
     let mut state = State::default();
     let result = Err("node 9 does not exist".to_string());
     state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
-    assert_eq!(state.notices[0].text, "node 9 does not exist");
-    state.reduce(Msg::Unnotice(state.notices[0].number));
-    assert!(state.notices.is_empty());
+    assert_eq!(state.view.notices[0].text, "node 9 does not exist");
+    state.reduce(ViewMsg::Unnotice(state.view.notices[0].number).into());
+    assert!(state.view.notices.is_empty());
 }
 
 #[test]
@@ -74,8 +75,8 @@ fn only_a_warning_about_another_outcome_remains_until_it_is_closed() {
         let mut state = State::default();
         let result = Ok(Answer::OtherCourse(OtherCourse { outcome, left_out: 0 }));
         state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
-        assert_eq!(state.notices.first().map(|notice| notice.expires), expires, "{outcome:?}");
+        assert_eq!(state.view.notices.first().map(|notice| notice.expires), expires, "{outcome:?}");
         state.reduce(Msg::Restarted);
-        assert!(state.notices.iter().all(|notice| notice.expires), "{outcome:?}");
+        assert!(state.view.notices.iter().all(|notice| notice.expires), "{outcome:?}");
     }
 }

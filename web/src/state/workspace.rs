@@ -3,9 +3,10 @@
 use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::lesson::Picture;
 
-use super::{Selection, State};
-use crate::cluster_view::layout::geometry::Room;
-use crate::laboratory::forms::Operation;
+use super::State;
+use super::operation::Operation;
+use crate::cluster_view::Selection;
+use crate::model::{Room, Tab};
 
 /// A smaller window gets the layout for phones. Sizes are in `rem`.
 const WIDE_MIN: f64 = 60.0;
@@ -16,19 +17,6 @@ const LOW_MAX: f64 = 41.0;
 /// least height. `www/styles/laboratory.css` has the parts.
 const AROUND_ROWS: f64 = 13.8;
 const ROW_MIN: f64 = 1.875;
-
-/// The view beside the ring.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Tab {
-    #[default]
-    Logs,
-    /// The keys of all nodes, side by side.
-    Keys,
-    Picture(Picture),
-    /// These two are tabs only in a compact window.
-    Client,
-    Events,
-}
 
 /// What the side panel shows above the events.
 #[derive(Clone, Debug, PartialEq)]
@@ -86,7 +74,7 @@ impl State {
             Change::SidePanel(true) => self.workspace.has_events = true,
             Change::SidePanel(false) => {
                 (self.workspace.has_events, self.workspace.details) = (false, None);
-                self.selection = None;
+                self.view.selection = None;
             }
             Change::Draft(draft) => self.workspace.draft = draft,
             Change::Target(node) => self.workspace.target = node,
@@ -96,10 +84,6 @@ impl State {
     pub(crate) fn is_compact(&self) -> bool {
         let Room { width, height, rem } = self.window;
         width < WIDE_MIN * rem || height < HIGH_MIN * rem
-    }
-
-    pub(crate) fn is_low(&self) -> bool {
-        self.window.height < LOW_MAX * self.window.rem
     }
 
     pub(crate) fn tab(&self) -> Tab {
@@ -112,8 +96,10 @@ impl State {
     /// The details, unless their node or client has been removed.
     pub(crate) fn details(&self) -> Option<&Details> {
         self.workspace.details.as_ref().filter(|details| match details {
-            Details::Of(Selection::Client(id)) => self.lab.clients.iter().any(|it| it.id == *id),
-            Details::Of(Selection::Node(node)) => self.ring().contains(node),
+            Details::Of(Selection::Client(id)) => {
+                self.view.lab.clients.iter().any(|it| it.id == *id)
+            }
+            Details::Of(Selection::Node(node)) => self.view.ring().contains(node),
             _ => true,
         })
     }
@@ -122,17 +108,36 @@ impl State {
         self.details().is_some() || self.workspace.has_events && !self.is_compact()
     }
 
-    /// Whether the view needs the room of the terminal's output.
-    pub(crate) fn is_client_folded(&self) -> bool {
-        let rows = self.ring().len() as f64;
-        let is_crowded = match self.tab() {
-            Tab::Logs => self.room.height < (AROUND_ROWS + rows * ROW_MIN) * self.room.rem,
-            tab => tab == Tab::Picture(Picture::Diagram),
-        };
-        is_crowded && !self.is_compact() && !self.display.is_terminal_large
-    }
-
     pub(crate) fn target(&self) -> Option<NodeNumber> {
-        self.workspace.target.filter(|node| self.ring().contains(node))
+        self.workspace.target.filter(|node| self.view.ring().contains(node))
     }
+}
+
+/// The classes of the laboratory's page.
+pub(crate) fn layout_classes(state: &State) -> Vec<&'static str> {
+    let tab = state.tab();
+    let classes = [
+        ("page", true),
+        ("is-laboratory", true),
+        (if state.is_compact() { "is-compact" } else { "is-wide" }, true),
+        ("is-low", state.window.height < LOW_MAX * state.window.rem),
+        ("has-side-panel", state.has_side_panel()),
+        ("has-guide", state.shows_guide()),
+        ("has-terminal", tab == Tab::Client),
+        ("has-folded-client", is_client_folded(state)),
+        ("has-large-terminal", state.display.is_terminal_large),
+        ("shows-logs", tab == Tab::Logs),
+        ("shows-diagram", tab == Tab::Picture(Picture::Diagram)),
+    ];
+    classes.into_iter().filter_map(|(class, applies)| applies.then_some(class)).collect()
+}
+
+/// Whether the view needs the room of the terminal's output.
+fn is_client_folded(state: &State) -> bool {
+    let rows = state.view.ring().len() as f64;
+    let is_crowded = match state.tab() {
+        Tab::Logs => state.view.room.height < (AROUND_ROWS + rows * ROW_MIN) * state.view.room.rem,
+        tab => tab == Tab::Picture(Picture::Diagram),
+    };
+    is_crowded && !state.is_compact() && !state.display.is_terminal_large
 }

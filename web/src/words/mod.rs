@@ -22,7 +22,7 @@
 //! | [`timeline`], [`views`] | the timeline; the tabs of the laboratory |
 //! | [`trace`] | a sentence for each event |
 //! | [`actions`] | a sentence for each action of the visitor |
-//! | [`scenarios`] | the ready-made scenarios with their explanations |
+//! | [`scenarios`] | the texts around a scenario |
 //! | [`situation`] | the sentence above the cluster |
 //! | [`engine`] | the place of the data, and the end of the engine |
 //! | [`classroom`] | the texts around lessons |

@@ -1,6 +1,6 @@
 //! The texts of the timeline.
 
-use coracle_lab::protocol::Action;
+use coracle_lab::protocol::{Action, MILLISECOND, Nanos};
 
 pub(crate) const TITLE: &str = "Timeline";
 pub(crate) const PAST: &str = "In the past";
@@ -60,4 +60,21 @@ pub(crate) fn repair(action: &Action) -> Option<&'static str> {
         Action::RemoveNode(_) => "Remove",
         _ => return None,
     })
+}
+
+/// Formats virtual time as minutes, seconds and milliseconds.
+pub(crate) fn format_clock(time: Nanos) -> String {
+    let millis = time / MILLISECOND;
+    format!("{}:{:02}.{:03}", millis / 60_000, millis / 1000 % 60, millis % 1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clock_counts_milliseconds() {
+        assert_eq!(format_clock(0), "0:00.000");
+        assert_eq!(format_clock(61_234_567_000), "1:01.234");
+    }
 }

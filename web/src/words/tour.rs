@@ -1,6 +1,6 @@
 //! The texts of the tour on the front page.
 
-use crate::classroom::tour::Tour;
+use crate::model::Tour;
 
 pub(crate) const TITLE: &str = "Break a real Raft cluster.";
 pub(crate) const ABOUT: &str =

@@ -4,7 +4,7 @@ use coracle_core::trace::{Change, Event, Role};
 use coracle_lab::protocol::{Loss, Message, MessageKind, NodeNumber, Record, What};
 
 use super::{Names, actions, bytes, node, node_first, nodes, notes, plural};
-use crate::state::causes::Order;
+use crate::model::Order;
 
 /// How many fields of a message its sentence contains. The message's panel shows all of them.
 const FIELDS_MAX: usize = 4;

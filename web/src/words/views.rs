@@ -2,7 +2,7 @@
 
 use coracle_lessons::lesson::Picture;
 
-use crate::state::Tab;
+use crate::model::Tab;
 
 pub(crate) const TITLE: &str = "Views";
 pub(crate) const MORE: &str = "More";

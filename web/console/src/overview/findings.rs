@@ -2,7 +2,7 @@
 
 use coracle_ctl::Invocation;
 use coracle_ctl::findings::observation::Observation;
-use coracle_web::control::{Controller, use_controller};
+use coracle_web::cluster_view::{ViewControl, use_view_control};
 use coracle_web::dom;
 use coracle_web::icon::{Icon, icon};
 use yew::platform::spawn_local;
@@ -65,7 +65,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Findings(Props { health, all, is_old, is_restricted }: &Props) -> Html {
-    let control = use_controller();
+    let control = use_view_control();
     let is_open = use_state(|| false);
     let Sorted { shown, folded } = sorted(all);
     let notes = folded.iter().filter(|group| group.first.severity == Severity::Note).count();
@@ -112,7 +112,7 @@ fn severity_class(finding: &Warning) -> &'static str {
 }
 
 /// The first finding with its remedy, and the titles of the others, which open to theirs.
-fn card(control: &Controller, Group { first, others }: &Group, is_worst: bool) -> Html {
+fn card(control: &ViewControl, Group { first, others }: &Group, is_worst: bool) -> Html {
     let other = |finding: &&Warning| {
         html! {
             <details class={severity_class(finding)} data-testid={test_id(finding)}>
@@ -192,7 +192,7 @@ fn details(finding: &Warning, class: &'static str) -> Html {
     html! { <a {class} href={place.fragment()}>{ label }{ icon(Icon::Forward) }</a> }
 }
 
-fn commands(control: &Controller, finding: &Warning) -> Html {
+fn commands(control: &ViewControl, finding: &Warning) -> Html {
     let item = |(at, line): (_, &String)| command(control, line, finding.irreversible == Some(at));
     html! {
         if !finding.commands.is_empty() {
@@ -202,7 +202,7 @@ fn commands(control: &Controller, finding: &Warning) -> Html {
 }
 
 /// A command with a button that copies it. One with a revision can change too often to be selected.
-fn command(control: &Controller, line: &str, is_irreversible: bool) -> Html {
+fn command(control: &ViewControl, line: &str, is_irreversible: bool) -> Html {
     let control = control.clone();
     let copied = line.to_owned();
     let copy = move || {

@@ -4,8 +4,8 @@ use coracle_api::console::{Member, Report};
 use coracle_core::trace::Role;
 use coracle_ctl::findings::observation::{Observation, Trend};
 use coracle_lab::protocol::Action;
+use coracle_web::cluster_view::Actions;
 use coracle_web::cluster_view::components::ring::RingArea;
-use coracle_web::control::Controller;
 use coracle_web::icon::{Icon, icon};
 use coracle_web::words::labels::faults::HEAL;
 use yew::prelude::*;
@@ -16,10 +16,9 @@ use crate::words::activity::number;
 use crate::words::warnings::{STALLED_MS, has_slow_syncs, is_nearly_full};
 use crate::words::{self, overview as text};
 
-pub(super) fn members(seen: &Observation, control: &Controller) -> Html {
+pub(super) fn members(seen: &Observation, actions: &Actions) -> Html {
     let rows = seen.members().zip(1..).map(|((member, trend), number)| row(number, member, trend));
-    let control = control.clone();
-    let heal = move |_| control.act(Action::Heal(true));
+    let heal = actions.on(Action::Heal(true));
     html! {
         <section class="box members" aria-label={text::MEMBERS}>
             <header>

@@ -23,9 +23,8 @@ use coracle_api::console::{Gathered, GetTimeline, Session, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use coracle_web::cluster_view::components::log_table::LogTable;
 use coracle_web::cluster_view::components::popover::{Placer, Popover};
-use coracle_web::control::{use_controller, use_slice};
+use coracle_web::cluster_view::{Popover as Extent, use_actions, use_view, use_view_control};
 use coracle_web::dom;
-use coracle_web::state::Popover as Extent;
 use yew::prelude::*;
 
 use self::findings::Findings;
@@ -57,7 +56,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &Props) -> Html {
-    let control = use_controller();
+    let actions = use_actions();
     let slowest = figures::slowest(seen).map(|(member, _)| words::name(member));
     let recorded = use_recorded(archive, quota(seen), slowest);
     use_popover();
@@ -73,7 +72,7 @@ pub(super) fn Overview(Props { seen, health, lags, archive, is_old, session }: &
                     is_restricted={seen.cluster.is_restricted} />
                 { trends::cards(seen, &recorded.past, lags) }
                 <div class="present">
-                    { members::members(seen, &control) }
+                    { members::members(seen, &actions) }
                     <div id="panel-inspect" tabindex="-1"><Popover {content} /></div>
                     { recent::card(recorded.events.clone()) }
                 </div>
@@ -137,11 +136,11 @@ fn use_recorded(archive: &Archive, quota: Option<u64>, slowest: Option<String>) 
 /// Passes keys to the ring, and keeps its popover in place.
 #[hook]
 fn use_popover() {
-    let control = use_controller();
-    let has_popover = use_slice((), |state, ()| state.popover != Extent::Closed);
+    let (control, actions) = (use_view_control(), use_actions());
+    let has_popover = use_view((), |state, ()| state.popover != Extent::Closed);
     use_effect_with(control.clone(), |control| {
         let (keyed, control) = (control.clone(), control.clone());
-        let keys = dom::on_key(move |key| keyed.key(key));
+        let keys = dom::on_key(move |key| keyed.live_key(key, &actions));
         move || {
             drop(keys);
             control.select(None);
@@ -151,7 +150,7 @@ fn use_popover() {
         let (control, mut placer) = (control.clone(), Placer::default());
         // Nothing else in the console moves, so it needs no animation frames without a popover.
         let frames =
-            has_popover.then(|| dom::Frames::new(move || placer.place(&control.store.read())));
+            has_popover.then(|| dom::Frames::new(move || placer.place(&control.read(), None)));
         move || drop(frames)
     });
 }

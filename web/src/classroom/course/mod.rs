@@ -15,11 +15,11 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use self::cards::Standing;
-use super::actions::HEADING;
+use super::actions::{HEADING, use_classroom};
 use super::reading;
 use super::report::{self, OpenedReport};
 use crate::components::progress::{self, Progress};
-use crate::control::{use_controller, use_slice};
+use crate::control::use_slice;
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::link;
@@ -142,7 +142,7 @@ pub fn in_order(course: &[Entry]) -> Vec<&Entry> {
 /// Opens a lesson from a file, and exports and imports progress.
 #[component]
 fn Files() -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let has_progress = use_slice((), |state, ()| !state.classroom.done.is_empty());
     let progress = report::buttons(&control, has_progress);
     let open = Callback::from(move |event: Event| {
@@ -150,7 +150,7 @@ fn Files() -> Html {
         spawn_local(async move {
             match dom::chosen_file(event).await {
                 Some(text) => control.open_file(text),
-                None => control.notice(classroom::UNREADABLE),
+                None => control.store.notice(classroom::UNREADABLE),
             }
         });
     });

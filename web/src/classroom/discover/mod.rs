@@ -19,13 +19,12 @@ use yew::prelude::*;
 use self::majorities::Majorities;
 use self::timeouts::Timeouts;
 pub use self::trials::work;
-use super::actions::{HEADING, PANE};
+use super::actions::{HEADING, PANE, use_classroom};
 use super::lesson::{End, Props, hints, state};
 use super::pane::MoreBelow;
 use super::text::texts;
 use super::{prediction, predictions};
 use crate::components::progress::{self, Progress};
-use crate::control::use_controller;
 use crate::dom::layout;
 use crate::words::{classroom, discover as words};
 
@@ -53,7 +52,7 @@ impl Reducible for Goals {
 
 #[component]
 pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
-    let control = use_controller();
+    let control = use_classroom();
     let reached = use_reducer_eq(Goals::default);
     let on_goal = use_callback(reached.dispatcher(), |goal, reached| reached.dispatch(goal));
     let is_done = !reached.0.contains(&false);

@@ -5,8 +5,7 @@ use yew::prelude::*;
 
 use super::node::badge;
 use crate::cluster_view::layout::geometry::Stand;
-use crate::control::{use_controller, use_slice};
-use crate::state::Selection;
+use crate::cluster_view::{Selection, use_view, use_view_control};
 use crate::words::classroom;
 
 /// Longer names are shortened in the picture. The panel shows the whole name.
@@ -21,16 +20,16 @@ pub(crate) struct Props {
 
 #[component]
 pub(crate) fn ClientShape(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_view_control();
     let Stand { client, at, has_details, .. } = props.stand;
-    let (view, is_selected) = use_slice(client, |state, client| {
+    let (view, is_selected) = use_view(client, |state, client| {
         let view = state.lab.clients.iter().find(|view| view.id == *client);
         // Without its output, which changes more often.
         let view = view.map(|view| ClientView { lines: Vec::new(), ..view.clone() });
         (view, state.selection == Some(Selection::Client(*client)))
     });
-    let is_focused = use_slice((), |state, ()| state.is_focused());
-    let geometry = use_slice((), |state, ()| state.geometry.clone());
+    let is_focused = use_view((), |state, ()| state.is_focused());
+    let geometry = use_view((), |state, ()| state.geometry.clone());
     let transform = format!("translate({} {})", at.x, at.y);
     let Some(view) = view else { return html! {} };
     let onkeydown = Callback::from(move |event: KeyboardEvent| {

@@ -6,20 +6,21 @@ use yew::prelude::*;
 
 use super::terminal_shape::call_line;
 use crate::cluster_view::layout::cut::{self, Cut, along};
-use crate::cluster_view::layout::geometry::{Geometry, Labels, Point, Rect};
+use crate::cluster_view::layout::geometry::{Geometry, Labels};
 use crate::cluster_view::layout::groups;
-use crate::control::use_slice;
+use crate::cluster_view::use_view;
+use crate::model::{Point, Rect};
 use crate::words::raft as text;
 
 #[component]
 pub(crate) fn Division() -> Html {
-    let ring = use_slice((), |state, ()| state.geometry.clone());
-    let groups = use_slice((), |state, ()| {
+    let ring = use_view((), |state, ()| state.geometry.clone());
+    let groups = use_view((), |state, ()| {
         let groups = state.groups();
         if groups::are_side_by_side(&state.ring(), &groups) { groups } else { Vec::new() }
     });
     // The size of a group says what it can do only if all nodes run and vote.
-    let has_names = use_slice((), |state, ()| {
+    let has_names = use_view((), |state, ()| {
         let mut nodes = state.lab.nodes.iter();
         state.is_focused()
             && nodes.all(|it| it.condition == Condition::Up && it.role != Role::Learner)
@@ -28,9 +29,9 @@ pub(crate) fn Division() -> Html {
     let reach = cut.map_or(ring.reach, |cut| ring.reach.min(cut.clearance - 4.0));
     let name = cut.and_then(|cut| cut.name);
     let cut_line = cut.map(|cut| (cut.start, cut.end));
-    let lines = cut_line.into_iter().chain(use_slice((), call_line));
+    let lines = cut_line.into_iter().chain(use_view((), call_line));
     // A leader's tally keeps its room, so that a name does not move with every write.
-    let tallies = use_slice((), |state, ()| {
+    let tallies = use_view((), |state, ()| {
         let leaders = state.lab.nodes.iter().filter(|node| node.role == Role::Leader);
         leaders.filter_map(|node| state.geometry.tally(node.id)).collect::<Vec<_>>()
     });

@@ -5,10 +5,10 @@ use std::f64::consts::FRAC_PI_2;
 use coracle_lab::protocol::{LinkView, NodeNumber};
 use yew::prelude::*;
 
-use crate::cluster_view::layout::geometry::{Geometry, LETTER, Point};
-use crate::control::{use_controller, use_slice};
+use crate::cluster_view::layout::geometry::{Geometry, LETTER};
+use crate::cluster_view::{Selection, use_view, use_view_control};
+use crate::model::Point;
 use crate::shapes;
-use crate::state::Selection;
 use crate::words::{panels, raft};
 
 #[derive(Properties, PartialEq)]
@@ -28,15 +28,15 @@ pub(crate) struct Props {
 
 #[component]
 pub(crate) fn LinkShape(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_view_control();
     let Props { a, b, start, end, crossing, ref leaders, is_idle } = *props;
     let is_between = crossing.is_some();
-    let (there, back, is_selected) = use_slice((a, b), |state, (a, b)| {
+    let (there, back, is_selected) = use_view((a, b), |state, (a, b)| {
         let is_selected = state.selection == Some(Selection::Link(*a, *b));
         (state.way(*a, *b), state.way(*b, *a), is_selected)
     });
-    let network = use_slice((), |state, ()| state.lab.network);
-    let (measured, is_slow) = use_slice((a, b), |state, link| state.round_trip(*link)).unzip();
+    let network = use_view((), |state, ()| state.lab.network);
+    let (measured, is_slow) = use_view((a, b), |state, link| state.round_trip(*link)).unzip();
     let condition = condition(there, back);
     let own = there.own.or(back.own);
     let mut class = classes!("link", format!("is-{condition}"));
@@ -58,13 +58,13 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     };
     let network = own.unwrap_or(network);
     let place =
-        use_slice((start, end, measured.clone()), |state, (start, end, measured)| match measured {
+        use_view((start, end, measured.clone()), |state, (start, end, measured)| match measured {
             Some(text) => beside(&state.geometry, *start, *end, text),
             None => Some(start.towards(*end, 0.5)),
         });
     let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
     let quality = quality.filter(|_| condition == "whole");
-    let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let ends = use_view((a, b), |state, (a, b)| state.link_ends(*a, *b));
     let label = panels::link_label(&ends, there, back, quality.as_deref());
     html! {
         <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}

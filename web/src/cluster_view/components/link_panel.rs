@@ -3,7 +3,7 @@
 use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
-use crate::control::{use_controller, use_slice};
+use crate::cluster_view::{use_actions, use_view};
 use crate::widgets::dropdown::{option, row};
 use crate::words::labels::link as text;
 use crate::words::{live, panels};
@@ -16,15 +16,15 @@ pub struct Props {
 
 #[component]
 pub fn LinkPanel(props: &Props) -> Html {
-    let control = use_controller();
+    let actions = use_actions();
     let Props { a, b } = *props;
-    let (there, back) = use_slice((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
-    let ends = use_slice((a, b), |state, (a, b)| state.link_ends(*a, *b));
-    let is_live = use_slice((), |state, ()| state.live.is_some());
+    let (there, back) = use_view((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
+    let ends = use_view((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let is_live = use_view((), |state, ()| state.live.is_some());
     let button = |id: &'static str, label: String, name: String, action: Action| {
         html! {
             <button data-testid={format!("action-{id}")} aria-label={name}
-                onclick={control.on_act(action)}>{ label }</button>
+                onclick={actions.on(action)}>{ label }</button>
         }
     };
     let one_way = |id, from, to| {
@@ -56,10 +56,10 @@ pub fn LinkPanel(props: &Props) -> Html {
             { row(text::CUT, cuts) }
             { row(text::SLOW, delays) }
             if !is_live {
-                { option("action-lossy-link", text::LOSSY, html! {}, control.on_act(lossy)) }
+                { option("action-lossy-link", text::LOSSY, html! {}, actions.on(lossy)) }
             }
             if is_changed {
-                { option("action-mend", text::MEND, html! {}, control.on_act(Action::Mend(a, b))) }
+                { option("action-mend", text::MEND, html! {}, actions.on(Action::Mend(a, b))) }
             }
         </div>
     }

@@ -1,5 +1,6 @@
 //! The components that draw a cluster. They read only its view.
 
+pub mod chrome;
 pub(crate) mod client_shape;
 pub(crate) mod division;
 pub(crate) mod link;

@@ -1,6 +1,6 @@
 //! A node on the ring. Its outline and its fill show its role, and an arc its election timer.
 //!
-//! [`crate::paint`] draws the length of the arc, which changes with every frame.
+//! The site's `paint` draws the length of the arc, which changes with every frame.
 
 use std::rc::Rc;
 
@@ -12,15 +12,16 @@ use yew::prelude::*;
 
 use super::node_label::{Note, NoteKind, Texts};
 use super::tally::TWO_LINES_MIN;
+use crate::cluster_view::cluster::drawn_role;
 use crate::cluster_view::layout::geometry::{Call, Geometry, Seat};
 use crate::cluster_view::live::Label;
-use crate::control::{use_controller, use_slice};
+use crate::cluster_view::{ClusterView, Selection, use_view, use_view_control};
 use crate::model::logs::Pending;
-use crate::paint::{ARC_LENGTH, arc_id};
 use crate::shapes;
-use crate::state::{Selection, State};
 use crate::words::{self, panels, raft};
 
+/// The length of a complete arc, in its own units.
+pub(crate) const ARC_LENGTH: f64 = 1000.0;
 /// The number of colours for terms. They repeat.
 const TERM_COLORS: u64 = 4;
 /// Beside a smaller node, the word "term" is shortened.
@@ -42,13 +43,6 @@ pub(crate) struct Props {
 /// The class with the colour of a term. A picture without terms has one colour.
 pub(crate) fn term_class(term: u64, has_terms: bool) -> String {
     if has_terms { format!("term-{}", term % TERM_COLORS) } else { "term-none".to_owned() }
-}
-
-/// The role as which a node is drawn. One that does not run has none, unless it is a learner.
-pub(crate) fn drawn_role(view: &NodeView, has_roles: bool) -> Role {
-    let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
-    let is_known = is_running || view.role == Role::Learner;
-    if has_roles && is_known { view.role } else { Role::Follower }
 }
 
 /// The displayed properties of a node.
@@ -148,7 +142,7 @@ impl Face {
     }
 }
 
-fn face(state: &State, node: &NodeNumber) -> Face {
+fn face(state: &ClusterView, node: &NodeNumber) -> Face {
     let Some(view) = state.node(*node) else { return Face::default() };
     Face {
         view: NodeView { election: None, ..view.clone() },
@@ -156,10 +150,10 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_selected: state.selection == Some(Selection::Node(*node)),
         is_inviting: state.invited() == Some(*node),
         symbols: state.symbols().to_vec(),
-        is_about_timer: state.focus().part == Some(Part::Timers)
+        is_about_timer: state.presentation.focus.part == Some(Part::Timers)
             && view.election.is_some()
             && view.condition == Condition::Up,
-        has_stalls: state.shows(Symbol::Timers) && !state.classroom.is_story(),
+        has_stalls: state.shows(Symbol::Timers) && !state.presentation.is_narrated,
         pending: state.pending().into_iter().find(|entry| entry.leader == *node),
         geometry: state.geometry.clone(),
         live: state.label(*node).cloned(),
@@ -168,9 +162,9 @@ fn face(state: &State, node: &NodeNumber) -> Face {
 
 #[component]
 pub(crate) fn NodeShape(props: &Props) -> Html {
-    let control = use_controller();
+    let control = use_view_control();
     let Seat { node, at, .. } = props.seat;
-    let face = use_slice(node, face);
+    let face = use_view(node, face);
     let view = &face.view;
     let role = drawn_role(view, face.shows(Symbol::Roles));
     let condition = view.condition.name();
@@ -312,4 +306,9 @@ fn sign(path: &'static str, radius: f64) -> Html {
             <circle r="9" /><path d={path} transform="scale(4)" />
         </g>
     }
+}
+
+/// The id of the arc around a node.
+pub(crate) fn arc_id(node: NodeNumber) -> String {
+    format!("arc-{node}")
 }

@@ -3,9 +3,8 @@
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use crate::cluster_view::layout::geometry::{
-    Geometry, LETTER, Labels, Point, ROLE_LINE, Seat, Side,
-};
+use crate::cluster_view::layout::geometry::{Geometry, LETTER, Labels, ROLE_LINE, Seat, Side};
+use crate::model::Point;
 use crate::words;
 
 /// The room between the role and the term.

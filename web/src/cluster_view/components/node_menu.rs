@@ -4,10 +4,8 @@ use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
-use crate::control::{use_controller, use_slice};
+use crate::cluster_view::{ClusterView, Popover, ViewMsg, use_actions, use_view, use_view_control};
 use crate::icon::{Icon, icon};
-use crate::state::display::solution_uses;
-use crate::state::{Msg, Popover, State};
 use crate::words::labels::node as text;
 use crate::words::panels;
 
@@ -17,12 +15,13 @@ pub struct Props {
 }
 
 /// The node, and the ids of those [`roles`] that the step needs at once.
-pub(crate) fn view(state: &State, node: &NodeNumber) -> Option<(NodeView, Vec<&'static str>)> {
+pub(crate) fn view(
+    state: &ClusterView,
+    node: &NodeNumber,
+) -> Option<(NodeView, Vec<&'static str>)> {
     // The timer is omitted, because it changes with every frame. An arc on the ring shows it.
     let view = NodeView { election: None, ..state.node(*node)?.clone() };
-    let is_used =
-        |id: &&str| state.classroom.lesson().is_some_and(|it| solution_uses(it.task(), id));
-    Some((view, ["elect", "transfer"].into_iter().filter(is_used).chain(["promote"]).collect()))
+    Some((view, [&state.presentation.offered[..], &["promote"]].concat()))
 }
 
 /// An action in the menu of a node.
@@ -40,17 +39,16 @@ pub(crate) struct Item {
 
 #[component]
 pub fn NodeActions(props: &Props) -> Html {
-    let control = use_controller();
+    let (control, actions) = (use_view_control(), use_actions());
     let (has_details, is_live) =
-        use_slice((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));
+        use_view((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));
     // The keys act only on a node that was selected with the keyboard.
-    let has_keys = use_slice((), |state, ()| state.is_keyed);
-    let Some((view, wanted)) = use_slice(props.node, view) else { return html! {} };
+    let has_keys = use_view((), |state, ()| state.is_keyed);
+    let Some((view, wanted)) = use_view(props.node, view) else { return html! {} };
     let mut items = faults(&view);
     items.extend(roles(&view, |id| !is_live && wanted.contains(&id)));
     let item = |Item { id, icon: sign, words, about, key, action }: Item| {
-        let control = control.clone();
-        let onclick = Callback::from(move |_| control.act(action.clone()));
+        let onclick = actions.on(action);
         html! {
             <button data-testid={format!("action-{id}")} title={words.1} {onclick}>
                 { icon(sign) }<span>{ words.0 }</span>
@@ -59,11 +57,8 @@ pub fn NodeActions(props: &Props) -> Html {
             </button>
         }
     };
-    let onclick = {
-        let extent = if has_details { Popover::Actions } else { Popover::Details };
-        let control = control.clone();
-        Callback::from(move |_| control.dispatch(Msg::Popover(extent)))
-    };
+    let extent = if has_details { Popover::Actions } else { Popover::Details };
+    let onclick = control.on(ViewMsg::Popover(extent));
     html! {
         <div class="menu" data-testid="quick-actions" data-of={view.id.to_string()}>
             { for items.into_iter().map(item) }

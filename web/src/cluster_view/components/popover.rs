@@ -2,19 +2,12 @@
 
 use yew::prelude::*;
 
-use super::link_panel::LinkPanel;
-use super::node_menu::NodeActions;
 use super::ring::AREA;
-use crate::classroom::moves::MovesOf;
-use crate::cluster_view::layout::geometry::Rect;
 use crate::cluster_view::layout::placement;
-use crate::components::clients::ClientDetails;
-use crate::components::message_panel::MessagePanel;
-use crate::components::node_panel::NodePanel;
-use crate::control::{use_controller, use_slice};
+use crate::cluster_view::{ClusterView, Popover as Extent, Selection, use_view, use_view_control};
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
-use crate::state::{Popover as Extent, Selection, State};
+use crate::model::{Point, Rect};
 use crate::words::labels::{CLOSE, stage as text};
 
 pub(crate) const POPOVER: &str = "popover";
@@ -33,41 +26,22 @@ const OBSTACLES: [(&str, f64); 8] = [
 
 #[derive(Properties, PartialEq)]
 pub struct Props {
-    /// Draws the content instead of the laboratory's panels.
+    pub content: Callback<Selection, Html>,
     #[prop_or_default]
-    pub content: Option<Callback<Selection, Html>>,
+    pub disabled: bool,
 }
 
 #[component]
-pub fn Popover(props: &Props) -> Html {
-    let control = use_controller();
-    let (selection, extent) = use_slice((), |state, ()| {
-        let exists = |it: &Selection| match it {
+pub fn Popover(&Props { ref content, disabled }: &Props) -> Html {
+    let control = use_view_control();
+    let selection = use_view((), |state, ()| {
+        let has_actions = |it: &Selection| match it {
             Selection::Client(id) => state.lab.clients.iter().any(|client| client.id == *id),
-            _ => true,
+            it => !matches!(it, Selection::Command(_)),
         };
-        (state.selection.clone().filter(exists), state.popover)
+        state.selection.clone().filter(|it| state.popover != Extent::Closed && has_actions(it))
     });
-    let disabled = use_slice((), |state, ()| state.fatal.is_some());
-    let has_moves = use_slice((), |state, ()| state.classroom.takes_moves());
-    let content = match selection.filter(|_| extent != Extent::Closed) {
-        Some(selection) if let Some(content) = &props.content => content.emit(selection),
-        Some(selection @ (Selection::Node(_) | Selection::Link(..) | Selection::Client(_)))
-            if has_moves =>
-        {
-            html! { <MovesOf {selection} /> }
-        }
-        Some(Selection::Node(node)) => html! {
-            <>
-                <NodeActions {node} />
-                if extent == Extent::Details { <NodePanel {node} /> }
-            </>
-        },
-        Some(Selection::Link(a, b)) => html! { <LinkPanel {a} {b} /> },
-        Some(Selection::Message(flight)) => html! { <MessagePanel {flight} /> },
-        Some(Selection::Client(id)) => html! { <ClientDetails {id} /> },
-        _ => return html! {},
-    };
+    let Some(content) = selection.map(|it| content.emit(it)) else { return html! {} };
     let onclick = Callback::from(move |_| control.close_popover());
     html! {
         <div id={POPOVER} class="popover" data-testid="popover" role="group"
@@ -90,16 +64,15 @@ pub(crate) fn selector(selection: &Selection) -> Option<String> {
     }
 }
 
-fn anchor(state: &State) -> Option<Rect> {
+fn anchor(state: &ClusterView, message: Option<Point>) -> Option<Rect> {
     let selection = state.selection.as_ref()?;
     let (area, ring) = (layout::rect(&dom::element(AREA)?), &state.geometry);
     let (at, radius) = match selection {
         Selection::Node(node) => (ring.place(*node)?, ring.radius + 12.0),
         Selection::Link(a, b) => (ring.place(*a)?.towards(ring.place(*b)?, 0.5), 8.0),
         Selection::Message(flight) => {
-            let placed = state.flights.place(flight.id, state.now(dom::now()), ring);
             let lane = ring.lane(flight.from, flight.to).map(|(from, to)| from.towards(to, 0.5));
-            (placed.or(lane).unwrap_or_default(), 14.0)
+            (message.or(lane).unwrap_or_default(), 14.0)
         }
         _ => {
             // Several pictures can show one client.
@@ -118,9 +91,10 @@ fn anchor(state: &State) -> Option<Rect> {
 pub struct Placer(Option<(Rect, (f64, f64))>);
 
 impl Placer {
-    pub fn place(&mut self, state: &State) {
+    /// `message` is the position of the selected message, while it moves.
+    pub fn place(&mut self, state: &ClusterView, message: Option<Point>) {
         let Some(popover) = dom::element(POPOVER) else { return self.0 = None };
-        let Some(anchor) = anchor(state) else { return };
+        let Some(anchor) = anchor(state, message) else { return };
         let own = layout::rect(&popover);
         let size = (own.width.round(), own.height.round());
         if self.0.replace((anchor, size)) == Some((anchor, size)) && popover.has_attribute("style")

@@ -14,17 +14,20 @@ use super::link::LinkShape;
 use super::node::NodeShape;
 use super::tally::Tallies;
 use super::terminal_shape::TerminalShape;
-use crate::cluster_view::layout::geometry::{Geometry, Point, Room};
+use crate::cluster_view::layout::geometry::Geometry;
 use crate::cluster_view::layout::stroke;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::cluster_view::{
+    Actions, Selection, ViewControl, ViewMsg, use_actions, use_view, use_view_control,
+};
 use crate::dom;
-use crate::paint::CANVAS;
-use crate::paint::tags::{TAGS, TAGS_MAX};
-use crate::state::playback::flights;
-use crate::state::{Msg, Selection};
+use crate::model::{Point, Room};
 use crate::words::labels::faults::DRAW_ACROSS;
 
 pub(super) const AREA: &str = "stage-area";
+pub(crate) const CANVAS: &str = "message-canvas";
+/// The element whose children show the labels, and their number.
+pub(crate) const TAGS: &str = "message-tags";
+pub(crate) const TAGS_MAX: usize = 16;
 const RUBBER: &str = "rubber";
 /// A pointer that moves less than this is clicking, not dragging.
 const DRAG_MIN: f64 = 12.0;
@@ -45,15 +48,30 @@ struct Drag {
     is_touch: bool,
 }
 
+/// A click beside the nodes.
+pub struct Click {
+    pub(crate) event: MouseEvent,
+    pub(crate) at: Point,
+    /// The maximum distance to a message that it hits.
+    pub(crate) reach: f64,
+}
+
+#[derive(Properties, PartialEq)]
+pub struct Props {
+    /// Returns whether the click has hit something that only the page knows, such as a message.
+    #[prop_or_else(|| Callback::from(|_| false))]
+    pub intercept: Callback<Click, bool>,
+}
+
 #[component]
-pub fn RingArea() -> Html {
-    let control = use_controller();
-    let zoom = use_slice((), |state, ()| state.geometry.zoom);
+pub fn RingArea(props: &Props) -> Html {
+    let (control, actions) = (use_view_control(), use_actions());
+    let zoom = use_view((), |state, ()| state.geometry.zoom);
     use_effect_with((), {
         let control = control.clone();
         move |()| {
             let tell = move |width, height| {
-                control.dispatch(Msg::Resized(Room { width, height, rem: dom::layout::rem() }));
+                control.dispatch(ViewMsg::Resized(Room { width, height, rem: dom::layout::rem() }));
             };
             let watch = dom::SizeWatch::new(AREA, tell);
             move || drop(watch)
@@ -70,7 +88,9 @@ pub fn RingArea() -> Html {
     };
     let up = {
         let (control, drag) = (control.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| end(&control, &mut drag.borrow_mut(), &event))
+        Callback::from(move |event: PointerEvent| {
+            end(&control, &actions, &mut drag.borrow_mut(), &event)
+        })
     };
     // The browser scrolls or shows a menu, which ends the drag.
     let cancel = {
@@ -81,11 +101,11 @@ pub fn RingArea() -> Html {
         })
     };
     let click = {
-        let (control, drag) = (control.clone(), drag.clone());
+        let (control, drag, intercept) = (control.clone(), drag.clone(), props.intercept.clone());
         Callback::from(move |event: MouseEvent| {
             let Drag { is_moved, is_touch, .. } = drag.take();
             if !is_moved {
-                clicked(&control, &event, is_touch);
+                clicked(&control, &intercept, &event, is_touch);
             }
         })
     };
@@ -101,9 +121,9 @@ pub fn RingArea() -> Html {
     }
 }
 
-fn begin(control: &Controller, event: &PointerEvent) -> Drag {
+fn begin(control: &ViewControl, event: &PointerEvent) -> Drag {
     let (start, is_touch) = dom::pointer(event, AREA);
-    let state = control.store.read();
+    let state = control.read();
     let start = state.geometry.unzoomed(start);
     let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
     if from.is_some() {
@@ -116,13 +136,13 @@ fn begin(control: &Controller, event: &PointerEvent) -> Drag {
     Drag { from, points: Vec::from_iter(is_drag.then_some(start)), is_moved: false, is_touch }
 }
 
-fn follow(control: &Controller, drag: &mut Drag, event: &PointerEvent) {
+fn follow(control: &ViewControl, drag: &mut Drag, event: &PointerEvent) {
     let Some((&start, &last)) = drag.points.first().zip(drag.points.last()) else { return };
     // The button was released outside of the picture, before the pointer was captured.
     if event.buttons() == 0 {
         return drag.points.clear();
     }
-    let ring = control.store.read().geometry.clone();
+    let ring = control.read().geometry.clone();
     let point = ring.unzoomed(dom::pointer(event, AREA).0);
     if point.distance(last) >= POINTS_APART && drag.points.len() < POINTS_MAX {
         drag.points.push(point);
@@ -145,53 +165,44 @@ fn draw_rubber(points: &[Point]) {
     dom::set_attribute(&line, "points", &points.join(" "));
 }
 
-fn end(control: &Controller, drag: &mut Drag, event: &PointerEvent) {
+fn end(control: &ViewControl, actions: &Actions, drag: &mut Drag, event: &PointerEvent) {
     let mut points = std::mem::take(&mut drag.points);
     draw_rubber(&[]);
     if points.is_empty() || !drag.is_moved {
         return;
     }
-    let ring = control.store.read().geometry.clone();
+    let ring = control.read().geometry.clone();
     let point = ring.unzoomed(dom::pointer(event, AREA).0);
     points.push(point);
     let Some(from) = drag.from else {
         return match stroke::groups(&ring, &points) {
-            Some(groups) => control.act(Action::Partition(groups)),
+            Some(groups) => actions.act(Action::Partition(groups)),
             None => control.notice(DRAW_ACROSS),
         };
     };
     if let Some(to) = ring.node_at(point).filter(|to| *to != from) {
-        let is_cut = |from, to| control.store.read().way(from, to).cut;
+        let is_cut = |from, to| control.read().way(from, to).cut;
         let is_cut = is_cut(from, to) || is_cut(to, from);
-        control.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
+        actions.act(if is_cut { Action::Mend(from, to) } else { Action::Cut(from, to) });
     }
 }
 
-fn clicked(control: &Controller, event: &MouseEvent, is_touch: bool) {
+fn clicked(
+    control: &ViewControl,
+    page: &Callback<Click, bool>,
+    event: &MouseEvent,
+    is_touch: bool,
+) {
     let reach = if is_touch { REACH.1 } else { REACH.0 };
-    let (node, message) = {
-        let state = control.store.read();
-        let point = state.geometry.unzoomed(dom::mouse(event, AREA));
-        let ring = &state.geometry;
-        let now = state.now(dom::now());
-        (ring.node_at(point), flights::nearest(&state.dots(), point, reach, now, ring))
-    };
-    let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
-    let tagged = dom::marked(event, "data-message").and_then(|id| id.parse().ok());
-    if let Some(node) = node {
+    let ring = control.read().geometry.clone();
+    let at = ring.unzoomed(dom::mouse(event, AREA));
+    if let Some(node) = ring.node_at(at) {
         control.select(Some(Selection::Node(node)));
-    } else if let Some(message) = tagged.or(message) {
-        control.select_message(message);
-    } else if let Some(client) = marked("data-client") {
-        control.select(Some(Selection::Client(client)));
-    } else if dom::marked(event, "data-terminal").is_some() {
-        control.focus_terminal();
-    } else if let Some(node) = marked("data-node") {
-        control.select(Some(Selection::Node(node)));
-    } else if let Some(link) = dom::marked(event, "data-link").and_then(|link| parse_link(&link)) {
-        control.select(Some(link));
-    } else {
-        control.select(None);
+    } else if !page.emit(Click { event: event.clone(), at, reach }) {
+        let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
+        let client = marked("data-client").map(Selection::Client);
+        let link = dom::marked(event, "data-link").and_then(|link| parse_link(&link));
+        control.select(client.or(marked("data-node").map(Selection::Node)).or(link));
     }
 }
 
@@ -202,18 +213,19 @@ fn parse_link(text: &str) -> Option<Selection> {
 
 #[component]
 fn Ring() -> Html {
-    let (ring, nodes) = use_slice((), |state, ()| (state.geometry.clone(), state.ring()));
-    let leaders = use_slice((), |state, ()| {
+    let (ring, nodes) = use_view((), |state, ()| (state.geometry.clone(), state.ring()));
+    let leaders = use_view((), |state, ()| {
         let nodes = state.lab.nodes.iter().filter(|_| state.shows(Symbol::Roles));
         nodes.filter(|node| node.role == Role::Leader).map(|node| node.id).collect::<Vec<_>>()
     });
-    let unknown = use_slice((), |state, ()| state.unknown_nodes());
-    let down = use_slice((), |state, ()| {
+    let unknown = use_view((), |state, ()| state.unknown_nodes());
+    let down = use_view((), |state, ()| {
         let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
         down.map(|node| node.id).collect::<Vec<_>>()
     });
     // A scenario highlights rows of the logs instead.
-    let focus = use_slice((), |state, ()| state.is_focused().then(|| state.focus()));
+    let focus =
+        use_view((), |state, ()| state.is_focused().then(|| state.presentation.focus.clone()));
     let focus = focus.unwrap_or_default();
     let is_receded = |node| !focus.nodes.is_empty() && !focus.nodes.contains(&node);
     let about = match focus.part {

@@ -4,8 +4,8 @@ use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use super::node::term_class;
-use crate::cluster_view::layout::geometry::Rect;
-use crate::control::use_slice;
+use crate::cluster_view::use_view;
+use crate::model::Rect;
 use crate::model::logs::Pending;
 use crate::words::raft as text;
 
@@ -20,8 +20,8 @@ const DOTS_MAX: usize = 5;
 
 #[component]
 pub(super) fn Tallies() -> Html {
-    let (pending, ring) = use_slice((), |state, ()| (state.pending(), state.geometry.clone()));
-    let has_terms = use_slice((), |state, ()| state.shows(Symbol::Terms));
+    let (pending, ring) = use_view((), |state, ()| (state.pending(), state.geometry.clone()));
+    let has_terms = use_view((), |state, ()| state.shows(Symbol::Terms));
     let placed = |entry: &Pending| Some(tally(entry, ring.tally(entry.leader)?, has_terms));
     pending.iter().filter_map(placed).collect()
 }

@@ -10,7 +10,8 @@ use std::f64::consts::{PI, TAU};
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
 use super::cut;
-use super::geometry::{Call, Geometry, Labels, Plan, Point, Rect, Room, SMALL, Seat, Side, Stand};
+use super::geometry::{Call, Geometry, Labels, Plan, SMALL, Seat, Side, Stand};
+use crate::model::{Point, Rect, Room};
 
 /// The radius of a node and its labels, from the best layout.
 const SIZES: [(f64, Labels); 12] = [

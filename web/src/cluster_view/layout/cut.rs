@@ -4,7 +4,8 @@ use std::f64::consts::FRAC_PI_2;
 
 use coracle_lab::protocol::NodeNumber;
 
-use super::geometry::{Geometry, Point, Rect};
+use super::geometry::Geometry;
+use crate::model::{Point, Rect};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Cut {

@@ -6,6 +6,7 @@ use std::f64::consts::TAU;
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
 use super::cut::Cut;
+use crate::model::{Point, Rect, Room};
 
 /// The mean width of a character of a label with 12 px.
 pub(crate) const LETTER: f64 = 6.2;
@@ -16,79 +17,6 @@ pub(crate) const NOTE_LINE: f64 = 15.0;
 pub(super) const SMALL: f64 = 20.0;
 /// How far the label of a real member leans outwards, away from the link to the top node.
 const LEAN: f64 = 14.0;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Point {
-    pub(crate) x: f64,
-    pub(crate) y: f64,
-}
-
-impl Point {
-    pub(crate) fn distance(self, other: Point) -> f64 {
-        ((self.x - other.x).powi(2) + (self.y - other.y).powi(2)).sqrt()
-    }
-
-    /// The direction to `other`, in radians.
-    pub(crate) fn heading(self, other: Point) -> f64 {
-        (other.y - self.y).atan2(other.x - self.x)
-    }
-
-    /// The point at this distance in a direction, which is in radians.
-    pub(crate) fn ahead(self, heading: f64, distance: f64) -> Point {
-        Point { x: self.x + distance * heading.cos(), y: self.y + distance * heading.sin() }
-    }
-
-    /// Twice the signed area of the triangle with a line. It is proportional to the distance.
-    pub(crate) fn offset_from(self, start: Point, end: Point) -> f64 {
-        (end.y - start.y) * (self.x - start.x) - (end.x - start.x) * (self.y - start.y)
-    }
-
-    pub(crate) fn is_left_of(self, start: Point, end: Point) -> bool {
-        self.offset_from(start, end) > 0.0
-    }
-
-    /// The point after this part of the way to `other`.
-    pub(crate) fn towards(self, other: Point, part: f64) -> Point {
-        Point { x: self.x + (other.x - self.x) * part, y: self.y + (other.y - self.y) * part }
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Rect {
-    pub(crate) x: f64,
-    pub(crate) y: f64,
-    pub(crate) width: f64,
-    pub(crate) height: f64,
-}
-
-impl Rect {
-    pub(crate) fn around(centre: Point, width: f64, height: f64) -> Rect {
-        Rect { x: centre.x - width / 2.0, y: centre.y - height / 2.0, width, height }
-    }
-
-    pub(crate) fn right(self) -> f64 {
-        self.x + self.width
-    }
-
-    pub(crate) fn bottom(self) -> f64 {
-        self.y + self.height
-    }
-
-    pub(crate) fn centre(self) -> Point {
-        Point { x: self.x + self.width / 2.0, y: self.y + self.height / 2.0 }
-    }
-
-    /// The area that both cover.
-    pub(crate) fn overlap(self, other: Rect) -> f64 {
-        let width = self.right().min(other.right()) - self.x.max(other.x);
-        let height = self.bottom().min(other.bottom()) - self.y.max(other.y);
-        width.max(0.0) * height.max(0.0)
-    }
-
-    pub(crate) fn moved(self, by: Point) -> Rect {
-        Rect { x: self.x + by.x, y: self.y + by.y, ..self }
-    }
-}
 
 /// What the layout depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -115,15 +43,6 @@ pub(crate) enum Call {
     IfRoom,
     /// The laboratory has its client beside the picture.
     Omitted,
-}
-
-/// The room for the picture, in CSS pixels.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Room {
-    pub(crate) width: f64,
-    pub(crate) height: f64,
-    /// The size of the page's text, which is larger on a projector.
-    pub(crate) rem: f64,
 }
 
 /// How much is written at each node.

@@ -1,7 +1,7 @@
 //! Finds the place of a popover: beside its anchor, inside the window, and over as little of the
 //! picture as possible.
 
-use super::geometry::{Point, Rect};
+use crate::model::{Point, Rect};
 
 /// The distance from the anchor, and from the edges of the window.
 const GAP: f64 = 10.0;

@@ -2,7 +2,8 @@
 
 use coracle_lab::protocol::NodeNumber;
 
-use super::geometry::{Geometry, Point, Seat};
+use super::geometry::{Geometry, Seat};
+use crate::model::Point;
 
 /// Longer than any picture.
 const FAR: f64 = 10_000.0;

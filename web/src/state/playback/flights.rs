@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use coracle_lab::protocol::{Flight, Frame, LinkView, MILLISECOND, MessageKind, Nanos, PacketId};
 
-use crate::cluster_view::layout::geometry::{Geometry, Point};
+use crate::cluster_view::layout::geometry::Geometry;
+use crate::model::Point;
 
 /// The shortest time for which a flight is drawn, in real milliseconds.
 pub(crate) const SHOWN_MS: f64 = 320.0;

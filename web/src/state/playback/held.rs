@@ -3,12 +3,12 @@
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Flight, Speed};
+use coracle_lab::protocol::{Flight, Lab, Speed};
 use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::recording::{LatestCall, Recording, Still};
 
+use super::Playback;
 use super::clip::{ClipPlayer, Control};
-use crate::state::State;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Held {
@@ -43,7 +43,7 @@ pub(crate) enum Hold {
     Release,
 }
 
-impl State {
+impl Playback {
     pub(crate) fn clip(&self) -> Option<&ClipPlayer> {
         self.held.as_ref()?.playback.as_ref()
     }
@@ -53,27 +53,27 @@ impl State {
         self.held.as_ref().is_some_and(|held| held.is_awaited)
     }
 
-    pub(crate) fn hold(&mut self, hold: Hold) {
+    pub(crate) fn hold(&mut self, shown: &mut Lab, hold: Hold) {
         match hold {
             Hold::Loaded(recording) => self.recording = recording,
-            Hold::Stop(playback) => self.show_playback(*playback),
+            Hold::Stop(playback) => self.show_playback(shown, *playback),
             Hold::Control(control) => {
                 let held = self.held.as_mut().filter(|held| !held.is_awaited);
                 if let Some(mut playback) = held.and_then(|held| held.playback.take()) {
                     playback.control(control);
-                    self.show_playback(playback);
+                    self.show_playback(shown, playback);
                 }
             }
             Hold::Keep { moves, turn } => drop(self.turns.insert(moves, *turn)),
             Hold::Forget => self.turns.clear(),
-            Hold::Still(still) => self.show_held(*still, &[], None),
+            Hold::Still(still) => self.show_held(shown, *still, &[], None),
             Hold::Await => {
-                self.hold(Hold::Control(Control::Pause));
+                self.hold(shown, Hold::Control(Control::Pause));
                 self.held.iter_mut().for_each(|held| held.is_awaited = true);
             }
             Hold::Release => {
                 if self.held.take().is_some() {
-                    self.look_back(None);
+                    self.look_back(shown, None);
                     self.flights.settle();
                     self.choose_speed(Speed::Paused);
                 }
@@ -81,14 +81,20 @@ impl State {
         }
     }
 
-    fn show_playback(&mut self, playback: ClipPlayer) {
+    fn show_playback(&mut self, shown: &mut Lab, playback: ClipPlayer) {
         self.stop_part = playback.part();
-        self.show_held(playback.still(), &playback.flights(), Some(playback));
+        self.show_held(shown, playback.still(), &playback.flights(), Some(playback));
     }
 
-    fn show_held(&mut self, mut still: Still, flights: &[Flight], playback: Option<ClipPlayer>) {
+    fn show_held(
+        &mut self,
+        shown: &mut Lab,
+        mut still: Still,
+        flights: &[Flight],
+        playback: Option<ClipPlayer>,
+    ) {
         still.lab.speed = Speed::Paused;
-        self.show_moment(still.lab, flights);
+        self.show_moment(shown, still.lab, flights);
         self.held = Some(Held { call: still.call, playback, is_awaited: false });
     }
 }

@@ -10,41 +10,53 @@ mod columns;
 mod picking;
 mod row;
 
+use std::collections::BTreeMap;
+
 use coracle_lessons::symbol::{Part, Symbol};
 use yew::prelude::*;
 
 use self::columns::{Columns, Room, Variable};
 use self::row::Table;
 use crate::cluster_view::log_sheet::Sheet;
-use crate::control::{use_controller, use_looks, use_slice};
+use crate::cluster_view::use_view;
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
-use crate::state::Msg;
 use crate::widgets::cells::{Cells, Place};
 use crate::words::{logs as text, raft};
 
 const AREA: &str = "log-area";
 
-#[component]
-pub fn LogTable() -> Html {
-    let sheet = use_slice((), |state, ()| state.log_sheet());
-    let is_emphasised = use_slice((), |state, ()| state.focus().part == Some(Part::Logs));
-    let columns = Columns::new(&sheet, use_room());
-    let has_note = use_note_on_empty_entry(&sheet, &columns);
+/// What entries contain, by their indexes and terms.
+pub type Commands = BTreeMap<(u64, u64), String>;
 
-    // The nodes are asked for their older entries only after the visitor has turned to the table.
+#[derive(Properties, PartialEq)]
+pub struct Props {
+    /// The contents of entries that are too old for the nodes' labels.
+    #[prop_or_default]
+    pub commands: Commands,
+    /// The visitor has turned to the entries of a selectable table.
+    #[prop_or_default]
+    pub onexplore: Callback<()>,
+    /// If it is set, the table explains a visible no-op entry, and then calls it.
+    #[prop_or_default]
+    pub onexplain: Option<Callback<()>>,
+}
+
+#[component]
+pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
+    let sheet = use_view((), |state, ()| state.log_sheet());
+    let is_emphasised = use_view((), |state, ()| state.presentation.focus.part == Some(Part::Logs));
+    let columns = Columns::new(&sheet, use_room());
+    let has_note = use_note_on_empty_entry(&sheet, &columns, onexplain.clone());
+
     let picked = use_state_eq(|| None::<Place>);
-    let is_explored = picked.is_some() && sheet.is_selectable;
-    let looks = if is_explored { picking::looks(&sheet) } else { Vec::new() };
-    let commands = picking::commands(&use_looks(looks, is_explored));
-    let about = picked.and_then(|place| picking::about(&sheet, place, &commands));
+    let about = picked.and_then(|place| picking::about(&sheet, place, commands));
     let newest = || sheet.rows.iter().find_map(|row| picking::near(&sheet, row, u64::MAX));
     let reached = picked.filter(|_| about.is_some()).or_else(newest);
 
-    let content =
-        content(&Table { sheet: &sheet, columns: &columns, commands: &commands, reached });
+    let content = content(&Table { sheet: &sheet, columns: &columns, commands, reached });
     let style = format!("width:{:.2}em", columns.width());
-    let onpick = Callback::from(move |place| picked.set(Some(place)));
+    let onpick = onexplore.reform(move |place| picked.set(Some(place)));
     let onpointerdown = onpick.reform(move |_: PointerEvent| reached.unwrap_or_default());
     let beside = {
         let sheet = sheet.clone();
@@ -93,20 +105,14 @@ fn use_room() -> Room {
     *room
 }
 
-/// Whether to explain a new leader's empty entry. A lesson does so only in the step in which the
-/// reader sees the first one.
+/// Whether to explain a new leader's no-op entry.
 #[hook]
-fn use_note_on_empty_entry(sheet: &Sheet, columns: &Columns) -> bool {
-    let control = use_controller();
+fn use_note_on_empty_entry(sheet: &Sheet, columns: &Columns, tell: Option<Callback<()>>) -> bool {
     let mut slots = sheet.rows.iter().flat_map(|row| &row.slots);
     let is_visible = slots.any(|it| it.index >= columns.first && it.label == raft::NEW_LEADER);
-    let is_due = use_slice((), |state, ()| state.explains_empty_entry() && !state.shows_set_up());
-    let has_note = is_visible && is_due;
-    use_effect_with(has_note, move |has_note| {
-        if *has_note {
-            control.dispatch(Msg::EmptyEntryExplained);
-        }
-    });
+    let tell = tell.filter(|_| is_visible);
+    let has_note = tell.is_some();
+    use_effect_with(has_note, move |_| tell.iter().for_each(|tell| tell.emit(())));
     has_note
 }
 

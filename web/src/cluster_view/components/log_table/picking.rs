@@ -1,36 +1,13 @@
 //! The selection of an entry in the table of logs of the laboratory, and the sentence about it.
 
-use std::collections::BTreeMap;
-
-use coracle_lab::looks::{LogOf, Look, Seen};
-
+use super::Commands;
 use crate::cluster_view::log_sheet::{Row, Sheet};
-use crate::control::Answers;
 use crate::widgets::cells::{Arrow, Place};
 use crate::words::logs as text;
 
 /// The beginning of the cells' ids. The row of a cell is its node, and the column an index. A
 /// snapshot is at the last index that it replaces.
 pub(super) const NAME: &str = "entry";
-
-/// What entries contain, by their indexes and terms.
-pub(super) type Commands = BTreeMap<(u64, u64), String>;
-
-/// The queries for the entries of all columns.
-pub(super) fn looks(sheet: &Sheet) -> Vec<Look> {
-    let from = sheet.indexes.start.max(1);
-    let limit = sheet.indexes.end.saturating_sub(from).max(1) as u32;
-    sheet.rows.iter().map(|row| Look::Log(LogOf { node: Some(row.node), from, limit })).collect()
-}
-
-pub(super) fn commands(answers: &Answers) -> Commands {
-    let logs = answers.iter().filter_map(|(_, seen)| match seen {
-        Ok(Seen::Log(log)) => Some(log),
-        _ => None,
-    });
-    let entries = logs.flat_map(|log| &log.entries);
-    entries.map(|entry| ((entry.index, entry.term), entry.command.clone())).collect()
-}
 
 /// Describes a cell, if the table has it.
 pub(super) fn about(sheet: &Sheet, (node, index): Place, commands: &Commands) -> Option<String> {

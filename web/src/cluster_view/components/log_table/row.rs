@@ -6,8 +6,9 @@ use std::ops::Range;
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
+use super::Commands;
 use super::columns::{Columns, Variable};
-use super::picking::{Commands, NAME};
+use super::picking::NAME;
 use crate::cluster_view::components::node::term_class;
 use crate::cluster_view::log_sheet::{Row, Sheet};
 use crate::icon::{Icon, icon};

@@ -1,0 +1,154 @@
+//! How components read and change the view, and pass on actions for its cluster.
+
+use std::cell::Ref;
+use std::rc::Rc;
+
+use coracle_lab::protocol::Action;
+use yew::prelude::*;
+
+use super::components::popover::{self, POPOVER};
+use super::keys::Command;
+use super::subscribers::{Subscribers, use_subscription};
+use super::{ClusterView, Popover, Selection, ViewMsg};
+use crate::dom::{self, layout};
+
+/// How long a notice stays.
+const NOTICE_MS: u32 = 7_000;
+/// The element that gets the focus when the keyboard opens details that have no popover.
+pub(crate) const DETAILS: &str = "details";
+
+/// Holds the view: alone in the console, and as a part of the state in the site.
+pub(crate) trait ViewStore {
+    fn view(&self) -> Ref<'_, ClusterView>;
+    /// Applies the message, and notifies the subscribers.
+    fn change_view(&self, msg: ViewMsg);
+    fn subscribers(&self) -> Subscribers;
+}
+
+#[derive(Clone)]
+pub struct ViewControl(pub(crate) Rc<dyn ViewStore>);
+
+impl PartialEq for ViewControl {
+    fn eq(&self, other: &ViewControl) -> bool {
+        self.0.subscribers() == other.0.subscribers()
+    }
+}
+
+impl ViewControl {
+    pub fn read(&self) -> Ref<'_, ClusterView> {
+        self.0.view()
+    }
+
+    pub(crate) fn dispatch(&self, msg: ViewMsg) {
+        self.0.change_view(msg);
+    }
+
+    /// A callback that dispatches a message.
+    pub(crate) fn on<E>(&self, msg: ViewMsg) -> Callback<E> {
+        let control = self.clone();
+        Callback::from(move |_| control.dispatch(msg.clone()))
+    }
+
+    pub fn notice(&self, sentence: &str) {
+        self.dispatch(ViewMsg::Notice(sentence.into()));
+        self.expire_notice();
+    }
+
+    /// Removes the latest notice after some time, unless it is a warning.
+    pub(crate) fn expire_notice(&self) {
+        if let Some(notice) = self.read().notices.last().filter(|it| it.expires) {
+            let remove = self.on(ViewMsg::Unnotice(notice.number));
+            dom::after(NOTICE_MS, move || remove.emit(()));
+        }
+    }
+
+    /// Closes the popover. If it has the focus, the selected element gets it.
+    pub fn close_popover(&self) {
+        self.return_focus(&format!("#{POPOVER} *, #panel-inspect"));
+        self.dispatch(ViewMsg::Popover(Popover::Closed));
+    }
+
+    /// Moves the focus from an element that matches to the selected element, if both exist.
+    pub(crate) fn return_focus(&self, from: &str) -> bool {
+        let selector = self.read().selection.as_ref().and_then(popover::selector);
+        let element = selector.filter(|_| dom::is_at(from)).and_then(|it| layout::find(&it));
+        element.inspect(dom::focus_element).is_some()
+    }
+
+    pub fn select(&self, selection: Option<Selection>) {
+        self.dispatch(ViewMsg::Select(selection));
+    }
+
+    /// Selects an element for a visitor who uses the keyboard, whose next Tab reaches its actions.
+    pub(crate) fn open_actions(&self, selection: Selection) {
+        self.dispatch(ViewMsg::SelectByKey(selection));
+        self.focus_actions();
+    }
+
+    fn focus_actions(&self) {
+        let has_popover = self.read().popover != Popover::Closed;
+        dom::after_rendering(move || {
+            dom::focus(if has_popover { "panel-inspect" } else { DETAILS })
+        });
+    }
+
+    /// Takes the focus out of the popover and the details, and closes the menus.
+    pub(crate) fn leave_actions(&self) {
+        if !self.return_focus(&format!("#{POPOVER} *, #panel-inspect, #{DETAILS}, #{DETAILS} *")) {
+            dom::blur();
+        }
+        dom::close_details();
+    }
+
+    /// Executes a key's command that changes only the selection. Returns whether it is one.
+    pub(crate) fn select_by_key(&self, command: &Command) -> bool {
+        let selection = self.read().selection.clone();
+        match *command {
+            Command::Escape => {
+                self.leave_actions();
+                self.select(None);
+            }
+            Command::Panel => selection.into_iter().for_each(|it| self.open_actions(it)),
+            Command::SelectNode(node) if self.read().node(node).is_none() => {}
+            Command::SelectNode(node) => self.dispatch(ViewMsg::SelectByKey(Selection::Node(node))),
+            _ => return false,
+        }
+        true
+    }
+}
+
+/// Receives the actions that the visitor chooses in the view.
+#[derive(Clone, PartialEq)]
+pub struct Actions(pub Callback<Action>);
+
+impl Actions {
+    pub fn act(&self, action: Action) {
+        self.0.emit(action);
+    }
+
+    pub fn on<E>(&self, action: Action) -> Callback<E> {
+        let actions = self.clone();
+        Callback::from(move |_| actions.act(action.clone()))
+    }
+}
+
+#[hook]
+pub fn use_view_control() -> ViewControl {
+    use_context().expect("the app provides the view")
+}
+
+#[hook]
+pub fn use_actions() -> Actions {
+    use_context().expect("the app provides the actions")
+}
+
+/// Returns what `select` finds in the view for `key`, and follows its changes.
+#[hook]
+pub fn use_view<K, T>(key: K, select: fn(&ClusterView, &K) -> T) -> T
+where
+    K: PartialEq + Clone + 'static,
+    T: PartialEq + Clone + 'static,
+{
+    let control = use_view_control();
+    use_subscription(control.0.subscribers(), key, move |key: &K| select(&control.read(), key))
+}
