@@ -1,13 +1,17 @@
-//! Checks that the modules directly under `server/src` form layers, and therefore no import cycle.
+//! Checks that the modules directly under `server/src` and `web/src` form layers, and therefore no
+//! import cycle, and that the types of `web` stay small and within their layer.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::root;
 
-/// The highest layer first. A module imports only from later rows; `server/src/lib.rs` describes
+/// The highest layer first. A module imports only from later rows; its crate's `lib.rs` describes
 /// them.
-const LAYERS: [&[&str]; 12] = [
+type Layers = [&'static [&'static str]];
+
+const SERVER: &Layers = &[
     &["commands"],
     &["demo", "testing"],
     &["embed", "local_cluster", "proxy"],
@@ -21,11 +25,53 @@ const LAYERS: [&[&str]; 12] = [
     &["scheduling", "secrets", "security", "discovery"],
     &["config", "system", "proto", "trust"],
 ];
-/// The crate's root, the binary's files, and what `proto` includes.
+const WEB: &Layers = &[
+    &["app", "class"],
+    &["api"],
+    &["classroom", "laboratory"],
+    &["pictures", "paint", "exercise"],
+    &["components"],
+    &["control"],
+    &["state"],
+    &["client", "library"],
+    &["cluster_view"],
+    &["widgets"],
+    &["dom"],
+    &["words"],
+    &["model", "icon", "shapes"],
+];
+/// The crate's root, the server's binary's files, and what its `proto` includes.
 const NO_LAYER: [&str; 5] = ["lib", "main", "allocator", "memory_functions", "generated"];
+/// Of one type, in all its `impl` blocks, with those of traits.
+const METHODS_MAX: usize = 40;
 
-fn layer_of(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&module))
+struct Source {
+    /// Below the crate's `src`, without the extension.
+    path: String,
+    text: String,
+}
+
+impl Source {
+    /// The module directly under `src`.
+    fn module(&self) -> &str {
+        self.path.split('/').next().unwrap_or_default()
+    }
+}
+
+fn sources(directory: &str) -> Vec<Source> {
+    let directory = root().join(directory);
+    let source = |file: PathBuf| {
+        let path = file.strip_prefix(&directory).expect("below the directory").with_extension("");
+        let text = fs::read_to_string(&file).expect("a readable file");
+        Source { path: path.display().to_string(), text }
+    };
+    let sources: Vec<_> = rust_files(&directory).into_iter().map(source).collect();
+    assert!(!sources.is_empty(), "{} has no sources", directory.display());
+    sources
+}
+
+fn layer_of(layers: &Layers, module: &str) -> Option<usize> {
+    layers.iter().position(|layer| layer.contains(&module))
 }
 
 fn rust_files(path: &Path) -> Vec<PathBuf> {
@@ -61,28 +107,129 @@ fn is_in_name(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-#[test]
-fn the_servers_modules_import_only_from_lower_layers() {
-    let source = root().join("server/src");
+fn wrong_imports(layers: &Layers, sources: &[Source]) -> Vec<String> {
     let mut faults = Vec::new();
-    for file in rust_files(&source) {
-        let path = file.strip_prefix(&source).expect("below the directory").with_extension("");
-        let parts: Vec<_> = path.iter().flat_map(|it| it.to_str()).collect();
-        let (module, shown) = (parts[0], file.display());
-        let Some(layer) = layer_of(module) else {
+    for source @ Source { path, text } in sources {
+        let module = source.module();
+        let Some(layer) = layer_of(layers, module) else {
             if !NO_LAYER.contains(&module) {
-                faults.push(format!("{shown}: `{module}` is in no layer"));
+                faults.push(format!("{path}: `{module}` is in no layer"));
             }
             continue;
         };
-        let text = fs::read_to_string(&file).expect("a readable file");
-        for name in imports(&text, parts.iter().filter(|it| **it != "mod").count()) {
-            if name != module && layer_of(name).is_none_or(|other| other <= layer) {
-                faults.push(format!("{shown}: `crate::{name}` is no module of a lower layer"));
+        for name in imports(text, path.split('/').filter(|it| *it != "mod").count()) {
+            if name != module && layer_of(layers, name).is_none_or(|other| other <= layer) {
+                faults.push(format!("{path}: `crate::{name}` is no module of a lower layer"));
             }
         }
     }
+    faults
+}
+
+/// The type and the number of functions of each `impl` block, as rustfmt lays it out.
+fn impl_blocks(text: &str) -> Vec<(&str, usize)> {
+    let is_function = |line: &&str| {
+        let code = line.strip_prefix("    ").filter(|it| it.starts_with(char::is_alphabetic));
+        code.is_some_and(|code| code.split(' ').take(4).any(|word| word == "fn"))
+    };
+    let blocks = text.split("\nimpl").skip(1).filter_map(|rest| {
+        let (head, body) = rest.split_once('{')?;
+        let mut depth = 0;
+        let outside_generics = |letter: char| {
+            depth += i32::from(letter == '<') - i32::from(letter == '>');
+            depth == 0 && letter.is_whitespace()
+        };
+        let start = head.rfind(" for ").map(|at| at + 4).or(head.find(outside_generics))?;
+        let path = head[start..].trim_start().split(['<', ' ', '\n']).next()?;
+        let lines = body.lines().take_while(|line| *line != "}");
+        Some((path.rsplit("::").next()?, lines.filter(is_function).count()))
+    });
+    blocks.collect()
+}
+
+fn defines(text: &str, name: &str) -> bool {
+    let words: Vec<_> = text.split(|it| !is_in_name(it)).collect();
+    words.windows(2).any(|pair| matches!(pair[0], "struct" | "enum") && pair[1] == name)
+}
+
+/// A method in a higher layer could be called from below without an import.
+fn wrong_methods(sources: &[Source]) -> Vec<String> {
+    let (mut faults, mut counts) = (Vec::new(), BTreeMap::<_, usize>::new());
+    for source in sources {
+        for (name, methods) in impl_blocks(&source.text) {
+            *counts.entry((source.module(), name)).or_default() += methods;
+            let homes = sources.iter().filter(|it| it.text.contains(name));
+            let homes: Vec<_> = homes.filter(|it| defines(&it.text, name)).collect();
+            if !homes.is_empty() && homes.iter().all(|home| home.module() != source.module()) {
+                faults.push(format!("{}: `{name}` has methods outside of its module", source.path));
+            }
+        }
+    }
+    for ((module, name), count) in counts.into_iter().filter(|(_, count)| *count > METHODS_MAX) {
+        faults.push(format!("{module}: `{name}` has {count} methods; split it"));
+    }
+    faults
+}
+
+fn wrong_console_imports(sources: &[Source]) -> Vec<String> {
+    let mut faults = Vec::new();
+    for Source { path, text } in sources {
+        for rest in text.split("coracle_web::").skip(1) {
+            let name = rest.split(|it| !is_in_name(it)).next().unwrap_or_default();
+            if layer_of(WEB, name) < layer_of(WEB, "cluster_view") {
+                faults.push(format!("{path}: `coracle_web::{name}` is above the cluster view"));
+            }
+        }
+    }
+    faults
+}
+
+#[test]
+fn modules_import_only_from_lower_layers() {
+    let faults = [
+        wrong_imports(SERVER, &sources("server/src")),
+        wrong_imports(WEB, &sources("web/src")),
+        wrong_console_imports(&sources("web/console/src")),
+    ];
+    assert!(faults.concat().is_empty(), "\n{}", faults.concat().join("\n"));
+}
+
+#[test]
+fn the_types_of_web_have_few_methods_and_all_in_their_layer() {
+    let crates = ["web/src", "web/console/src", "web/class/src"];
+    let faults = crates.map(|it| wrong_methods(&sources(it))).concat();
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
+
+#[test]
+fn each_rule_fails_on_a_bad_example() {
+    let file = |path: &str, text: &str| Source { path: path.into(), text: text.into() };
+    let upward = [
+        file("state/mod", "use crate::components::Ring;\nuse crate::dom;"),
+        file("laboratory/menus", "use super::super::classroom;"),
+        file("new", ""),
+    ];
+    assert_eq!(wrong_imports(WEB, &upward).len(), 3);
+    let console = file("app", "use coracle_web::control::A;\nuse coracle_web::cluster_view::B;");
+    assert_eq!(wrong_console_imports(&[console]).len(), 1);
+
+    let block = |head: &str, count| {
+        let method = "    pub(crate) async fn a() {\n        fn inner() {}\n    }\n";
+        format!("\n{head} {{\n{}}}\n", method.repeat(count))
+    };
+    let state = |path: &str, count| {
+        [
+            file("state/mod", &format!("struct State<T>;{}", block("impl<T: A<B>> State<T>", 30))),
+            file(path, &block("impl From<A> for super::State<A>", count)),
+        ]
+    };
+    assert_eq!(wrong_methods(&state("state/more", 10)), [""; 0]);
+    assert_eq!(
+        wrong_methods(&state("state/more", 11)),
+        ["state: `State` has 41 methods; split it"]
+    );
+    let outside = "classroom: `State` has methods outside of its module";
+    assert_eq!(wrong_methods(&state("classroom", 1)), [outside]);
 }
 
 #[test]
