@@ -295,6 +295,13 @@ test("a scenario highlights the rows that it mentions, and goes back", async (t)
     if (!lowWindows.includes(window)) assert.deepEqual(await violations(page), []);
   }
   await id(page, "guide-next").click();
+  // The way to a stop continues after a pause.
+  for (const isPaused of [true, false]) {
+    await settled(page);
+    await id(page, "pause").click();
+    await settled(page);
+    assert.equal((await lab(page).state()).paused, isPaused);
+  }
   await comes(stop(2));
   assert.notDeepEqual(await told(), before);
   await id(page, "guide-back").click();

@@ -1,6 +1,8 @@
 //! The cluster and the terminal on which the page plays scripts.
 
 use std::cell::Cell;
+use std::mem;
+use std::pin::pin;
 
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
@@ -9,6 +11,7 @@ use coracle_lab::protocol::{
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::{Laboratory, story};
 use coracle_lessons::script::Command;
+use futures_util::future::{Either, select};
 
 use super::Director;
 use crate::client::Engine;
@@ -98,12 +101,21 @@ impl Bench {
     /// Multiplies `rate` by the visitor's speed, and waits while that is a pause.
     async fn show_scenario(&self, millis: u32, rate: f64) -> Result<(), String> {
         let store = &self.director.store;
+        let speed = || match store.read().playback.speed {
+            Speed::Rate(own) => Speed::Rate(own * rate),
+            other => other,
+        };
+        while speed() == Speed::Paused && self.is_current() {
+            let _ = store.next_change().await;
+        }
+        let (mut run, mut was_paused) = (pin!(self.show_at(millis, speed())), false);
         loop {
-            let speed = store.read().playback.speed;
-            match speed {
-                Speed::Paused if self.is_current() => _ = store.next_change().await,
-                Speed::Rate(own) => return self.show_at(millis, Speed::Rate(own * rate)).await,
-                _ => return self.hurry(millis).await,
+            if let Either::Left((result, _)) = select(&mut run, store.next_change()).await {
+                return result;
+            }
+            // Only a run that is in progress may be resumed: otherwise time would pass freely.
+            if mem::replace(&mut was_paused, speed() == Speed::Paused) && !was_paused {
+                self.engine()?.send(Request::Speed(speed()));
             }
         }
     }

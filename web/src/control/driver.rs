@@ -85,7 +85,7 @@ impl Driver {
 
     pub(crate) fn set_speed(&self, speed: Speed) {
         self.store.dispatch(PlaybackMsg::Speed(speed));
-        // A scenario's script applies the speed to its next instruction.
+        // A scenario's bench passes the speed on, combined with its own slow motion.
         if speed == Speed::Paused || !self.store.read().is_guided() {
             self.send(Request::Speed(speed));
         }
