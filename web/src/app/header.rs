@@ -19,8 +19,8 @@ use crate::words::labels::header as text;
 #[component]
 pub(crate) fn Header() -> Html {
     let control = use_controller();
-    let (is_laboratory, is_compact) =
-        use_slice((), |state, ()| (state.is_laboratory(), state.is_compact()));
+    let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
+    let is_small = use_slice((), |state, ()| state.is_laboratory() && state.is_compact());
     let is_lesson = use_slice((), |state, ()| {
         matches!(state.classroom.view, View::Lesson(_) | View::Ending(_) | View::Loading)
     });
@@ -31,7 +31,6 @@ pub(crate) fn Header() -> Html {
     let unsaved = use_slice((), |state, ()| unsaved(state));
     let theme = use_slice((), |state, ()| state.view.theme);
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
-    let is_small = is_laboratory && is_compact;
     html! {
         <header class="header">
             { logo() }

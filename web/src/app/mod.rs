@@ -1,8 +1,8 @@
 //! The structure of the page, and the listeners of the whole window.
 
-pub(crate) mod header;
+mod header;
 mod links;
-pub(crate) mod stage;
+mod stage;
 
 use yew::prelude::*;
 
@@ -69,10 +69,8 @@ fn App() -> Html {
             paint::start(control.clone(), move || classroom.react());
             pictures::contents::follow(control.clone());
             open_link(&control, true);
-            let moments = {
-                let control = control.clone();
-                dom::address::on_change(move || open_link(&control, false))
-            };
+            let addressed = control.clone();
+            let moments = dom::address::on_change(move || open_link(&addressed, false));
             let keys = dom::on_key(move |key| control.key(key));
             move || drop((keys, moments))
         }

@@ -49,9 +49,8 @@ pub(crate) fn Stage() -> Html {
     let is_compact = use_slice((), |state, ()| state.is_compact());
     let is_racing = use_slice((), |state, ()| state.playback.is_racing);
     let is_set_up = use_slice((), |state, ()| state.shows_set_up());
-    let (is_concealed, is_revealed) = use_slice((), |state, ()| {
-        (state.classroom.is_concealed(), state.classroom.found.is_some())
-    });
+    let is_revealed = use_slice((), |state, ()| state.classroom.found.is_some());
+    let is_concealed = use_slice((), |state, ()| state.classroom.is_concealed());
     if is_concealed {
         return html! {
             <section class="stage is-concealed" aria-label={text::TITLE}>

@@ -33,7 +33,6 @@ use self::presentation::Presentation;
 use crate::dom::Theme;
 use crate::model::Room;
 
-/// Only a [`ViewMsg`] and [`ClusterView::present`] change it, apart from `lab`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterView {
     /// The visible moment: the present, or an earlier one.

@@ -2,9 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{
-    Action, Answer, Network, NodeNumber, Request, Settings, Speed, StorageKind,
-};
+use coracle_lab::protocol::{Action, Answer, NodeNumber, Request, Settings, Speed, StorageKind};
 use yew::platform::spawn_local;
 
 use super::{Director, Driver, PlaybackControl, Store};
@@ -90,11 +88,9 @@ impl ClusterControl {
     /// Begins an experiment with this number of nodes and this kind of disk. The network's settings
     /// do not change.
     fn restart(&self, seed: u64, nodes: NodeNumber, storage: StorageKind) {
-        let network = {
-            let state = self.store.read();
-            if state.is_alive { state.view.lab.network } else { Network::default() }
-        };
+        let network = self.store.get(|it| it.is_alive.then_some(it.view.lab.network));
         self.store.dispatch(Msg::Restarted);
+        let network = network.unwrap_or_default();
         let settings = Settings { seed, nodes, network, storage, ..Settings::default() };
         self.engine.send(Request::Start { settings });
         // The visitor may have interrupted the replay of a link.

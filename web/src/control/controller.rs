@@ -142,7 +142,8 @@ impl Controller {
     }
 
     fn command(&self, command: Command) {
-        let present = self.store.read().playback.speed;
+        let (present, has_heartbeats, is_projected) =
+            self.store.get(|it| (it.playback.speed, it.playback.heartbeats, it.is_projected));
         match command {
             Command::TogglePause => self.playback.toggle_pause(),
             Command::StepEvent => self.playback.step(Step::Event),
@@ -159,14 +160,8 @@ impl Controller {
             Command::Escape | Command::Panel | Command::SelectNode(_) => {
                 _ = self.view.select_by_key(&command)
             }
-            Command::Heartbeats => {
-                let shown = self.store.read().playback.heartbeats;
-                self.dispatch(PlaybackMsg::Heartbeats(!shown));
-            }
-            Command::Projector => {
-                let is_projected = self.store.read().is_projected;
-                self.dispatch(Msg::Projected(!is_projected));
-            }
+            Command::Heartbeats => self.dispatch(PlaybackMsg::Heartbeats(!has_heartbeats)),
+            Command::Projector => self.dispatch(Msg::Projected(!is_projected)),
             Command::Heal => self.cluster.act(Action::Heal(true)),
             Command::AddNode => self.cluster.act(Action::AddNode(true)),
             Command::NextMessage => self.playback.next_message(),

@@ -4,6 +4,7 @@ pub(crate) mod logs;
 mod plane;
 pub(crate) mod stores;
 mod tour;
+
 use coracle_lessons::lesson::Picture;
 
 pub(crate) use self::plane::{Point, Rect, Room};
@@ -32,11 +33,11 @@ impl Tab {
     }
 }
 
-/// What makes a node stand for election before its time.
+/// What makes a node campaign before its timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Visitor,
-    /// The leader hands over to it.
+    /// The leader transfers leadership to it.
     Leader,
 }
 

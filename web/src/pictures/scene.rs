@@ -175,10 +175,8 @@ fn offered(step: &Step) -> Vec<Offered> {
         let Text::Buttons(buttons) = text else { continue };
         for instruction in buttons.iter().flat_map(|(_, script)| script) {
             if let Instruction::Exec(command) = instruction {
-                commands.push(Offered {
-                    command: command.clone(),
-                    purpose: Purpose::of(&command.line),
-                });
+                let purpose = Purpose::of(&command.line);
+                commands.push(Offered { command: command.clone(), purpose });
             }
         }
     }

@@ -3,7 +3,7 @@
 use coracle_lab::shell::Purpose;
 use yew::prelude::*;
 
-use super::scene::Scene;
+use super::scene::{Offered, Scene};
 use super::{Drawn, bar, group, span};
 use crate::words::pictures::{self as text, storage as words};
 
@@ -21,6 +21,7 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     parts.extend(store.is_full.then(|| span("problem", words::ALARM)));
     let database = group(classes!("card", "database", store.is_full.then_some("is-full")), parts);
 
+    let is_snapshot = |it: &Offered| matches!(it.purpose, Purpose::SaveSnapshot { .. });
     let saved = scene.commands.iter().rev().find_map(|typed| match &typed.purpose {
         Purpose::SaveSnapshot { file } if typed.code == Some(0) => Some(file),
         _ => None,
@@ -33,11 +34,7 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
                 [span("card-title", words::SNAPSHOT), file, span("note", words::SAVED)],
             ))
         }
-        None if scene
-            .offered
-            .iter()
-            .any(|it| matches!(it.purpose, Purpose::SaveSnapshot { .. })) =>
-        {
+        None if scene.offered.iter().any(is_snapshot) => {
             let parts = [span("card-title", words::SNAPSHOT), span("large", words::NOT_SAVED)];
             Some(group("card is-expected", parts))
         }

@@ -1,6 +1,6 @@
-//! Scenarios: sequences of actions in virtual time.
+//! Presets: sequences of actions in virtual time.
 //!
-//! A scenario reads the laboratory's state with each frame and returns the next actions, because
+//! A preset reads the laboratory's state with each frame and returns the next actions, because
 //! they depend on which node leads. The engine records them like a visitor's actions.
 
 use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
@@ -56,7 +56,7 @@ impl Preset {
     }
 }
 
-/// A running scenario.
+/// A running preset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Playing {
     pub(crate) preset: Preset,

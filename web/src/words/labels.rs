@@ -224,7 +224,7 @@ pub mod faults {
     pub(crate) const DUPLICATE: &str = "Duplicates";
 }
 
-/// The names and descriptions of the scenarios.
+/// The names and descriptions of the presets.
 pub(crate) mod scenarios {
     pub(crate) const MINORITY: (&str, &str) = (
         "Leader without a majority",

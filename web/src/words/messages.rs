@@ -50,7 +50,7 @@ pub(crate) fn reason(exchange: &Exchange, names: &Names) -> Option<String> {
     if let Some(refusal) = &exchange.refusal {
         return Some(trace::sentence(refusal, names));
     }
-    let who = node_first(asked.to);
+    let (who, is_pre_vote) = (node_first(asked.to), asked.message.kind == MessageKind::PreVote);
     let (term, previous) = match asked.raft? {
         RaftMessage::AppendEntries { term, previous, .. } => (term, previous),
         RaftMessage::RequestVote { term, .. } => (term, None),
@@ -58,14 +58,10 @@ pub(crate) fn reason(exchange: &Exchange, names: &Names) -> Option<String> {
     };
     let [index, of] = log_id(previous);
     Some(match answer.raft? {
-        RaftMessage::VoteResponse { is_granted: true }
-            if asked.message.kind == MessageKind::PreVote =>
-        {
-            format!(
-                "{who} would vote: it has not heard from a leader, and the candidate's log is at \
+        RaftMessage::VoteResponse { is_granted: true } if is_pre_vote => format!(
+            "{who} would vote: it has not heard from a leader, and the candidate's log is at \
              least as up to date as its own."
-            )
-        }
+        ),
         RaftMessage::VoteResponse { is_granted: true } => format!(
             "{who} says yes: it has not voted for another node in term {term}, and the \
              candidate's log is at least as up to date as its own."

@@ -266,18 +266,8 @@ mod tests {
 
     fn flight(id: PacketId, kind: MessageKind, lost: bool) -> Flight {
         let message = Message { kind, answer: false, fields: Vec::new() };
-        let arrives = 10 * MILLISECOND;
-        Flight {
-            id,
-            from: 1,
-            to: 2,
-            sent: 0,
-            arrives,
-            message,
-            raft: None,
-            label: String::new(),
-            lost,
-        }
+        let (arrives, label) = (10 * MILLISECOND, String::new());
+        Flight { id, from: 1, to: 2, sent: 0, arrives, message, raft: None, label, lost }
     }
 
     fn frame(time: Nanos, sent: Vec<Flight>) -> Frame {
