@@ -74,3 +74,20 @@ test("every scenario stops where it is explained, and says the same as natively"
   await Promise.all([page.waitForEvent("load"), id(page, "guide-close").click()]);
   await storesIn(page, "browser");
 });
+
+test("a new speed applies at once on the way to a stop, from the menu and from a script", async (t) => {
+  const page = await openSite(t, "#laboratory");
+  await chooseSpeed(page, "full");
+  await choose(page, "scenarios", "scenario-lease");
+  const choices = [() => chooseSpeed(page, "full"), () => page.evaluate(() => window.coracle.speed("full"))];
+  for (const [index, hurry] of choices.entries()) {
+    await page.locator(css.scenarioStop(index + 1)).waitFor();
+    // The test's clock stands still, so only full speed reaches the next stop.
+    await chooseSpeed(page, "1");
+    await id(page, "guide-next").click();
+    await settled(page);
+    assert.equal(await id(page, "guide").getAttribute("data-state"), "moving");
+    await hurry();
+    await page.locator(css.scenarioStop(index + 2)).waitFor();
+  }
+});

@@ -60,9 +60,13 @@ pub(crate) fn install(control: &Controller) {
     );
     method(&api, "load", control, |engine, experiment, _| load(engine, experiment));
     method(&api, "start", control, |engine, settings, _| start(engine, settings));
-    method(&api, "speed", control, |engine, rate, _| set_speed(engine, rate));
-    method(&api, "pause", control, |engine, _, _| speed(engine, Speed::Paused));
-    method(&api, "play", control, |engine, _, _| speed(engine, Speed::Rate(1.0)));
+    let at = |wanted: fn(&JsValue) -> Result<Speed, String>| {
+        let control = control.clone();
+        move |_: Engine, rate: JsValue, _: JsValue| set_speed(control.clone(), wanted(&rate))
+    };
+    method(&api, "speed", control, at(speed_of));
+    method(&api, "pause", control, at(|_| Ok(Speed::Paused)));
+    method(&api, "play", control, at(|_| Ok(Speed::Rate(1.0))));
     method(&api, "take_over", control, |engine, _, _| take_over(engine));
     if let Some(window) = web_sys::window() {
         set(&window, "coracle", &api);
@@ -228,24 +232,25 @@ async fn take_over(engine: Engine) -> Reply {
     Ok(JsValue::UNDEFINED)
 }
 
-async fn set_speed(engine: Engine, rate: JsValue) -> Reply {
-    let wanted = match (rate.as_f64(), rate.as_string().as_deref()) {
-        (Some(0.0), _) => Speed::Paused,
-        (Some(rate), _) if (0.001..=4.0).contains(&rate) => Speed::Rate(rate),
-        (_, Some("full")) => Speed::Full,
-        _ => {
-            return Err("speed takes virtual seconds per real second, 0.001 to 4, or 0 for a \
-                        pause, or \"full\" for as fast as it can"
-                .to_owned());
-        }
-    };
-    speed(engine, wanted).await
+fn speed_of(rate: &JsValue) -> Result<Speed, String> {
+    match (rate.as_f64(), rate.as_string().as_deref()) {
+        (Some(0.0), _) => Ok(Speed::Paused),
+        (Some(rate), _) if (0.001..=4.0).contains(&rate) => Ok(Speed::Rate(rate)),
+        (_, Some("full")) => Ok(Speed::Full),
+        _ => Err("speed takes virtual seconds per real second, 0.001 to 4, or 0 for a pause, or \
+                  \"full\" for as fast as it can"
+            .to_owned()),
+    }
 }
 
-async fn speed(engine: Engine, speed: Speed) -> Reply {
-    engine.send(Request::Speed(speed));
+async fn set_speed(control: Controller, speed: Result<Speed, String>) -> Reply {
+    // On the way to a scenario's stop, the page does not take its speed from the engine's frames.
+    match control.store.get(|it| it.is_guided()) {
+        true => control.driver.set_speed(speed?),
+        false => control.engine.send(Request::Speed(speed?)),
+    }
     // Requests are answered in order, so the speed has changed when this one is answered.
-    engine.ask(|id| Request::State { id }).await?;
+    control.engine.ask(|id| Request::State { id }).await?;
     Ok(JsValue::UNDEFINED)
 }
 

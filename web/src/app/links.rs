@@ -20,7 +20,7 @@ pub(super) fn open_link(control: &Controller, is_first: bool) {
     } else if !is_first {
         control.engine.end_replay();
     }
-    // A lesson starts its own cluster, and repeats the run itcontrol.
+    // A lesson starts its own cluster, and repeats the run itself.
     if names_lesson(&fragment) {
         return;
     }

@@ -108,14 +108,15 @@ impl Bench {
         while speed() == Speed::Paused && self.is_current() {
             let _ = store.next_change().await;
         }
-        let (mut run, mut was_paused) = (pin!(self.show_at(millis, speed())), false);
+        let mut shown = speed();
+        let mut run = pin!(self.show_at(millis, shown));
         loop {
             if let Either::Left((result, _)) = select(&mut run, store.next_change()).await {
                 return result;
             }
-            // Only a run that is in progress may be resumed: otherwise time would pass freely.
-            if mem::replace(&mut was_paused, speed() == Speed::Paused) && !was_paused {
-                self.engine()?.send(Request::Speed(speed()));
+            // The driver sends pauses. Repeating one here would cancel a single step.
+            if mem::replace(&mut shown, speed()) != shown && shown != Speed::Paused {
+                self.engine()?.send(Request::ShowSpeed(shown));
             }
         }
     }

@@ -410,6 +410,7 @@ impl Conductor {
                 self.run_shown(id, condition.as_deref(), limit_ms, speed);
             }
             Request::Hurry => self.pace.hurry(self.now),
+            Request::ShowSpeed(speed) => self.pace.set_shown_speed(speed, self.now),
             Request::TraceHash { id } => {
                 let hash = self.trace.hash();
                 self.answer(id, Ok(Answer::Text(hash)));

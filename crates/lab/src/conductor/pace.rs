@@ -81,6 +81,13 @@ impl Pace {
         self.set_speed(speed, now);
     }
 
+    /// Changes the speed of the run that is shown, if there is one.
+    pub(super) fn set_shown_speed(&mut self, speed: Speed, now: Nanos) {
+        if self.is_shown {
+            self.set_speed(speed, now);
+        }
+    }
+
     /// Stops showing the run, which then goes to its end at full speed.
     pub(super) fn hurry(&mut self, now: Nanos) {
         if std::mem::take(&mut self.is_shown) {
@@ -232,6 +239,18 @@ mod tests {
         pace.tick(1020.0, 10 * MILLISECOND);
         assert_eq!(pace.limit(10 * MILLISECOND), 12 * MILLISECOND);
         assert_eq!((pace.end_run(12 * MILLISECOND), pace.paused()), (Some(1), true));
+    }
+
+    #[test]
+    fn a_speed_for_a_run_that_has_ended_leaves_time_paused() {
+        let mut pace = Pace::new(Speed::Paused);
+        pace.run = Some((1, MILLISECOND));
+        pace.show(Speed::Rate(1.0), 0);
+        pace.set_shown_speed(Speed::Rate(2.0), 0);
+        assert_eq!(pace.speed, Speed::Rate(2.0));
+        pace.end_run(MILLISECOND);
+        pace.set_shown_speed(Speed::Full, MILLISECOND);
+        assert!(pace.paused());
     }
 
     #[test]

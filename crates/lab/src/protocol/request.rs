@@ -87,6 +87,9 @@ pub enum Request {
     },
     /// Lets the rest of a [`Request::Show`] pass at full speed, if there is one.
     Hurry,
+    /// Changes the speed of a [`Request::Show`]. Unlike [`Request::Speed`], it has no effect if it
+    /// arrives after the end of the run, when time must stay paused.
+    ShowSpeed(Speed),
     TraceHash {
         id: u64,
     },
