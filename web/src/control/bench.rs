@@ -126,7 +126,7 @@ impl Bench {
     }
 
     async fn show_at(&self, millis: u32, speed: Speed) -> Result<(), String> {
-        let show = |id| Request::Show { id, condition: None, limit_ms: millis.into(), speed };
+        let show = |id| Request::Show { id, millis: millis.into(), speed };
         self.engine()?.ask_quietly(show).await.map(drop)
     }
 }

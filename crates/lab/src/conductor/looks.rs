@@ -19,9 +19,6 @@ use crate::protocol::{Answer, Flight, MILLISECOND, Nanos, NodeNumber, Speed};
 
 /// A condition is checked after each event of a node, and at least once per this virtual time.
 const GLANCE: Nanos = 100 * MILLISECOND;
-/// In a run that is shown it is checked at these distances alone: the moment at which time stops
-/// must not depend on the speed.
-const SHOWN_GLANCE: Nanos = 20 * MILLISECOND;
 const FORGOTTEN: &str = "This part of the run is no longer stored.";
 
 #[derive(Default)]
@@ -51,8 +48,6 @@ pub(super) struct Until {
     limit_ms: f64,
     /// The next time at which it must be checked.
     next: Nanos,
-    /// Whether the run is one that is shown.
-    is_shown: bool,
 }
 
 impl Until {
@@ -71,7 +66,7 @@ enum Source {
 impl Looks {
     /// Makes the condition be checked again after an event of a node.
     pub(super) fn stir(&mut self) {
-        if let Some(until) = self.until.as_mut().filter(|until| !until.is_shown) {
+        if let Some(until) = &mut self.until {
             until.next = 0;
         }
     }
@@ -105,36 +100,16 @@ impl Conductor {
         self.run(id, limit_ms);
         // An invalid limit has been answered with an error.
         if self.pace.run.is_some_and(|(run, _)| run == id) {
-            let until =
-                Until { id, condition, begun: self.now, limit_ms, next: 0, is_shown: false };
-            self.looks.until = Some(until);
+            self.looks.until = Some(Until { id, condition, begun: self.now, limit_ms, next: 0 });
         }
     }
 
-    /// Runs at this speed until a condition holds, or for as long as the limit says.
-    pub(super) fn run_shown(
-        &mut self,
-        id: u64,
-        condition: Option<&str>,
-        limit_ms: f64,
-        speed: Speed,
-    ) {
-        match condition {
-            Some(condition) => self.until(id, condition, limit_ms),
-            None => self.run(id, limit_ms),
-        }
+    /// Runs at this speed for `millis` virtual milliseconds.
+    pub(super) fn run_shown(&mut self, id: u64, millis: f64, speed: Speed) {
+        self.run(id, millis);
         if self.pace.run.is_some_and(|(run, _)| run == id) {
             self.pace.show(speed, self.now);
-            if let Some(until) = &mut self.looks.until {
-                until.is_shown = true;
-            }
         }
-    }
-
-    /// The time beyond which a run that is shown must not go before its condition is checked.
-    pub(super) fn next_glance(&self) -> Nanos {
-        let until = self.looks.until.as_ref().filter(|until| until.is_shown);
-        until.map_or(Nanos::MAX, |until| until.next.max(self.now))
     }
 
     /// Checks the condition until which time runs, if it is due. Returns whether there are new
@@ -146,8 +121,7 @@ impl Conductor {
         }
         // The last check is at the time limit.
         let end = self.pace.run.map_or(Nanos::MAX, |(_, end)| end);
-        let glance = if until.is_shown { SHOWN_GLANCE } else { GLANCE };
-        until.next = if self.now < end { end.min(self.now + glance) } else { Nanos::MAX };
+        until.next = if self.now < end { end.min(self.now + GLANCE) } else { Nanos::MAX };
         let (id, condition) = (until.id, until.condition.clone());
         match self.judge(id, &condition) {
             Some(true) => self.reached(),

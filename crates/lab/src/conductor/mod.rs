@@ -406,9 +406,7 @@ impl Conductor {
             Request::Look { id, look } => self.look_for_page(id, look),
             Request::Holds { id, condition } => self.holds(id, &condition),
             Request::Until { id, condition, limit_ms } => self.until(id, &condition, limit_ms),
-            Request::Show { id, condition, limit_ms, speed } => {
-                self.run_shown(id, condition.as_deref(), limit_ms, speed);
-            }
+            Request::Show { id, millis, speed } => self.run_shown(id, millis, speed),
             Request::Hurry => self.pace.hurry(self.now),
             Request::ShowSpeed(speed) => self.pace.set_shown_speed(speed, self.now),
             Request::TraceHash { id } => {

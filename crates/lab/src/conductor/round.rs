@@ -183,8 +183,7 @@ impl Conductor {
     pub(super) fn limit(&self) -> Nanos {
         let replay = self.replay.as_ref().map(Replay::limit);
         let paced = || self.pace.limit(self.now).min(self.standstill().unwrap_or(Nanos::MAX));
-        let limit = replay.unwrap_or_else(paced);
-        limit.min(self.next_glance())
+        replay.unwrap_or_else(paced)
     }
 
     /// The end of the next round, if an event is due before the limit.
@@ -215,8 +214,7 @@ impl Conductor {
             return true;
         }
         if self.pace.run.is_some_and(|(_, end)| self.now < end) {
-            // The end comes later: a condition has to be checked first, or time is not so far yet.
-            return self.now >= self.next_glance();
+            return false;
         }
         if let Some(id) = self.pace.end_run(self.now) {
             let answer = match self.looks.until.take() {

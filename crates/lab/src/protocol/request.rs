@@ -76,13 +76,11 @@ pub enum Request {
         condition: String,
         limit_ms: f64,
     },
-    /// Lets time go on at this speed until a condition holds, or without one for `limit_ms` virtual
-    /// milliseconds, and then pauses it. The visitor can pause time and change its speed meanwhile;
-    /// the run ends at the same virtual moment.
+    /// Lets `millis` virtual milliseconds pass at this speed, and then pauses time. The visitor can
+    /// pause time and change its speed meanwhile; the run ends at the same virtual moment.
     Show {
         id: u64,
-        condition: Option<String>,
-        limit_ms: f64,
+        millis: f64,
         speed: Speed,
     },
     /// Lets the rest of a [`Request::Show`] pass at full speed, if there is one.
