@@ -97,6 +97,8 @@ pub const WATCH_BATCH_REVISIONS: usize = 1_000;
 pub const SNAPSHOT_CHUNK_BYTES: usize = 32 * 1024;
 /// One chunk of a raft snapshot between members, in bytes.
 pub const PEER_SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
+/// Chunks of a snapshot that may be in flight. They fill 2.5 Gbit/s over a round trip of 100 ms.
+pub const SNAPSHOT_WINDOW_CHUNKS: u64 = 32;
 /// The newest entries of the log that stay in memory, in bytes.
 pub const LOG_CACHE_BYTES: usize = 12 * 1024 * 1024;
 /// A Raft snapshot is made whenever the log has grown by this many bytes, and at most as many bytes

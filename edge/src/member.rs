@@ -548,7 +548,7 @@ pub(crate) fn config(settings: &Settings) -> NodeConfig {
         wal: WAL,
         auth_token_ttl: TOKEN_TTL,
         // A step does not yield to other work anyway.
-        compaction_sleep_interval: Duration::ZERO,
+        compaction_sleep_interval: Some(Duration::ZERO),
         // The platform checks its own storage.
         limits: Limits {
             large_value_bytes: LARGE_VALUE_BYTES,

@@ -8,6 +8,7 @@
 use std::io;
 use std::sync::{Arc, MutexGuard, OnceLock};
 
+use crate::checksum::checksum;
 use crate::platform::File;
 use crate::sync::Mutex;
 
@@ -71,7 +72,7 @@ fn page_at(offset: u64) -> usize {
 fn whole_pages(offset: u64, data: &[u8]) -> impl Iterator<Item = (usize, u32)> {
     let start = offset.next_multiple_of(PAGE as u64);
     let aligned = data.get((start - offset) as usize..).unwrap_or_default();
-    (page_at(start)..).zip(aligned.chunks_exact(PAGE).map(crc32c::crc32c))
+    (page_at(start)..).zip(aligned.chunks_exact(PAGE).map(checksum))
 }
 
 impl File for CheckedFile {

@@ -12,6 +12,7 @@ use super::contents::PAGE_ENTRIES;
 use super::found::{Commit, Found};
 use super::layer::Layer;
 use super::record::{CHECKSUM, LOCATOR_MARK, Record, checksum, stored_locator};
+use super::removal::remove_all;
 use super::size::Size;
 use super::values::{self, Epoch, Locator, Stored, ValueFile};
 use super::{BackendOptions, Bucket, Entries, Visit, closed, files};
@@ -527,22 +528,23 @@ impl DatabaseFile {
                 continue;
             }
             let mut table = write.open_table(definition(bucket))?;
-            for (key, value) in layer.entries(bucket) {
-                let old = match value {
-                    None => table.remove(&key[..])?,
-                    // A revision is written only once; in other buckets a write may replace a
-                    // value.
-                    Some(_) if bucket == Bucket::Key => None,
-                    Some(_) => table.get(&key[..])?,
-                };
-                if let Some(old) = &old {
-                    let locator = stored_locator(bucket, key, old.value());
-                    let inline = old.value().len().saturating_sub(CHECKSUM);
-                    size.remove(bucket, key, locator.map_or(inline, |locator| locator.length()));
-                    removed.extend(locator);
-                }
-                drop(old);
+            let mut forget = |key: &Bytes, old: &[u8], size: &mut Size| {
+                let locator = stored_locator(bucket, key, old);
+                let inline = old.len().saturating_sub(CHECKSUM);
+                size.remove(bucket, key, locator.map_or(inline, |locator| locator.length()));
+                removed.extend(locator);
+            };
+            let entries = layer.entries(bucket).iter();
+            let deleted = entries.clone().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+            remove_all(&mut table, &Vec::from_iter(deleted), |key, old| forget(key, old, size))?;
+            for (key, value) in entries {
                 let Some(value) = value else { continue };
+                // A revision is written only once; in other buckets a write may replace a value.
+                if bucket != Bucket::Key
+                    && let Some(old) = table.get(&key[..])?
+                {
+                    forget(key, old.value(), size);
+                }
                 let is_large = bucket == Bucket::Key && value.len() >= self.large_value_bytes;
                 let locator = is_large.then(|| added.next()).flatten().map(|at| at.encode());
                 let (mark, record) = match &locator {

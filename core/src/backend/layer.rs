@@ -19,6 +19,8 @@ pub(super) struct Layer {
     bytes: usize,
     /// Bytes of the entries written to [`Bucket::Key`].
     revision_bytes: u64,
+    /// The number of deletions in that bucket.
+    deleted_revisions: usize,
 }
 
 impl Layer {
@@ -27,6 +29,7 @@ impl Layer {
     }
 
     pub(super) fn delete(&mut self, bucket: Bucket, key: Bytes) {
+        self.deleted_revisions += usize::from(bucket == Bucket::Key);
         self.set(bucket, key, None);
     }
 
@@ -68,6 +71,10 @@ impl Layer {
     /// The size of the layer's revisions, for [`Size::total_with`](super::size::Size).
     pub(super) fn revision_bytes(&self) -> u64 {
         self.revision_bytes
+    }
+
+    pub(super) fn deleted_revisions(&self) -> usize {
+        self.deleted_revisions
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -50,6 +50,7 @@ pub mod own;
 mod read;
 mod recent;
 mod record;
+mod removal;
 mod replace;
 mod reserve;
 mod restore;

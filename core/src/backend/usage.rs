@@ -14,6 +14,11 @@ impl Backend {
         self.state().pending.bytes()
     }
 
+    /// How many revisions were deleted since the last flush began.
+    pub(crate) fn pending_deletions(&self) -> usize {
+        self.state().pending.deleted_revisions()
+    }
+
     /// How many writes are only in memory.
     pub(crate) fn unflushed_records(&self) -> usize {
         let state = self.state();
@@ -26,7 +31,7 @@ impl Backend {
     pub(crate) fn can_postpone_flush(&self) -> bool {
         let pending = &self.state().pending;
         let can_wait = |bucket| match bucket {
-            Bucket::Key => pending.entries(bucket).values().all(Option::is_some),
+            Bucket::Key => pending.deleted_revisions() == 0,
             Bucket::Meta | Bucket::Lease => true,
             _ => pending.entries(bucket).is_empty(),
         };

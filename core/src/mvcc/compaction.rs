@@ -2,18 +2,22 @@
 //! steps.
 //!
 //! A compaction is first *scheduled*: applying its entry stores its revision in the backend, and
-//! from then on requests for older revisions fail. The steps after that first hash everything up to
-//! the revision, so that members can be compared later (MNT-06), then remove old changes from the
-//! index and the backend, and finally record that the compaction is *finished*. After a crash they
-//! start again, because removing a change twice does no harm; there is no hash then.
+//! from then on requests for older revisions fail. Its steps then
+//!
+//! 1. hash everything up to the revision, so that members can be compared later (MNT-06);
+//! 2. list the [`Garbage`] of the changed keys, and delete it from the backend in ascending order;
+//! 3. remove it from the index, which until then tells hashes what to leave out;
+//! 4. record that the compaction is *finished*.
+//!
+//! After a crash they start again at the second, with all keys; there is no hash then.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::garbage::{Garbage, LISTED_CHANGES};
 use super::hash::Pass;
-use super::index::CompactFrom;
 use super::revision::Revision;
 use super::store::{NEVER_COMPACTED, Store, change_of};
 use crate::backend::{Backend, Bucket, Contents};
@@ -27,9 +31,7 @@ pub(crate) const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
 /// A compaction that is not finished yet.
 pub(super) struct Compaction {
     revision: i64,
-    /// The hash that is being computed before anything is removed.
-    hashing: Option<Pass>,
-    after: CompactFrom,
+    stage: Stage,
     /// Earlier compactions have removed everything up to this revision.
     finished: i64,
     /// The newest compaction that was requested meanwhile: its revision, and the previous compact
@@ -37,9 +39,20 @@ pub(super) struct Compaction {
     next: Option<(i64, i64)>,
 }
 
+enum Stage {
+    Hashing(Pass),
+    /// Waits until the removal may begin.
+    Due,
+    Deleting(Garbage),
+    /// Removes the garbage from the index, from this key on.
+    Pruning(Box<[u8]>),
+}
+
 /// The result of [`Store::compact_step_if`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
+    /// More is left of a scan, which writes nothing and so needs no pause.
+    Scanning,
     /// More is left to do.
     Continues,
     /// Nothing was done, because the removal may not begin yet.
@@ -49,13 +62,13 @@ pub enum CompactionStep {
 
 impl Compaction {
     fn new(revision: i64, former: i64, finished: i64) -> Compaction {
-        let hashing = Some(Pass::new(former, revision));
-        Compaction { revision, hashing, after: None, finished, next: None }
+        let stage = Stage::Hashing(Pass::new(former, revision));
+        Compaction { revision, stage, finished, next: None }
     }
 
     /// A compaction that had begun before a restart.
     pub(super) fn resumed(revision: i64) -> Compaction {
-        Compaction { revision, hashing: None, after: None, finished: NEVER_COMPACTED, next: None }
+        Compaction { revision, stage: Stage::Due, finished: NEVER_COMPACTED, next: None }
     }
 }
 
@@ -105,7 +118,7 @@ impl Store {
 
     /// Removes old changes, about `batch` of them; returns false if there are none left.
     pub fn compact_step(&self, batch: usize) -> Result<bool, Fatal> {
-        Ok(self.compact_step_if(batch, &|_| true)? == CompactionStep::Continues)
+        Ok(self.compact_step_if(batch, &|_| true)? != CompactionStep::Finished)
     }
 
     /// The same, but the removal of a compaction begins only when `may_remove` accepts its
@@ -119,38 +132,46 @@ impl Store {
         let Some(current) = compaction.as_mut() else {
             return Ok(CompactionStep::Finished);
         };
-        if let Some(hashing) = &mut current.hashing {
-            if hashing.go_on(self)? {
-                self.remember(hashing.result());
-                current.hashing = None;
+        let revision = current.revision;
+        if let Stage::Hashing(pass) = &mut current.stage {
+            if !pass.go_on(self)? {
+                return Ok(CompactionStep::Scanning);
             }
+            self.remember(pass.result());
+            current.stage = Stage::Due;
             return Ok(CompactionStep::Continues);
         }
-        if self.removed_revision() < current.revision && !may_remove(current.revision) {
-            return Ok(CompactionStep::Held);
-        }
-        // Locked until the backend has the deletions too, because hashes rely on both agreeing.
-        let mut index = self.index_mut();
-        self.removed.fetch_max(current.revision, Ordering::AcqRel);
-        let (dropped, next) =
-            index.compact(current.after.as_deref(), current.revision, RANGE_SLICE_KEYS, batch);
-        self.compacted_keys.fetch_add(dropped.len() as u64, Ordering::Relaxed);
-        let keys = dropped.iter().map(|change| change.stored_key().into()).collect();
-        self.backend.delete_all(Bucket::Key, keys);
-        drop(index);
-        match next {
-            Some(after) => {
-                current.after = after;
-                Ok(CompactionStep::Continues)
+        if let Stage::Due = current.stage {
+            if self.removed_revision() < revision && !may_remove(revision) {
+                return Ok(CompactionStep::Held);
             }
-            None => {
-                self.record(FINISHED_COMPACTION, current.revision);
-                let Compaction { revision: finished, next, .. } = *current;
-                *compaction =
-                    next.map(|(revision, former)| Compaction::new(revision, former, finished));
-                Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::Continues))
-            }
+            self.removed.fetch_max(revision, Ordering::AcqRel);
+            let since = self.index().compacted();
+            current.stage = Stage::Deleting(Garbage::new(revision, since, LISTED_CHANGES));
         }
+        if let Stage::Deleting(garbage) = &mut current.stage {
+            if !garbage.search(&self.index()) {
+                return Ok(CompactionStep::Scanning);
+            }
+            let changes = garbage.take(batch);
+            self.compacted_keys.fetch_add(changes.len() as u64, Ordering::Relaxed);
+            let keys = changes.iter().map(|change| change.stored_key().into()).collect();
+            self.backend.delete_all(Bucket::Key, keys);
+            if !garbage.is_exhausted() {
+                return Ok(CompactionStep::Continues);
+            }
+            current.stage = Stage::Pruning(Box::default());
+        }
+        if let Stage::Pruning(from) = &mut current.stage
+            && let Some(next) = self.index_mut().compact(from, revision, RANGE_SLICE_KEYS)
+        {
+            *from = next;
+            return Ok(CompactionStep::Scanning);
+        }
+        self.record(FINISHED_COMPACTION, revision);
+        let next = current.next;
+        *compaction = next.map(|(next, former)| Compaction::new(next, former, revision));
+        Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::Continues))
     }
 
     /// Waits until there may be work for [`Store::compact_step`] again. Only one task may wait.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::crc;
-use super::revision::Revision;
+use super::sorted_runs::SortedRuns;
 use super::store::{Store, change_of};
 use crate::backend::{BackendView, Bucket, Pages, Stored};
 use crate::error::{Answer, Error, Fatal};
@@ -47,19 +47,19 @@ pub(super) struct Pass {
     /// hashed. `None` before the first step.
     visible_at: Option<i64>,
     hash: u32,
-    /// The changes that are left out for that reason.
-    hidden: Hidden,
+    /// The changes that are left out for that reason, and that the pass has not reached.
+    hidden: SortedRuns,
+    search: HiddenSearch,
     /// The key in the backend from which to continue.
     from: Vec<u8>,
     /// Space for reading large values. Without it, their stored checksums are trusted.
     buffer: Option<Vec<u8>>,
 }
 
-enum Hidden {
-    /// Those of the keys up to the second field, which is `None` at the beginning.
-    Collecting(Vec<Revision>, Option<Box<[u8]>>),
-    /// All of them, in order.
-    Sorted(Vec<Revision>),
+enum HiddenSearch {
+    /// It continues after this key, which is `None` at the beginning.
+    After(Option<Box<[u8]>>),
+    Complete,
 }
 
 impl HashKvSteps {
@@ -115,12 +115,19 @@ impl Pass {
     /// A pass that does not read large values.
     pub(super) fn new(compact_revision: i64, hash_revision: i64) -> Pass {
         let hash = crc32c::crc32c(Bucket::Key.name().as_bytes());
-        let hidden = match compact_revision < 0 {
-            true => Hidden::Sorted(Vec::new()),
-            false => Hidden::Collecting(Vec::new(), None),
-        };
-        let (from, buffer) = (Vec::new(), None);
-        Pass { compact_revision, hash_revision, visible_at: None, hash, hidden, from, buffer }
+        Pass {
+            compact_revision,
+            hash_revision,
+            visible_at: None,
+            hash,
+            hidden: SortedRuns::default(),
+            search: match compact_revision < 0 {
+                true => HiddenSearch::Complete,
+                false => HiddenSearch::After(None),
+            },
+            from: Vec::new(),
+            buffer: None,
+        }
     }
 
     /// The result after the last page.
@@ -142,7 +149,7 @@ impl Pass {
     /// Hashes some changes; returns true if they were the last.
     pub(super) fn go_on(&mut self, store: &Store) -> Result<bool, Fatal> {
         self.find_hidden(store);
-        let Hidden::Sorted(hidden) = &self.hidden else { return Ok(false) };
+        let HiddenSearch::Complete = self.search else { return Ok(false) };
         let page =
             store.backend.scan_stored(Bucket::Key, &self.from, STEP, self.buffer.as_mut())?;
         for (key, stored) in &page {
@@ -150,7 +157,10 @@ impl Pass {
             if change.main > self.hash_revision {
                 return Ok(true);
             }
-            if hidden.binary_search(&change).is_ok() {
+            while self.hidden.peek().is_some_and(|hidden| hidden < change) {
+                self.hidden.pop();
+            }
+            if self.hidden.peek() == Some(change) {
                 continue;
             }
             let hash = crc32c::crc32c_append(self.hash, key);
@@ -165,19 +175,21 @@ impl Pass {
         Ok(store.backend.scan_stored(Bucket::Key, &self.from, (1, 0), None)?.is_empty())
     }
 
-    /// Collects more of the hidden changes. One that a compaction has already removed from the
-    /// index is not in the backend either.
+    /// Collects more of the hidden changes. A compaction removes them from the backend before it
+    /// removes them from the index, so none is missed.
     fn find_hidden(&mut self, store: &Store) {
         let revisions = (self.compact_revision, self.visible_at(store));
         for _ in 0..STEP_PAGES {
-            let Hidden::Collecting(hidden, after) = &mut self.hidden else { return };
-            let index = store.index();
-            *after = index.hidden_changes(after.as_deref(), revisions, RANGE_SLICE_KEYS, hidden);
-            drop(index);
-            if after.is_none() {
-                hidden.sort_unstable();
-                self.hidden = Hidden::Sorted(std::mem::take(hidden));
-            }
+            let HiddenSearch::After(after) = &self.search else { return };
+            let mut run = Vec::new();
+            let last = store.index().hidden_changes(
+                after.as_deref(),
+                revisions,
+                RANGE_SLICE_KEYS,
+                &mut run,
+            );
+            self.search = last.map_or(HiddenSearch::Complete, |key| HiddenSearch::After(Some(key)));
+            self.hidden.add(run);
         }
     }
 }

@@ -163,7 +163,12 @@ impl Store {
                     break;
                 }
                 let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
-                let Some(stored) = stored else { return self.missing(change, from) };
+                let stored = match stored {
+                    Some(stored) => stored,
+                    // At the compact revision itself, only a key's last change stays.
+                    None if change.main == self.removed_revision() => continue,
+                    None => return self.missing(change, from),
+                };
                 bytes += stored.len();
                 entry.events.push(event_of(change, decode(change, stored)?));
             }

@@ -4,7 +4,7 @@ use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
-use super::key_index::{Compacted, Generation, KeyIndex};
+use super::key_index::{Generation, KeyIndex};
 use super::key_map::{Count, KeyMap, Visit};
 use super::revision::Revision;
 use crate::key_range::{Bounds, KeyRange};
@@ -13,6 +13,9 @@ use crate::key_range::{Bounds, KeyRange};
 #[derive(Default)]
 pub(super) struct Index {
     keys: KeyMap,
+    /// A key that has not changed since this revision has one change, a put. It is 0 until a
+    /// compaction has visited all keys, so nothing is assumed about a stored state.
+    compacted: i64,
 }
 
 /// Part of a range, read under one lock.
@@ -137,7 +140,7 @@ impl Index {
             return (deleted, None);
         };
         let (mut looked, mut last) = (0, None);
-        self.keys.visit_mut(bounds, |key, index| {
+        self.keys.visit_mut(bounds, i64::MIN, |key, index| {
             if let Some((_, generation)) = index.alive() {
                 let change = tombstone(deleted.len());
                 index.push(change, Generation::default());
@@ -153,37 +156,33 @@ impl Index {
         (deleted, last)
     }
 
-    /// Removes the changes that a compaction at `revision` makes unreadable, for the keys after
-    /// `after`. It visits at most `looks` keys and removes at most about `limit` changes. Returns
-    /// the removed changes, and where to continue if there is more.
+    /// The revision of the last compaction that has passed over the whole index, or 0.
+    pub(super) fn compacted(&self) -> i64 {
+        self.compacted
+    }
+
+    /// Removes the changes that a compaction at `revision` makes unreadable, for at most `looks`
+    /// keys from `from` on. Returns the next key if there is one.
     pub(super) fn compact(
         &mut self,
-        after: Option<&[u8]>,
+        from: &[u8],
         revision: i64,
         looks: usize,
-        limit: usize,
-    ) -> (Vec<Revision>, Option<CompactFrom>) {
-        let mut dropped = Vec::new();
-        let mut next = None;
-        let mut previous: CompactFrom = after.map(Box::from);
-        let mut looked = 0;
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.keys.visit_mut((from, Bound::Unbounded), |key, index| {
-            let left = limit - dropped.len().min(limit);
-            if looked >= looks || left == 0 {
-                next = Some(previous.take());
-                return Visit::Stop;
-            }
+    ) -> Option<Box<[u8]>> {
+        let (mut looked, mut next) = (0, None);
+        let bounds = (Bound::Included(from), Bound::Unbounded);
+        self.keys.visit_mut(bounds, self.compacted, |key, index| {
             looked += 1;
-            let compacted = index.compact(revision, left, &mut dropped);
-            if compacted == Compacted::Partly {
-                next = Some(previous.take());
+            if looked > looks {
+                next = Some(key.into());
                 return Visit::Stop;
             }
-            previous = Some(key.into());
-            if compacted == Compacted::Gone { Visit::Remove } else { Visit::Continue }
+            if index.compact(revision) { Visit::Continue } else { Visit::Remove }
         });
-        (dropped, next)
+        if next.is_none() {
+            self.compacted = revision;
+        }
+        next
     }
 
     /// Whether each key in `range` lives.
@@ -225,7 +224,8 @@ impl Index {
         hidden: &mut Vec<Revision>,
     ) -> Option<Box<[u8]>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        for (looked, (key, index)) in self.keys.range((from, Bound::Unbounded)).enumerate() {
+        let keys = self.keys.changed_since((from, Bound::Unbounded), self.compacted);
+        for (looked, (key, index)) in keys.enumerate() {
             let visible = index.at(revision).map(|(change, _)| change);
             let changes = index.changes(i64::MIN..compacted + 1);
             hidden.extend(changes.filter(|change| Some(*change) != visible));
@@ -267,9 +267,6 @@ impl Index {
         })
     }
 }
-
-/// The key after which a compaction continues; `None` for the beginning.
-pub(super) type CompactFrom = Option<Box<[u8]>>;
 
 #[cfg(test)]
 mod tests {
@@ -319,25 +316,30 @@ mod tests {
 
     #[test]
     fn a_compaction_in_slices_drops_each_change_once() {
-        for (looks, limit) in [(1, 1), (2, 1), (1, 100), (3, 2), (100, 100)] {
+        for looks in [1, 2, 100] {
             let mut index = index(&["a", "b", "c"]);
             for (n, key) in ["a", "a", "a", "b"].iter().enumerate() {
                 index.put(key.as_bytes(), Revision::put(10 + n as i64, 0), 0);
             }
             index.delete(&KeyRange::Key(b"c"), None, 1, |_| Revision::tombstone(20, 0));
-            let mut dropped = Vec::new();
-            let mut after: CompactFrom = None;
-            loop {
-                let (more, next) = index.compact(after.as_deref(), 30, looks, limit);
-                dropped.extend(more.iter().map(|change| change.main));
-                match next {
-                    Some(next) => after = next,
-                    None => break,
-                }
+            let mut next = Some(Box::default());
+            while let Some(from) = next {
+                next = index.compact(&from, 30, looks);
             }
-            dropped.sort();
-            assert_eq!(dropped, [2, 3, 4, 10, 11, 20]);
-            assert!(index.get(b"c").is_none());
+            let left = index.all().flat_map(|(_, changes)| changes.changes(0..i64::MAX));
+            assert_eq!(left.map(|change| change.main).collect::<Vec<_>>(), [12, 13]);
         }
+    }
+
+    #[test]
+    fn a_later_compaction_visits_only_the_leaves_with_changes() {
+        let keys: Vec<String> = (0..100_000).map(|n| format!("{n:06}")).collect();
+        let mut index = index(&keys.iter().map(String::as_str).collect::<Vec<_>>());
+        index.delete(&KeyRange::Key(b"000007"), None, 1, |_| Revision::tombstone(200_000, 0));
+        assert_eq!(index.compact(b"", 200_000, 100_000), None);
+        index.put(b"077777", Revision::put(200_001, 0), 0);
+        assert_eq!(index.compact(b"", 200_001, 300), None);
+        assert!(index.get(b"000007").is_none(), "the tombstone at the last compact revision");
+        assert_eq!(index.get(b"077777").unwrap().count_since(0), 1);
     }
 }

@@ -42,16 +42,6 @@ pub(super) struct Generation {
     pub(super) lease: i64,
 }
 
-/// The result of [`KeyIndex::compact`].
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Compacted {
-    /// There are more changes to remove than the limit allows.
-    Partly,
-    Fully,
-    /// No changes are left.
-    Gone,
-}
-
 impl KeyIndex {
     /// A key whose first known change is `change`.
     pub(super) fn new(change: Revision, generation: Generation) -> KeyIndex {
@@ -92,6 +82,11 @@ impl KeyIndex {
         1 + older.len() - older.partition_point(|change| change.main < revision)
     }
 
+    /// The number of changes up to and including `last`.
+    pub(super) fn count_up_to(&self, last: Revision) -> usize {
+        self.older().partition_point(|change| *change <= last) + usize::from(self.newest() <= last)
+    }
+
     /// The change at this place, from the oldest; the newest for all later places.
     pub(super) fn nth(&self, place: usize) -> Revision {
         self.older().get(place).copied().unwrap_or_else(|| self.newest())
@@ -116,9 +111,9 @@ impl KeyIndex {
     }
 
     /// Removes the oldest `count` of the older changes.
-    fn forget(&mut self, count: usize, dropped: &mut Vec<Revision>) {
+    fn forget(&mut self, count: usize) {
         let Some(more) = &mut self.more else { return };
-        dropped.extend(more.older.drain(..count));
+        more.older.drain(..count);
         if !more.older.is_empty() {
             return;
         }
@@ -172,38 +167,25 @@ impl KeyIndex {
         (!change.is_tombstone()).then_some((*change, None))
     }
 
-    /// Moves the changes that a compaction at `revision` makes unreadable to `dropped`, the oldest
-    /// first, at most about `limit` at a time.
+    /// How many of the oldest changes a compaction at `revision` makes unreadable.
     ///
     /// The newest change up to `revision` stays, unless it is a tombstone older than `revision`: a
     /// watcher that starts at `revision` still needs a deletion at that revision.
-    pub(super) fn compact(
-        &mut self,
-        revision: i64,
-        limit: usize,
-        dropped: &mut Vec<Revision>,
-    ) -> Compacted {
+    pub(super) fn garbage(&self, revision: i64) -> usize {
         let forgotten = |change: Revision| change.is_tombstone() && change.main < revision;
-        let older = self.older();
-        if self.newest_main <= revision {
-            let count = older.len();
-            self.forget(count.min(limit), dropped);
-            if count > limit {
-                return Compacted::Partly;
-            }
-            if forgotten(self.newest()) {
-                dropped.push(self.newest());
-                return Compacted::Gone;
-            }
-            return Compacted::Fully;
-        }
-        let up_to = older.partition_point(|change| change.main <= revision);
+        let up_to = self.count_since(i64::MIN) - self.count_since(revision + 1);
         let Some(last) = up_to.checked_sub(1) else {
-            return Compacted::Fully;
+            return 0;
         };
-        let count = if forgotten(older[last]) { up_to } else { last };
-        self.forget(count.min(limit), dropped);
-        if count > limit { Compacted::Partly } else { Compacted::Fully }
+        if forgotten(self.nth(last)) { up_to } else { last }
+    }
+
+    /// Removes the [garbage](KeyIndex::garbage); returns false if that is every change, and the key
+    /// must be removed.
+    pub(super) fn compact(&mut self, revision: i64) -> bool {
+        let (count, older) = (self.garbage(revision), self.older().len());
+        self.forget(count.min(older));
+        count <= older
     }
 }
 
@@ -271,23 +253,12 @@ mod tests {
         ];
         for (changes, revision, kept) in cases {
             let mut key = key(changes);
-            let mut dropped = Vec::new();
-            assert_eq!(key.compact(revision, 100, &mut dropped), Compacted::Fully);
+            let dropped: Vec<_> = (0..key.garbage(revision)).map(|place| key.nth(place)).collect();
+            assert!(key.compact(revision));
             assert_eq!(left(&key), kept, "{changes:?} at {revision}");
             assert_eq!([numbers(&dropped), left(&key)].concat(), changes);
         }
-        let mut dropped = Vec::new();
-        assert_eq!(key(&[2, -4]).compact(5, 100, &mut dropped), Compacted::Gone);
-        assert_eq!(numbers(&dropped), [2, -4]);
-    }
-
-    #[test]
-    fn a_long_history_is_dropped_piece_by_piece() {
-        let mut key = key(&[1, 2, 3, 4, 5, 6, 7, 8]);
-        let mut dropped = Vec::new();
-        assert_eq!(key.compact(6, 2, &mut dropped), Compacted::Partly);
-        assert_eq!(key.compact(6, 2, &mut dropped), Compacted::Partly);
-        assert_eq!(key.compact(6, 2, &mut dropped), Compacted::Fully);
-        assert_eq!((numbers(&dropped), left(&key)), (vec![1, 2, 3, 4, 5], vec![6, 7, 8]));
+        assert_eq!(key(&[2, -4]).garbage(5), 2);
+        assert!(!key(&[2, -4]).compact(5));
     }
 }

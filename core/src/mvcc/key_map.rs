@@ -152,10 +152,12 @@ impl KeyMap {
     }
 
     /// Calls `visit` with each key within `bounds` and its changes, in order, until it returns
-    /// [`Visit::Stop`]. Keys for which it returns [`Visit::Remove`] are removed.
+    /// [`Visit::Stop`]. Keys for which it returns [`Visit::Remove`] are removed. Skips the leaves
+    /// that have not changed at the revision `since` or later.
     pub(super) fn visit_mut(
         &mut self,
         (from, to): Bounds<'_>,
+        since: i64,
         mut visit: impl FnMut(&[u8], &mut KeyIndex) -> Visit,
     ) {
         let mut place = self.seek(from);
@@ -164,12 +166,13 @@ impl KeyMap {
         let mut is_done = false;
         while !is_done && place.branch < self.branches.len() {
             let branch = &mut self.branches[place.branch];
-            let Some(leaf) = branch.leaves.get_mut(place.leaf) else {
+            let has_changed = branch.summary.newest >= since;
+            let Some(leaf) = branch.leaves.get_mut(place.leaf).filter(|_| has_changed) else {
                 place = Place { branch: place.branch + 1, leaf: 0, key: 0 };
                 continue;
             };
             let before = leaf.summary;
-            is_done = leaf.visit_mut(place.key, to, &mut visit);
+            is_done = before.newest >= since && leaf.visit_mut(place.key, to, &mut visit);
             branch.summary.live = branch.summary.live + leaf.summary.live - before.live;
             branch.summary.newest = branch.summary.newest.max(leaf.summary.newest);
             emptied |= leaf.indexes.is_empty();

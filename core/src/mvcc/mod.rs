@@ -42,6 +42,7 @@ mod checkpoint;
 mod compaction;
 mod crc;
 pub(crate) mod encoded;
+mod garbage;
 mod hash;
 mod history;
 mod index;
@@ -54,6 +55,7 @@ mod range;
 mod range_reader;
 mod range_stream;
 mod revision;
+mod sorted_runs;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -449,6 +449,40 @@ fn cmp_02_a_compaction_is_resumed_after_a_restart() {
 }
 
 #[test]
+fn cmp_02_a_crash_after_any_step_of_a_compaction_changes_no_key_and_no_hash() {
+    let visible = |store: &Store| {
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        (store.range(&all).unwrap().unwrap().kvs, store.hash_kv(0).unwrap().unwrap())
+    };
+    for steps in 0.. {
+        let disk = MemoryDisk::default();
+        let (backend, store) = open(&disk);
+        // The keys' order is the reverse of their revisions'.
+        for key in ["c", "b", "a"] {
+            for value in ["1", "2"] {
+                write(&store, &[(key, value), ("kept", "1")]);
+            }
+            delete(&store, key);
+        }
+        let revision = write(&store, &[("b", "3")]);
+        store.compact(revision).unwrap();
+        let expected = visible(&store);
+        let is_interrupted = (0..steps).all(|_| store.compact_step(1).unwrap());
+        assert_eq!(visible(&store), expected, "after {steps} steps");
+        backend.flush().unwrap();
+        drop((backend, store));
+        let (backend, store) = open(&disk);
+        assert_eq!(visible(&store), expected, "restarted after {steps} steps");
+        while store.compact_step(1).unwrap() {}
+        assert_eq!(visible(&store), expected, "resumed after {steps} steps");
+        assert_eq!(backend.all(Bucket::Key).unwrap().len(), 2);
+        if !is_interrupted {
+            return assert!(steps > 14, "each of the 14 removed changes has its own step");
+        }
+    }
+}
+
+#[test]
 fn cmp_02_frequent_compactions_do_not_keep_each_other_from_removing() {
     let (backend, store) = open(&MemoryDisk::default());
     // Enough changes for a hash in several steps.

@@ -66,6 +66,13 @@ pub struct NodeConfig {
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`: entries kept in the log behind a raft snapshot.
     pub snapshot_catchup_entries: u64,
+    /// Whether more is kept for a member that is down or lags, while that is smaller than a
+    /// snapshot and the disk has room. Off in the laboratory, whose lessons need snapshots.
+    pub keeps_log_for_lagging: bool,
+    /// Whether a snapshot is read on the backend's worker, has several chunks in flight, and is
+    /// abandoned once it is useless. Old entries of the log are then read on a worker too. Off in
+    /// the laboratory, whose saved runs have the earlier timing.
+    pub streams_catch_up: bool,
     /// `--quota-backend-bytes`: 0 is the default quota, negative none.
     pub quota_backend_bytes: i64,
     /// `--max-txn-ops`
@@ -89,8 +96,9 @@ pub struct NodeConfig {
     pub auto_compaction: Option<AutoCompaction>,
     /// `--compaction-batch-limit`: keys that a compaction removes at once.
     pub compaction_batch_limit: usize,
-    /// `--compaction-sleep-interval`: the pause between two of these batches.
-    pub compaction_sleep_interval: Duration,
+    /// `--compaction-sleep-interval`: the pause between two of these batches. `None`: a compaction
+    /// pauses for as long as it has worked.
+    pub compaction_sleep_interval: Option<Duration>,
     /// `--backend-batch-interval`: how often applied state is made durable.
     pub backend_batch_interval: Duration,
     /// While a few small writes keep arriving, their state is made durable only this often, which
@@ -225,6 +233,12 @@ impl NodeConfig {
         Duration::from_secs(5) + self.election_timeout * 2
     }
 
+    /// How many bytes of a snapshot may arrive ahead of those that are being written.
+    pub(super) fn snapshot_window_bytes(&self) -> u64 {
+        let chunks = if self.streams_catch_up { limits::SNAPSHOT_WINDOW_CHUNKS } else { 0 };
+        chunks * self.limits.snapshot_chunk_bytes as u64
+    }
+
     /// The options of this member's backend.
     pub fn backend_options(&self) -> BackendOptions {
         BackendOptions {
@@ -255,6 +269,8 @@ impl NodeConfig {
             election_timeout: Duration::from_millis(1000),
             snapshot_count: 10_000,
             snapshot_catchup_entries: 5_000,
+            keeps_log_for_lagging: false,
+            streams_catch_up: false,
             quota_backend_bytes: 0,
             max_txn_ops: limits::MAX_TXN_OPS,
             max_request_bytes: limits::MAX_REQUEST_BYTES,
@@ -266,7 +282,7 @@ impl NodeConfig {
             pre_vote: true,
             auto_compaction: None,
             compaction_batch_limit: limits::COMPACTION_BATCH,
-            compaction_sleep_interval: Duration::from_millis(10),
+            compaction_sleep_interval: Some(Duration::from_millis(10)),
             backend_batch_interval: Duration::from_millis(100),
             small_flush_spacing: Duration::ZERO,
             initial_corrupt_check: false,

@@ -4,11 +4,17 @@
 //! member is still writing: a slow disk takes minutes to install a large state. The transfer fails
 //! only when the disk has done nothing at all for [`STANDSTILL`].
 //!
+//! Chunks within the advertised window may arrive early, and in any order. Their requests wait
+//! until all earlier bytes are written.
+//!
 //! A leader does not announce that it gives a transfer up. The unfinished file takes space and
 //! prevents defragmentation, so it is removed when there is a newer leader or no more chunks come.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
+
+use futures_channel::oneshot;
 
 use super::handles::Handles;
 use super::leadership::Leadership;
@@ -16,14 +22,19 @@ use crate::api::coraclepb as pb;
 use crate::backend::{Backend, Restorer};
 use crate::cluster::MemberIdentity;
 use crate::humanize::{humanize_bytes, humanize_duration};
+use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
 use crate::meters::{Meters, PeerMeters};
-use crate::platform::{Clock, Worker, on_worker};
+use crate::platform::{Clock, Runtime, Worker, on_worker};
 use crate::raft::{PeerError, RaftGroup};
 use crate::sync::Mutex;
 
 /// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
 /// take to arrive.
 const STANDSTILL: Duration = Duration::from_secs(300);
+/// How long an early chunk waits. After that, the leader sends it again when its turn has come.
+const EARLY_WAIT: Duration = Duration::from_secs(25);
+/// Early chunks that may wait. It leaves room for a leader with smaller chunks.
+const MOST_EARLY: usize = 2 * SNAPSHOT_WINDOW_CHUNKS as usize;
 const NOT_CONTINUED: PeerError =
     PeerError::SnapshotAborted("this chunk does not continue the transfer in progress");
 
@@ -39,6 +50,8 @@ struct Transfer {
     offset: u64,
     next: u64,
     restorer: Option<Box<Restorer>>,
+    /// The early chunks by offset. Dropping a sender wakes its request.
+    early: BTreeMap<u64, Early>,
     /// The answer to the last chunk, once the state is installed.
     installed: Option<pb::Vote>,
     /// The disk's operations when they were last counted, and when the transfer last advanced.
@@ -46,6 +59,11 @@ struct Transfer {
     moved: Duration,
     /// `None` once the state is installed.
     in_flight: Option<InFlight>,
+}
+
+struct Early {
+    bytes: u64,
+    wake: oneshot::Sender<()>,
 }
 
 /// Counts a transfer in the metrics until it is dropped.
@@ -78,6 +96,8 @@ enum Step {
     /// yet.
     Take(Option<Box<Restorer>>, Duration),
     Answer(pb::Vote),
+    /// Decide again when the chunks before it are written.
+    Wait(oneshot::Receiver<()>),
 }
 
 /// The work on a chunk. If it is dropped before [`Work::end`], the transfer ends.
@@ -97,6 +117,8 @@ pub(super) struct SnapshotReceiver {
     consensus: Arc<dyn RaftGroup>,
     leadership: Arc<Leadership>,
     meters: Arc<Meters>,
+    runtime: Runtime,
+    window_bytes: u64,
     incoming: IncomingSnapshot,
 }
 
@@ -110,6 +132,8 @@ impl SnapshotReceiver {
             consensus: handles.consensus.clone(),
             leadership: handles.leadership.clone(),
             meters: handles.meters.clone(),
+            runtime: handles.runtime,
+            window_bytes: handles.config.snapshot_window_bytes(),
             incoming: IncomingSnapshot::default(),
         })
     }
@@ -166,9 +190,15 @@ impl SnapshotReceiver {
 
     async fn take_chunk(&self, from: u64, chunk: pb::SnapshotChunk) -> Result<pb::Vote, PeerError> {
         let key = Key { from, vote: chunk.vote, id: chunk.transfer };
-        let (restorer, begun) = match self.next_step(key, &chunk)? {
-            Step::Take(restorer, begun) => (restorer, begun),
-            Step::Answer(vote) => return Ok(vote),
+        let (restorer, begun) = loop {
+            match self.next_step(key, &chunk)? {
+                Step::Take(restorer, begun) => break (restorer, begun),
+                Step::Answer(vote) => return Ok(vote),
+                Step::Wait(turn) => {
+                    let waited = self.runtime.timeout(EARLY_WAIT, turn).await;
+                    _ = waited.map_err(|_| PeerError::ChunkInProgress)?;
+                }
+            }
         };
         let work = Work { incoming: &self.incoming, key, begun };
         let sender = chunk.vote.unwrap_or_default();
@@ -201,6 +231,7 @@ impl SnapshotReceiver {
         work.end(|transfer| {
             (transfer.next, transfer.restorer) = (next, Some(restorer));
             transfer.moved = self.clock.now();
+            transfer.early.retain(|offset, _| *offset > next);
         })?;
         Ok(sender)
     }
@@ -220,6 +251,7 @@ impl SnapshotReceiver {
                 offset: 0,
                 next: 0,
                 restorer: None,
+                early: BTreeMap::new(),
                 installed: None,
                 operations,
                 moved: now,
@@ -229,8 +261,18 @@ impl SnapshotReceiver {
             self.worker.submit(Box::new(move || drop(former)));
             return Ok(Step::Take(None, now));
         };
-        if chunk.again && transfer.offset == chunk.offset {
+        let has_window = self.window_bytes > 0;
+        if (chunk.again || has_window) && transfer.offset == chunk.offset {
             return transfer.became(chunk, operations, now).map(Step::Answer);
+        }
+        if has_window && !chunk.done {
+            // The response was lost, and later chunks have been written since.
+            if chunk.offset < transfer.offset {
+                return Ok(Step::Answer(chunk.vote.unwrap_or_default()));
+            }
+            if chunk.offset > transfer.next {
+                return transfer.queue(chunk, self.window_bytes).map(Step::Wait);
+            }
         }
         let is_next = transfer.next == chunk.offset;
         let restorer = transfer.restorer.take_if(|_| is_next).ok_or(NOT_CONTINUED)?;
@@ -245,6 +287,26 @@ fn index_of(chunk: &pb::SnapshotChunk) -> u64 {
 }
 
 impl Transfer {
+    /// Lets `chunk` wait for the earlier ones, if it is within the window.
+    fn queue(
+        &mut self,
+        chunk: &pb::SnapshotChunk,
+        window_bytes: u64,
+    ) -> Result<oneshot::Receiver<()>, PeerError> {
+        if chunk.offset - self.next > window_bytes {
+            return Err(NOT_CONTINUED);
+        }
+        self.early.retain(|_, early| !early.wake.is_canceled());
+        let waiting: u64 = self.early.values().map(|early| early.bytes).sum();
+        let is_full = waiting > window_bytes || self.early.len() >= MOST_EARLY;
+        if is_full || self.early.contains_key(&chunk.offset) {
+            return Err(PeerError::ChunkInProgress);
+        }
+        let (wake, turn) = oneshot::channel();
+        self.early.insert(chunk.offset, Early { bytes: chunk.data.len() as u64, wake });
+        Ok(turn)
+    }
+
     /// The answer to `chunk`, which was received before, or the reason why there is none yet.
     fn became(
         &mut self,

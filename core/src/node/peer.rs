@@ -182,8 +182,9 @@ impl PeerService {
             }
             Request::Snapshot(chunk) => {
                 let received = Box::pin(self.snapshot_receiver.receive_snapshot(from, chunk)).await;
+                let window_bytes = self.config.snapshot_window_bytes();
                 received.map_or_else(raft, |vote| {
-                    Response::Snapshot(pb::SnapshotResponse { vote: Some(vote) })
+                    Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })
                 })
             }
             Request::Propose(message) => {

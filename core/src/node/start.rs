@@ -81,6 +81,7 @@ impl Node {
             own: start.identity,
             on_removed: removed_handler(stop),
             on_damage: Arc::new(move |fatal| _ = reported.report(fatal)),
+            snapshot_reader: config.streams_catch_up.then(|| shared.worker.clone()),
             meters: shared.meters.clone(),
             clock: shared.clock.clone(),
             trace: platform.trace(),
@@ -369,6 +370,7 @@ async fn open_log<R: AsyncRuntime>(
     let host = LogHost {
         disk: platform.disk(),
         worker: platform.worker("wal"),
+        reader: config.streams_catch_up.then(|| platform.worker("wal-reader")),
         clock: shared.clock.clone(),
         on_fatal: shared.on_fatal.clone(),
         trace: platform.trace(),
@@ -445,6 +447,7 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
+        keeps_log_for_lagging: config.keeps_log_for_lagging,
         pre_vote: config.pre_vote,
         may_be_wiped: !config.bootstrap_patience.is_zero(),
         trusts_disks: config.trusts_disks,

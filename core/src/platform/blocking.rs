@@ -41,7 +41,7 @@ pub async fn in_steps<T: Send + 'static>(
     }
 }
 
-/// Runs `job` on the backend's worker and waits for it, without blocking the node's thread.
+/// Runs `job` on a worker and waits for it, without blocking the node's thread.
 pub async fn on_worker<T: Send + 'static>(
     worker: &Arc<dyn Worker>,
     job: impl FnOnce() -> Result<T, Fatal> + Send + 'static,

@@ -12,6 +12,16 @@ use crate::sync::{Mutex, RwLock};
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     files: Arc<Mutex<BTreeMap<String, Arc<MemoryFile>>>>,
+    #[cfg(test)]
+    free_bytes: Arc<Mutex<Option<u64>>>,
+}
+
+#[cfg(test)]
+impl MemoryDisk {
+    /// Sets the free space that the disk reports. It does not limit writes.
+    pub(crate) fn set_free_bytes(&self, bytes: Option<u64>) {
+        *self.free_bytes.lock() = bytes;
+    }
 }
 
 #[derive(Default)]
@@ -44,6 +54,11 @@ impl Disk for MemoryDisk {
             Some(_) => Ok(()),
             None => Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}"))),
         }
+    }
+
+    #[cfg(test)]
+    fn free_bytes(&self, _name: &str) -> Option<u64> {
+        *self.free_bytes.lock()
     }
 }
 

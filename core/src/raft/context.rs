@@ -19,12 +19,13 @@ use super::replication::acknowledged::Acknowledged;
 use super::replication::confirmations::Confirmations;
 use super::replication::followers::Followers;
 use super::storage::log::LogStore;
+use super::storage::purge::Purging;
 use super::timeouts::Timeouts;
 use super::types::{LogId, Metrics, TypeConfig};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::meters::Meters;
-use crate::platform::{Clock, Transport};
+use crate::platform::{Clock, Transport, Worker};
 use crate::sync::Mutex;
 use crate::trace::Trace;
 
@@ -37,6 +38,9 @@ pub struct ConsensusHost {
     pub on_removed: Arc<dyn Fn() + Send + Sync>,
     /// Called when the state cannot be read for a snapshot.
     pub on_damage: Arc<dyn Fn(Fatal) + Send + Sync>,
+    /// Reads the state for snapshots, if the member
+    /// [streams them](crate::node::NodeConfig::streams_catch_up).
+    pub snapshot_reader: Option<Arc<dyn Worker>>,
     pub meters: Arc<Meters>,
     pub clock: Clock,
     pub trace: Trace,
@@ -54,6 +58,9 @@ pub(super) struct State {
     pub links: LinkHistory,
     /// The end of the entries that this follower has last passed to openraft.
     pub received: Option<LogId>,
+    /// The first entry that some member may lack, by the leader's last heartbeat.
+    pub keep_from: Option<u64>,
+    pub purging: Purging,
 }
 
 /// Everything except openraft itself, which owns the connections.
@@ -91,6 +98,8 @@ impl<R: AsyncRuntime> Context<R> {
             confirmations: Confirmations::new(host.own.member_id),
             links: LinkHistory::default(),
             received: None,
+            keep_from: None,
+            purging: Purging::default(),
         });
         let answered = Mutex::new(TypeConfig::<R>::watch_channel(()).0);
         Ok(Context { host, options, timeouts, log, metrics: OnceLock::new(), answered, state })

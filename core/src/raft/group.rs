@@ -10,8 +10,8 @@ use openraft::AsyncRuntime;
 
 use super::consensus::Proposed;
 use super::{
-    Awaited, Consensus, ConsensusError, Evidence, PeerError, Progress, ProposeError, RaftStatus,
-    Role,
+    Awaited, Consensus, ConsensusError, Evidence, LogRoom, PeerError, Progress, ProposeError,
+    RaftStatus, Role,
 };
 use crate::api::coraclepb as pb;
 use crate::backend::Restorer;
@@ -91,5 +91,8 @@ raft_group! {
     async fn lead(on_resigned: &'a (dyn Fn() + Sync)) -> ();
     async fn hold_elections(random: &'a (dyn Fn() -> u64 + Sync)) -> ();
     async fn compare_logs() -> ();
-    async fn purge_log(backlog: &'a (dyn Fn() -> Option<(u64, u64)> + Sync)) -> ();
+    async fn purge_log(
+        backlog: &'a (dyn Fn() -> Option<(u64, u64)> + Sync),
+        room: &'a (dyn Fn() -> Option<LogRoom> + Sync)
+    ) -> ();
 }

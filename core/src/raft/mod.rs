@@ -161,6 +161,7 @@ pub use options::ConsensusOptions;
 pub use replication::reads::Evidence;
 pub(crate) use replication::window::spacing;
 pub use status::{Progress, RaftStatus, Role};
+pub use storage::catch_up::LogRoom;
 pub use storage::force::force_single_voter;
 pub use storage::log::LogStore;
 pub use storage::slow::SlowApplies;

@@ -23,6 +23,8 @@ pub struct ConsensusOptions {
     pub commit_notice_delay: Duration,
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
+    /// See [`NodeConfig::keeps_log_for_lagging`](crate::node::NodeConfig::keeps_log_for_lagging).
+    pub keeps_log_for_lagging: bool,
     /// See [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).
     pub snapshot_log_bytes: u64,
     pub pre_vote: bool,
@@ -40,7 +42,8 @@ pub struct ConsensusOptions {
     pub separates_terms: bool,
     /// One chunk of a snapshot for another member, in bytes.
     pub snapshot_chunk_bytes: usize,
-    /// The log may grow to this size for a member that catches up after a snapshot.
+    /// The log may grow to this size for a member that catches up after a snapshot, however full the
+    /// disk is, and for entries that wait to be applied.
     pub catchup_log_bytes: u64,
     /// See [`MAX_COMMIT_APPLY_GAP`](crate::limits::MAX_COMMIT_APPLY_GAP).
     pub commit_apply_gap: u64,

@@ -214,6 +214,8 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         commit_notice_delay: coracle_core::limits::COMMIT_NOTICE_DELAY,
         snapshot_count: values.number_or_default("snapshot-count"),
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
+        keeps_log_for_lagging: !sets_catchup_entries(values),
+        streams_catch_up: true,
         quota_backend_bytes: values.signed("quota-backend-bytes"),
         max_txn_ops: size("max-txn-ops")?,
         max_request_bytes: size("max-request-bytes")?.min(LARGEST_REQUEST_BYTES),
@@ -229,7 +231,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         pre_vote: values.boolean("pre-vote"),
         auto_compaction: auto_compaction(values)?,
         compaction_batch_limit: compaction_batch_limit(values),
-        compaction_sleep_interval: values.duration("compaction-sleep-interval"),
+        compaction_sleep_interval: compaction_sleep_interval(values),
         backend_batch_interval: match values.duration("backend-batch-interval") {
             Duration::ZERO => DEFAULT_BATCH_INTERVAL,
             interval => interval,
@@ -280,6 +282,19 @@ fn compaction_batch_limit(values: &Values) -> usize {
         Ok(0) | Err(_) => coracle_core::limits::COMPACTION_BATCH,
         Ok(limit) => limit,
     }
+}
+
+/// 0 means the default, as in etcd.
+fn sets_catchup_entries(values: &Values) -> bool {
+    values.is_given("snapshot-catchup-entries") && values.number("snapshot-catchup-entries") > 0
+}
+
+/// An operator who sets either flag gets etcd's fixed rate of deletions.
+fn compaction_sleep_interval(values: &Values) -> Option<Duration> {
+    let limits_batches =
+        values.is_given("compaction-batch-limit") && values.signed("compaction-batch-limit") > 0;
+    let is_fixed = limits_batches || values.is_given("compaction-sleep-interval");
+    is_fixed.then(|| values.duration("compaction-sleep-interval"))
 }
 
 /// A plain number counts hours or revisions, depending on the mode. Any other value is a duration;

@@ -242,7 +242,8 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Features, "compaction-batch-limit", Signed, "1000",
         "Maximum number of revisions deleted per compaction batch."),
     acts(Features, "compaction-sleep-interval", Time, "10ms",
-        "Pause between compaction batches."),
+        "Pause between compaction batches. Unless this or --compaction-batch-limit is set, a \
+         compaction instead pauses for as long as it has worked."),
     acts(Features, "watch-progress-notify-interval", Time, "10m",
         "Interval of periodic watch progress notifications."),
     acts(Features, "warning-apply-duration", Time, "100ms",
@@ -296,7 +297,8 @@ pub(super) const FLAGS: &[Flag] = &[
          after the leader's process exits. Reads can be stale if clocks run at different rates or \
          the leader is paused."),
     acts(Features, "snapshot-catchup-entries", Number, "5000",
-        "Number of log entries to retain before a snapshot so that slow followers can catch up."),
+        "Number of log entries to retain before a snapshot so that slow followers can catch up. \
+         Unless this is set, more are retained for a lagging member while the disk has room."),
     acts(Unsafe, "force-new-cluster", Bool, "false",
         "Force a new single-member cluster from this member's data."),
     acts(Unsafe, "unsafe-no-fsync", Bool, "false",

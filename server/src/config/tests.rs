@@ -121,6 +121,19 @@ fn the_number_of_threads_is_limited() {
 }
 
 #[test]
+fn explicit_flags_keep_etcds_retention_and_rate_of_compaction() {
+    let default = config(&[], &[]).node;
+    assert!(default.keeps_log_for_lagging && default.compaction_sleep_interval.is_none());
+    for flag in ["--snapshot-catchup-entries=5000", "--experimental-snapshot-catch-up-entries=9"] {
+        assert!(!config(&[flag], &[]).node.keeps_log_for_lagging, "{flag}");
+    }
+    for flag in ["--compaction-sleep-interval=10ms", "--experimental-compaction-batch-limit=1000"] {
+        let interval = config(&[flag], &[]).node.compaction_sleep_interval;
+        assert_eq!(interval, Some(std::time::Duration::from_millis(10)), "{flag}");
+    }
+}
+
+#[test]
 fn cfg_04_zero_means_the_default_where_it_does_in_etcd() {
     let default = config(&[], &[]);
     let zero = config(
@@ -134,6 +147,7 @@ fn cfg_04_zero_means_the_default_where_it_does_in_etcd() {
     );
     assert_eq!(zero.node.snapshot_count, default.node.snapshot_count);
     assert_eq!(zero.node.snapshot_catchup_entries, default.node.snapshot_catchup_entries);
+    assert!(zero.node.keeps_log_for_lagging);
     assert_eq!(zero.node.auth_token_ttl, default.node.auth_token_ttl);
     assert_eq!(zero.max_concurrent_streams, default.max_concurrent_streams);
 }

@@ -198,6 +198,8 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         // The laboratory and the edge use the other timing.
         server_timing: SplitMix64(seed ^ 0x71de).chance(50),
         tolerates_slowness: SplitMix64(seed ^ 0x5104).chance(80),
+        keeps_log_for_lagging: SplitMix64(seed ^ 0x10c5).chance(30),
+        streams_catch_up: SplitMix64(seed ^ 0x57e4).chance(70),
         ..Tuning::default()
     };
     Settings {

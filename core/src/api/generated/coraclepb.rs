@@ -614,6 +614,9 @@ pub struct AppendEntries {
     /// The leader has had entries for several election timeouts without committing any.
     #[prost(bool, tag = "8")]
     pub cannot_commit: bool,
+    /// The first entry that some member may lack. The receiver keeps it if it has room.
+    #[prost(uint64, optional, tag = "9")]
+    pub keep_from: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -725,6 +728,9 @@ pub struct SnapshotChunk {
 pub struct SnapshotResponse {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
+    /// The receiver buffers chunks that begin at most this many bytes after the next one it needs.
+    #[prost(uint64, tag = "2")]
+    pub window_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeader {
@@ -895,6 +901,9 @@ pub struct FetchState {
     /// must contain an entry that is proposed after the request for chunk 0 has arrived.
     #[prost(uint64, optional, tag = "3")]
     pub oldest: ::core::option::Option<u64>,
+    /// Asks for about this many bytes instead of the usual size of a chunk. Older releases ignore it.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchedState {

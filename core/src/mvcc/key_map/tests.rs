@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::mvcc::key_index::{Compacted, Generation};
+use crate::mvcc::key_index::Generation;
 use crate::mvcc::revision::Revision;
 use crate::platform::SplitMix64;
 
@@ -104,11 +104,8 @@ fn the_map_agrees_with_a_simple_one_under_random_changes() {
 }
 
 fn compact(map: &mut KeyMap, model: &mut Model, revision: i64) {
-    map.visit_mut((Bound::Unbounded, Bound::Unbounded), |_, index| {
-        match index.compact(revision, usize::MAX, &mut Vec::new()) {
-            Compacted::Gone => Visit::Remove,
-            _ => Visit::Continue,
-        }
+    map.visit_mut((Bound::Unbounded, Bound::Unbounded), 0, |_, index| {
+        if index.compact(revision) { Visit::Continue } else { Visit::Remove }
     });
     model.0.retain(|_, changes| {
         let last = changes.iter().rposition(|change| change.main <= revision);
@@ -130,12 +127,12 @@ fn keys_in_order_fill_the_leaves_and_can_all_be_removed() {
     let mut random = SplitMix64(1);
     check(&map, &model, &mut random, 100, 100_002);
     let mut seen = 0;
-    map.visit_mut((Bound::Included(b"00001000"), Bound::Excluded(b"00099000")), |_, _| {
+    map.visit_mut((Bound::Included(b"00001000"), Bound::Excluded(b"00099000")), 0, |_, _| {
         seen += 1;
         Visit::Remove
     });
     assert_eq!((seen, map.live()), (98_000, 2_000));
-    map.visit_mut((Bound::Unbounded, Bound::Unbounded), |_, _| Visit::Remove);
+    map.visit_mut((Bound::Unbounded, Bound::Unbounded), 0, |_, _| Visit::Remove);
     assert!(map.branches.is_empty() && map.get(b"00000000").is_none());
     push(&mut map, &mut model, b"again", Revision::put(200_000, 0));
     assert_eq!(map.live(), 1);

@@ -298,13 +298,16 @@ impl Repair {
         oldest: Option<u64>,
         progress_at: &mut Duration,
     ) -> Result<Result<Fetched, Refusal>, Fatal> {
-        let mut request = FetchState { transfer: self.peers.platform.random(), chunk: 0, oldest };
+        let transfer = self.peers.platform.random();
+        let mut request = FetchState { transfer, chunk: 0, oldest, bytes: 0 };
         let mut begun = None;
         loop {
+            let asked = self.clock.now();
             let answer = match self.peers.ask(peer, Request::FetchState(request)).await {
                 Ok(answer) => answer,
                 Err(why) => return Ok(Err(why)),
             };
+            request.bytes = self.next_size(request.bytes, self.clock.since(asked));
             let Answer { response, past } = answer;
             let Response::FetchState(FetchedState { applied: Some(applied), data }) = response
             else {
@@ -328,6 +331,18 @@ impl Repair {
             *progress_at = self.clock.now();
             (begun, request.chunk) = (Some(fetched), request.chunk + 1);
         }
+    }
+
+    /// How much to ask for after a response to a request for `bytes`. Each takes a round trip, so
+    /// they grow while they arrive well before the request would be retransmitted.
+    fn next_size(&self, bytes: u64, took: Duration) -> u64 {
+        let bytes = bytes.max(self.config.limits.snapshot_chunk_bytes as u64);
+        let next = match took {
+            took if took < self.peers.patience / 4 => bytes * 2,
+            took if took < self.peers.patience / 2 => bytes,
+            _ => bytes / 2,
+        };
+        next.min(self.config.snapshot_window_bytes())
     }
 
     async fn judge(

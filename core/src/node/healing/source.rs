@@ -11,8 +11,9 @@ use crate::api::etcdserverpb::{AlarmRequest, AlarmType};
 use crate::backend::{Backend, BackendView, Chunks};
 use crate::cluster::Alarms;
 use crate::error::{Code, Error, Fatal};
+use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
 use crate::node::propose::Proposer;
-use crate::platform::on_worker;
+use crate::platform::{in_steps, on_worker};
 use crate::raft::StateMachineShared;
 use crate::raft::storage::snapshot::view_applied;
 use crate::sync::Mutex;
@@ -35,25 +36,34 @@ struct Transfer {
     id: u64,
     /// `None` after the last chunk.
     state: Option<(BackendView, Chunks)>,
-    /// The number of chunks that were made, and the last of them, for a repeated request.
+    /// The number of responses that were made, and the last of them, for a repeated request.
     made: u64,
     last: FetchedState,
+    /// The chunks that were read for the next response.
+    read: Vec<u8>,
     asked_at: Duration,
 }
 
 impl Transfer {
-    fn chunk(&mut self, number: u64) -> Result<Option<FetchedState>, Fatal> {
+    /// Reads at most one chunk for the response `number`, which ends after about `bytes`. Returns
+    /// `None` if it needs further chunks, and `Some(None)` if the transfer has ended.
+    fn step(&mut self, number: u64, bytes: u64) -> Result<Option<Option<FetchedState>>, Fatal> {
         if number == self.made
             && let Some((view, mut chunks)) = self.state.take()
         {
-            self.last.data = match chunks.next().transpose() {
-                Err(_) if view.is_revoked() => return Ok(None),
+            let data = match chunks.next().transpose() {
+                Err(_) if view.is_revoked() => return Ok(Some(None)),
                 data => data?.unwrap_or_default(),
             };
+            self.read.extend_from_slice(&data);
+            self.state = (!self.read.is_empty()).then_some((view, chunks));
+            if !data.is_empty() && (self.read.len() as u64) < bytes {
+                return Ok(None);
+            }
+            self.last.data = std::mem::take(&mut self.read).into();
             self.made += 1;
-            self.state = (!self.last.data.is_empty()).then_some((view, chunks));
         }
-        Ok((self.made.checked_sub(1) == Some(number)).then(|| self.last.clone()))
+        Ok(Some((self.made.checked_sub(1) == Some(number)).then(|| self.last.clone())))
     }
 }
 
@@ -82,14 +92,16 @@ impl Source {
         }
         let transfers = self.transfers.clone();
         let now = self.shared.clock.now();
+        let bytes = request.bytes.min(SNAPSHOT_WINDOW_CHUNKS * self.chunk_bytes as u64);
         let read = move || match transfers.0.lock().get_mut(&from) {
             Some(transfer) if transfer.id == request.transfer => {
                 transfer.asked_at = now;
-                transfer.chunk(request.chunk)
+                transfer.step(request.chunk, bytes)
             }
-            _ => Ok(None),
+            _ => Ok(Some(None)),
         };
-        let chunk = self.on_worker(read).await?;
+        let chunk = in_steps(&self.shared.worker, read).await;
+        let chunk = chunk.map_err(|fatal| self.healing.report(fatal))?;
         chunk.ok_or_else(|| unavailable("it has ended the transfer"))
     }
 
@@ -125,7 +137,10 @@ impl Source {
             let state = Some((view.clone(), view.chunks_for(Vec::new(), chunk_bytes)));
             let mut transfers = transfers.0.lock();
             if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
-                transfers.insert(from, Transfer { id, state, made: 0, last, asked_at });
+                transfers.insert(
+                    from,
+                    Transfer { id, state, made: 0, last, read: Vec::new(), asked_at },
+                );
             }
             Ok(())
         };

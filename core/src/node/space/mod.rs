@@ -3,6 +3,7 @@
 
 mod compaction;
 mod defragment;
+mod log_room;
 mod retention;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 pub(super) use self::defragment::{Defragmenter, HeldHistory};
+pub(super) use self::log_room::LogRoomGauge;
 pub(super) use self::retention::{HELD_PAUSE, Retention};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::command::Request as CommandRequest;

@@ -19,6 +19,8 @@ use crate::watch::Hub;
 
 /// How long to wait after [`CompactionStep::Held`].
 pub(in crate::node) const HELD_PAUSE: Duration = Duration::from_millis(20);
+/// A step flushes once this many deletions are pending, which bounds the time of each flush.
+const FLUSH_DELETIONS: usize = 16 * 1024;
 /// A stream whose client takes nothing for this long no longer holds history.
 const READER_STALL: Duration = Duration::from_secs(20);
 /// How long readers may delay the recovery from NOSPACE.
@@ -59,7 +61,11 @@ impl Retention {
     /// One step of the pending compaction, which removes about `batch` changes. It blocks, so it
     /// belongs on the backend's worker.
     pub(in crate::node) fn compact_step(&self, batch: usize) -> Result<CompactionStep, Fatal> {
-        self.store.compact_step_if(batch, &|revision| self.may_remove(revision))
+        let step = self.store.compact_step_if(batch, &|revision| self.may_remove(revision))?;
+        if self.backend.pending_deletions() >= FLUSH_DELETIONS {
+            self.backend.flush()?;
+        }
+        Ok(step)
     }
 
     /// Ends the wait for readers, because a write does not fit into the quota.

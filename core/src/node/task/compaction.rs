@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use crate::backend::Backend;
-use crate::error::Error;
+use crate::error::{Error, Fatal};
 use crate::humanize::humanize_bytes;
 use crate::meters::Meters;
 use crate::mvcc::{CompactionStep, Store};
@@ -14,6 +14,11 @@ use crate::node::handles::Handles;
 use crate::node::healing::Healing;
 use crate::node::space::{HELD_PAUSE, Retention};
 use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
+
+/// Without a fixed interval, a compaction pauses for as long as it has spent deleting, within these
+/// limits. Timers are too coarse for shorter pauses, and a slow sync should not count twice.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// Runs the steps of a compaction on the backend's worker.
 pub(in crate::node) struct Compactor {
@@ -62,28 +67,22 @@ impl Compactor {
             return Ok(());
         }
         let begun = self.clock.now();
+        let mut worked = Duration::ZERO;
         while self.store.is_removing(compact_revision) {
-            let (retention, meters) = (self.retention.clone(), self.meters.clone());
-            let (backend, batch) = (self.backend.clone(), self.config.compaction_batch_limit);
-            let clock = self.clock.clone();
-            let step = on_worker(&self.worker, move || {
-                let start = clock.now();
-                let step = retention.compact_step(batch)?;
-                if step == CompactionStep::Held {
-                    return Ok(step);
-                }
-                if backend.pending_bytes() > backend.options().pending_bytes {
-                    backend.flush()?;
-                }
-                meters.compaction_pause.observe(millis(clock.since(start)));
-                Ok(step)
-            });
-            let pause = match step.await {
-                Ok(CompactionStep::Held) => HELD_PAUSE,
-                Ok(_) => self.config.compaction_sleep_interval,
-                Err(fatal) => {
-                    self.healing.fail(fatal);
-                    return Err(Error::Stopped);
+            let (step, took) = self.step().await.map_err(|fatal| {
+                self.healing.fail(fatal);
+                Error::Stopped
+            })?;
+            let pause = match (step, self.config.compaction_sleep_interval) {
+                (CompactionStep::Scanning, _) | (CompactionStep::Finished, None) => continue,
+                (CompactionStep::Held, _) => HELD_PAUSE,
+                (_, Some(interval)) => interval,
+                (CompactionStep::Continues, None) => {
+                    worked += took;
+                    if worked < SHORTEST_PAUSE {
+                        continue;
+                    }
+                    std::mem::take(&mut worked).min(LONGEST_PAUSE)
                 }
             };
             self.runtime.sleep(pause).await;
@@ -108,6 +107,25 @@ impl Compactor {
         self.meters.compaction_total.observe(millis(self.clock.since(begun)));
         self.meters.compaction_last.set(self.platform.unix_millis() / 1000);
         Ok(())
+    }
+
+    /// Runs one step on the worker, and measures it.
+    async fn step(&self) -> Result<(CompactionStep, Duration), Fatal> {
+        let (retention, meters) = (self.retention.clone(), self.meters.clone());
+        let (backend, batch) = (self.backend.clone(), self.config.compaction_batch_limit);
+        let clock = self.clock.clone();
+        let step = move || {
+            let start = clock.now();
+            let step = retention.compact_step(batch)?;
+            if step != CompactionStep::Held {
+                if backend.pending_bytes() > backend.options().pending_bytes {
+                    backend.flush()?;
+                }
+                meters.compaction_pause.observe(millis(clock.since(start)));
+            }
+            Ok((step, clock.since(start)))
+        };
+        on_worker(&self.worker, step).await
     }
 }
 

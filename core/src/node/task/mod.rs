@@ -27,6 +27,7 @@ use super::handles::Handles;
 use super::healing::{Healer, MemberFileKeeper, Scrubber};
 use super::leader_link::LeaderLinkChecker;
 use super::propose::Proposer;
+use super::space::LogRoomGauge;
 
 /// Starts all tasks on the calling runtime. Their order is part of the behaviour: on the step
 /// executor it decides which task runs first, and so the outcome of a stored seed.
@@ -71,8 +72,10 @@ fn spawn_raft(node: &Node) {
     spawner.spawn_on(consensus, |it| async move { it.lead(&|| roles.take_role(it.role())).await });
     spawner.spawn_on(consensus, |it| async move { it.hold_elections(&|| platform.random()).await });
     spawner.spawn_on(consensus, |it| async move { it.compare_logs().await });
-    spawner
-        .spawn_on(consensus, |it| async move { it.purge_log(&|| backup.backup_backlog()).await });
+    let room = LogRoomGauge::new(&node.handles);
+    spawner.spawn_on(consensus, |it| async move {
+        it.purge_log(&|| backup.backup_backlog(), &|| room.measure()).await;
+    });
 }
 
 fn spawn_healing(handles: &Handles, proposer: Arc<Proposer>) {

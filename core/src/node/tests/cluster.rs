@@ -310,6 +310,7 @@ impl Cluster {
             backend_cache_bytes: 1 << 20,
             client_cert_auth: true,
             tolerates_slowness: true,
+            streams_catch_up: true,
             ..NodeConfig::single(&format!("n{tag}"), &url(tag))
         };
         if self.added.contains(&tag) {

@@ -346,7 +346,8 @@ fn a_fetched_state_comes_with_all_terms_whatever_the_asker_has_told() {
     let leader = &cluster.nodes[&leader];
     let asker = &cluster.nodes[&asker];
     let past = Some(asker.handles.comparison.past_for(leader.member_id()));
-    let fetch = Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0) });
+    let fetch =
+        Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0), bytes: 0 });
     let request = PeerRequest { past, ..PeerRequest::of(fetch) };
     let past = leader.handle_peer(asker.member_id(), request).on(&cluster).past.unwrap();
     assert!(past.terms.len() > 1 && !past.omits_earlier_terms, "{past:?}");

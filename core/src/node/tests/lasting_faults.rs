@@ -130,7 +130,8 @@ fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
 fn snapshots_for_a_returning_member(value: &'static str) -> u64 {
     let mut cluster = Cluster::with(3, |config| {
         (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
-        config.limits.snapshot_chunk_bytes = 100;
+        // One small chunk per round trip makes the transfer slow.
+        (config.limits.snapshot_chunk_bytes, config.streams_catch_up) = (100, false);
         config.quota_backend_bytes = 1 << 20;
     });
     cluster.run(SECOND);

@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod backlog;
+mod catch_up;
 mod clocks;
 pub(crate) mod cluster;
 mod degraded;

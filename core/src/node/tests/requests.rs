@@ -466,7 +466,8 @@ fn mnt_07_an_unexpected_chunk_does_not_end_the_transfer_of_a_snapshot() {
     };
     // The beginning of a frame, which the next chunk continues.
     assert!(is_taken(chunk(1, 0, b"\x10\0").on(&cluster)));
-    for (transfer, offset) in [(2, 2), (1, 5)] {
+    // Of another transfer, beyond the window, and within the window without the bytes before it.
+    for (transfer, offset) in [(2, 2), (1, 1 << 30), (1, 5)] {
         assert!(!is_taken(chunk(transfer, offset, b"stray").on(&cluster)));
     }
     assert!(is_taken(chunk(1, 2, b"\0\0").on(&cluster)), "the transfer goes on");

@@ -174,7 +174,7 @@ fn mnt_02_a_member_checks_its_own_quota_for_forwarded_writes() {
 /// Removes one compacted revision, and then pauses for longer than any test.
 fn pause_compactions(config: &mut NodeConfig) {
     config.compaction_batch_limit = 1;
-    config.compaction_sleep_interval = Duration::from_secs(3600);
+    config.compaction_sleep_interval = Some(Duration::from_secs(3600));
 }
 
 /// Starts a member with 4 MiB of earlier revisions of one key, whose compaction has only begun.

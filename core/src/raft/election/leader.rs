@@ -108,6 +108,10 @@ impl<R: AsyncRuntime> Consensus<R> {
             former_progress = progress;
             let (quorum, _) = self.contact_with_voters();
             context.state().followers.note_quorum(quorum.silence, quorum.cut_off > 0);
+            if context.options.keeps_log_for_lagging {
+                let first = self.first_needed();
+                context.state().keep_from = first;
+            }
 
             health = health.tick(quorum, context.log.stalled_for(), apply_stall, timeouts);
             if let Some(exit) = health.judge(timeouts) {

@@ -10,6 +10,7 @@
 
 pub(super) mod acknowledged;
 pub(super) mod append;
+mod chunk_window;
 pub(super) mod confirmations;
 pub(super) mod followers;
 pub(super) mod notices;

@@ -131,6 +131,10 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
                 Event::Message(None) => self.input = None,
                 Event::Answer(sent, Ok(Answer::Stored)) => {
                     self.acknowledge(sent);
+                    if self.delays_overdue_purge() {
+                        // The stream ends after the unanswered messages, and a snapshot follows.
+                        self.input = None;
+                    }
                     return Some(Ok(Ok(self.acknowledged)));
                 }
                 Event::Answer(sent, Ok(Answer::Conflict)) if sent.kind == Kind::Pipelined => {
@@ -203,6 +207,11 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             timer.poll_unpin(cx)
         })
         .await
+    }
+
+    fn delays_overdue_purge(&self) -> bool {
+        let next = self.acknowledged.map_or(0, |last| last.index + 1);
+        next < self.network.peer.context.state().purging.overdue_before
     }
 
     /// Whether the member has acknowledged the message's entries in an earlier pipeline.

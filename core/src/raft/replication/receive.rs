@@ -68,6 +68,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
             // The leader may have waited for this answer before it sends its next message.
             context.state().timer.reset(context.now());
+            context.state().keep_from = message.keep_from;
         }
         let promise = context.options.keeps_leases().then_some(context.timeouts.election);
         let lease_millis = promise.unwrap_or_default().as_millis() as u64;
@@ -91,8 +92,10 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Rule 21. Unapplied entries cannot be purged, so a large log lowers the limit.
     fn is_backlogged(&self) -> bool {
         let (options, backlog) = (&self.context.options, self.backlog());
-        let is_log_large =
-            || self.context.log.size().is_ok_and(|(_, bytes)| bytes > options.catchup_log_bytes);
+        let is_log_large = || {
+            let limit = options.catchup_log_bytes + self.context.state().purging.kept_bytes;
+            self.context.log.size().is_ok_and(|(_, bytes)| bytes > limit)
+        };
         backlog > options.apply_backlog || (backlog > options.commit_apply_gap && is_log_large())
     }
 

@@ -3,23 +3,31 @@
 //! A slow disk may take minutes for a chunk, and longer for the last one, with which the member
 //! installs the whole state. So a transfer has no time limit while the member says that it is
 //! working. (A member of the first release does not say so, and gets [`ANSWER_TIME`].)
+//!
+//! Several chunks are in flight, within a [`ChunkWindow`]. Only the oldest is ever retransmitted,
+//! because the others wait for it at the receiver.
 
-use std::pin::pin;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{Either, select};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either, MaybeDone, maybe_done, select};
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 use openraft::storage::Snapshot;
 use openraft::{AsyncRuntime, OptionalSend};
 
+use super::chunk_window::ChunkWindow;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
+use crate::backend::Chunks;
 use crate::cluster::MemberIdentity;
 use crate::humanize::humanize_bytes;
-use crate::platform::TransportError;
+use crate::platform::{TransportError, on_worker};
 use crate::raft::PeerError;
 use crate::raft::network::{Network, Peer};
 use crate::raft::storage::snapshot::RaftSnapshot;
@@ -38,6 +46,27 @@ const FIRST_RETRY: Duration = Duration::from_millis(500);
 const LAST_RETRY: Duration = Duration::from_secs(30);
 
 pub(in crate::raft) type OutgoingSnapshot = Snapshot<CommittedLeaderId, Membership, RaftSnapshot>;
+
+type Streamed<R, T> = Result<T, StreamingError<TypeConfig<R>>>;
+
+/// A chunk that the member has not acknowledged.
+struct InFlight {
+    chunk: pb::SnapshotChunk,
+    sent: Duration,
+    /// Its last transmission, which ends with the response and the time of its arrival.
+    attempt: MaybeDone<BoxFuture<'static, Attempt>>,
+}
+
+struct Attempt {
+    response: Result<Response, TransportError>,
+    ended: Duration,
+}
+
+struct Acknowledgement {
+    vote: Vote,
+    window_bytes: u64,
+    took: Duration,
+}
 
 impl<R: AsyncRuntime> Network<R> {
     /// Sends the snapshot until `cancel` ends, and pauses after a failure.
@@ -99,94 +128,141 @@ impl<R: AsyncRuntime> Peer<R> {
         };
         // If its host is down, nothing refuses messages, and the time limit for a chunk is long.
         // A member that repairs itself answers with an error.
+        let asked = self.context.now();
         if let Err(error) = self.call(Request::Members(pb::Members {}), self.answer_time()).await {
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         }
-        let mut offset = 0;
+        let (chunk_bytes, congestion) =
+            (self.context.options.snapshot_chunk_bytes, self.context.timeouts.congestion);
+        let window = ChunkWindow::new(chunk_bytes, self.context.since(asked), congestion);
         let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         self.with_contact(|contact| contact.snapshot = Some(snapshot_index));
         let remote_peer_id = format!("{:x}", self.id);
         crate::log!(info, snapshot_index, remote_peer_id, "sending database snapshot");
         let receiver = MemberIdentity { member_id: self.id, ..self.context.host.own };
         let own = vec![receiver.record()];
-        let mut chunks = view.chunks_for(own, self.context.options.snapshot_chunk_bytes);
+        let chunks = view.chunks_for(own, chunk_bytes);
+        // The database is then pinned only until the last chunk is read.
+        drop(view);
+        let mut last = pb::SnapshotChunk { done: true, ..first.clone() };
+        // A higher vote means that another leader has taken over, and makes openraft step down.
+        if let Some(higher) = self.send_data(&first, chunks, window, &mut last.offset).await? {
+            return Ok(SnapshotResponse::new(higher));
+        }
+        let (bytes, size) = (last.offset, humanize_bytes(last.offset));
+        let installed = self.deliver(self.transmit(last), 0).await?;
+        crate::log!(info, snapshot_index, remote_peer_id, bytes, size, "sent database snapshot");
+        Ok(SnapshotResponse::new(installed.vote))
+    }
+
+    /// Sends all `chunks` with the metadata of `first`, and counts their bytes in `offset`. Returns
+    /// the member's vote if that is no longer the leader's.
+    async fn send_data(
+        &self,
+        first: &pb::SnapshotChunk,
+        chunks: Chunks,
+        mut window: ChunkWindow,
+        offset: &mut u64,
+    ) -> Streamed<R, Option<Vote>> {
+        let (mut in_flight, mut unread) = (VecDeque::new(), Some(chunks));
         loop {
-            let data = match chunks.next() {
-                None => None,
-                Some(Ok(data)) => Some(data),
-                Some(Err(fatal)) => {
-                    let error = network_error(&fatal.to_string());
-                    (self.context.host.on_damage)(fatal);
-                    return Err(error);
+            self.check_useful(first)?;
+            let unacknowledged = bytes_of(&in_flight);
+            if let Some(chunks) = unread.take_if(|_| window.has_room(unacknowledged)) {
+                if let Some((data, rest)) = driving(&mut in_flight, self.read(chunks)).await? {
+                    let chunk = pb::SnapshotChunk { offset: *offset, data, ..first.clone() };
+                    *offset += chunk.data.len() as u64;
+                    in_flight.push_back(self.transmit(chunk));
+                    unread = Some(rest);
                 }
-            };
-            let chunk = pb::SnapshotChunk {
-                offset,
-                done: data.is_none(),
-                data: data.unwrap_or_else(Bytes::new),
-                ..first.clone()
-            };
-            offset += chunk.data.len() as u64;
-            let done = chunk.done;
-            let answered: Vote = match self.send_chunk(chunk).await {
-                Ok(answered) => answered.into(),
-                Err(error @ (TransportError::Unreachable(_) | TransportError::NoGreeting(_))) => {
-                    return Err(StreamingError::Unreachable(Unreachable::new(&error)));
-                }
-                Err(error) => return Err(network_error(&error.to_string())),
-            };
-            if done {
-                let size = humanize_bytes(offset);
-                crate::log!(
-                    info,
-                    snapshot_index,
-                    remote_peer_id,
-                    bytes = offset,
-                    size,
-                    "sent database snapshot"
-                );
+                continue;
             }
-            // A higher vote means that another leader has taken over, and makes openraft step down.
-            if done || answered != vote {
-                return Ok(SnapshotResponse::new(answered));
+            let Some(oldest) = in_flight.pop_front() else { return Ok(None) };
+            let answer = driving(&mut in_flight, self.deliver(oldest, unacknowledged)).await?;
+            if Some(answer.vote) != first.vote.map(Vote::from) {
+                return Ok(Some(answer.vote));
             }
+            let streams = self.context.host.snapshot_reader.is_some();
+            window.acknowledge(answer.took, if streams { answer.window_bytes } else { 0 });
         }
     }
 
-    /// Sends `chunk` until the member has accepted it; returns the member's vote.
-    async fn send_chunk(&self, mut chunk: pb::SnapshotChunk) -> Result<pb::Vote, TransportError> {
-        let broken = |text: &str| TransportError::Broken(text.to_owned());
-        let mut heard = self.context.now();
+    /// Fails if the entries after the snapshot are purged: the member would need another one, and
+    /// the view keeps the database from reusing space.
+    fn check_useful(&self, first: &pb::SnapshotChunk) -> Streamed<R, ()> {
+        let next = first.last_log_id.map_or(0, |id| id.index + 1);
+        if self.context.host.snapshot_reader.is_some() && self.context.log.first_index() > next {
+            return Err(network_error("the log no longer has the entries after the snapshot"));
+        }
+        Ok(())
+    }
+
+    /// The next chunk, and the remaining ones.
+    async fn read(&self, mut chunks: Chunks) -> Streamed<R, Option<(Bytes, Chunks)>> {
+        let read = move || Ok(chunks.next().transpose()?.map(|data| (data, chunks)));
+        let read = match &self.context.host.snapshot_reader {
+            Some(worker) => on_worker(worker, read).await,
+            None => read(),
+        };
+        read.map_err(|fatal| {
+            let error = network_error(&fatal.to_string());
+            (self.context.host.on_damage)(fatal);
+            error
+        })
+    }
+
+    /// The chunk is sent when its attempt is first polled.
+    fn transmit(&self, chunk: pb::SnapshotChunk) -> InFlight {
+        let (peer, request) = (self.clone(), Request::Snapshot(chunk.clone()));
+        let attempt = async move {
+            let response = peer.exchange(request, ANSWER_TIME).await;
+            Attempt { response, ended: peer.context.now() }
+        };
+        InFlight { chunk, sent: self.context.now(), attempt: maybe_done(attempt.boxed()) }
+    }
+
+    /// Retransmits the oldest chunk until the member has accepted it.
+    async fn deliver(&self, mut oldest: InFlight, load: u64) -> Streamed<R, Acknowledgement> {
+        let (sent, mut heard) = (oldest.sent, self.context.now());
+        // A later chunk fails together with an earlier one, and has then waited long enough.
+        let mut pauses = !matches!(oldest.attempt, MaybeDone::Done(_));
         loop {
-            self.with_contact(|contact| contact.note_load(Duration::ZERO, chunk.data.len()));
-            match self.exchange_chunk(&chunk).await {
-                Ok(Response::Snapshot(answer)) => {
-                    return answer.vote.ok_or_else(|| broken("a snapshot answer without a vote"));
+            self.with_contact(|contact| contact.note_load(Duration::ZERO, load as usize));
+            let Attempt { response, ended } = self.await_response(&mut oldest).await;
+            match response {
+                Ok(Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })) => {
+                    let took = ended.saturating_sub(sent);
+                    return Ok(Acknowledgement { vote: vote.into(), window_bytes, took });
                 }
                 Ok(Response::Error(status))
                     if PeerError::from_wire(&status) == PeerError::ChunkInProgress =>
                 {
                     heard = self.context.now();
                 }
-                Ok(Response::Error(status)) => return Err(TransportError::Broken(status.message)),
-                Ok(_) => return Err(broken("not the answer to a snapshot chunk")),
-                Err(error @ (TransportError::Unreachable(_) | TransportError::NoGreeting(_)))
-                    if chunk.offset == 0 =>
-                {
-                    return Err(error);
+                Ok(Response::Error(status)) => {
+                    return Err(failure(TransportError::Broken(status.message)));
                 }
-                Err(error) if self.context.since(heard) > SILENCE => return Err(error),
+                Ok(_) => return Err(network_error("not the answer to a snapshot chunk")),
+                Err(error @ (TransportError::Unreachable(_) | TransportError::NoGreeting(_)))
+                    if oldest.chunk.offset == 0 =>
+                {
+                    return Err(failure(error));
+                }
+                Err(error) if self.context.since(heard) > SILENCE => return Err(failure(error)),
                 Err(_) => {}
             }
-            chunk.again = true;
-            R::sleep(PAUSE).await;
+            if std::mem::replace(&mut pauses, true) {
+                R::sleep(PAUSE).await;
+            }
+            oldest = self.transmit(pb::SnapshotChunk { again: true, ..oldest.chunk });
         }
     }
 
-    /// Sends `chunk`, and copies of it while the answer is overdue: a majority may need the member,
-    /// and the chunk may be lost. Errors for the copies are ignored, because a member of the first
+    /// Sends copies of the chunk while the answer is overdue: a majority may need the member, and
+    /// the chunk may be lost. Errors for the copies are ignored, because a member of the first
     /// release rejects them while it works on the original.
-    async fn exchange_chunk(&self, chunk: &pb::SnapshotChunk) -> Result<Response, TransportError> {
+    async fn await_response(&self, oldest: &mut InFlight) -> Attempt {
+        let InFlight { chunk, attempt, .. } = oldest;
         let transfer = Duration::from_millis(chunk.data.len() as u64 * 1_000 / CHUNK_RATE);
         let due = self.answer_time().max(PAUSE) + transfer;
         let copies = pin!(async {
@@ -194,11 +270,14 @@ impl<R: AsyncRuntime> Peer<R> {
                 R::sleep(due).await;
                 let copy = Request::Snapshot(pb::SnapshotChunk { again: true, ..chunk.clone() });
                 if let Ok(answer) = self.call(copy, due).await {
-                    return Ok(answer);
+                    return Attempt { response: Ok(answer), ended: self.context.now() };
                 }
             }
         });
-        let original = pin!(self.exchange(Request::Snapshot(chunk.clone()), ANSWER_TIME));
+        let original = pin!(async {
+            (&mut *attempt).await;
+            Pin::new(attempt).take_output().expect("the response is taken once")
+        });
         select(original, copies).await.factor_first().0
     }
 
@@ -206,6 +285,30 @@ impl<R: AsyncRuntime> Peer<R> {
     fn answer_time(&self) -> Duration {
         let round_trip = self.with_contact(|contact| contact.round_trip);
         self.context.timeouts.answer.max(round_trip * 2)
+    }
+}
+
+fn bytes_of(in_flight: &VecDeque<InFlight>) -> u64 {
+    in_flight.iter().map(|it| it.chunk.data.len() as u64).sum()
+}
+
+/// Awaits `future`, while the chunks in flight are sent and their responses are received.
+async fn driving<F: Future>(in_flight: &mut VecDeque<InFlight>, future: F) -> F::Output {
+    let mut future = pin!(future);
+    poll_fn(|cx| {
+        let output = future.as_mut().poll(cx);
+        in_flight.iter_mut().for_each(|it| _ = it.attempt.poll_unpin(cx));
+        output
+    })
+    .await
+}
+
+fn failure<R: AsyncRuntime>(error: TransportError) -> StreamingError<TypeConfig<R>> {
+    match error {
+        TransportError::Unreachable(_) | TransportError::NoGreeting(_) => {
+            StreamingError::Unreachable(Unreachable::new(&error))
+        }
+        _ => network_error(&error.to_string()),
     }
 }
 

@@ -90,6 +90,7 @@ fn asked<F: Future<Output = ()>>(
     };
     let host = ConsensusHost {
         on_damage: Arc::new(|fatal| panic!("{fatal}")),
+        snapshot_reader: None,
         trace: Trace::default(),
         members: Arc::new(members),
         transport: Arc::new(Stubborn { answer, asked: asked.clone() }),

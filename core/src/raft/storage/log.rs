@@ -114,6 +114,8 @@ pub struct LogHost {
     pub disk: Arc<dyn Disk>,
     /// Runs writes and syncs.
     pub worker: Arc<dyn Worker>,
+    /// Reads old entries for lagging members. Without it, they are read on the caller's thread.
+    pub reader: Option<Arc<dyn Worker>>,
     pub clock: Clock,
     /// Called once if the log can no longer be trusted: the member must stop.
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
@@ -337,16 +339,18 @@ impl LogStore {
     }
 
     /// The first of the entries before `end` that together have at most `bytes`; `None` if all fit.
-    pub(in crate::raft) fn first_within(&self, end: u64, mut bytes: u64) -> Option<u64> {
-        let index = &self.shared.state.lock().index;
-        for at in (index.first()..end.min(index.next())).rev() {
-            let length = index.get(at)?.position.map_or(0, |position| position.length);
-            match bytes.checked_sub(length.into()) {
-                Some(left) => bytes = left,
-                None => return Some(at + 1),
-            }
-        }
-        None
+    pub(in crate::raft) fn first_within(&self, end: u64, bytes: u64) -> Option<u64> {
+        self.shared.state.lock().index.first_within(end, bytes)
+    }
+
+    /// The bytes of the durable entries before `end`.
+    pub(in crate::raft) fn bytes_before(&self, end: u64) -> u64 {
+        self.shared.state.lock().index.bytes_before(end)
+    }
+
+    /// The last entry of an earlier term than `term`, unless later ones are purged too.
+    pub(in crate::raft) fn last_before_term(&self, term: u64) -> Option<u64> {
+        self.shared.state.lock().index.last_before_term(term)
     }
 
     /// For how long the current write has been waiting for the disk; zero without one.

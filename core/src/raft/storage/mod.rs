@@ -5,9 +5,10 @@
 //! purged from the log.
 
 pub mod applied;
+pub(super) mod catch_up;
 pub(super) mod force;
 pub mod log;
-mod purge;
+pub(super) mod purge;
 pub(super) mod slow;
 pub mod snapshot;
 pub mod state_machine;

@@ -2,27 +2,47 @@
 //!
 //! A member that receives a snapshot needs the entries that are written meanwhile. If they were
 //! purged, it would need the next snapshot, and under steady writes it would never catch up. So the
-//! leader keeps them while that member answers and the log is within its limit.
+//! leader keeps them while that member answers and the log is within its limit. A server also keeps
+//! entries for members that are down or lag ([`catch_up`](super::catch_up)).
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
+use super::catch_up::LogRoom;
 use crate::humanize::humanize_bytes;
 use crate::raft::consensus::Consensus;
 
 /// Fewer entries than this are not worth a purge, unless snapshots are more frequent.
 const PURGE_BATCH: u64 = 256;
+/// The log after a snapshot may be this many times its size. Another snapshot would not help a
+/// member that has just received one.
+const SNAPSHOTS_AFTER_TRANSFER: u64 = 2;
+
+/// What the last round of [`Consensus::purge_log`] has decided.
+#[derive(Clone, Copy, Default)]
+pub(in crate::raft) struct Purging {
+    /// The bytes that are kept only for other members.
+    pub kept_bytes: u64,
+    /// The log is over its limit, and the entries before this one must go. openraft postpones that
+    /// while it sends them to a slow member.
+    pub overdue_before: u64,
+}
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Purges after each snapshot, until Raft stops. `backlog` returns the first entry that a
-    /// backup needs, and how many bytes may be kept for it.
-    pub async fn purge_log(&self, backlog: &(dyn Fn() -> Option<(u64, u64)> + Sync)) {
+    /// backup needs, and how many bytes may be kept for it. Without a `room`, no entries are kept
+    /// for lagging members.
+    pub async fn purge_log(
+        &self,
+        backlog: &(dyn Fn() -> Option<(u64, u64)> + Sync),
+        room: &(dyn Fn() -> Option<LogRoom> + Sync),
+    ) {
         let mut snapshots = self.raft.watch_snapshot_progress();
-        let batch = self.context.options.snapshot_count.clamp(1, PURGE_BATCH);
+        let (log, options) = (&self.context.log, &self.context.options);
+        let batch = options.snapshot_count.clamp(1, PURGE_BATCH);
         while snapshots.changed().await.is_ok() {
             loop {
                 let after_snapshot = snapshots.get().map_or(0, |id| id.index + 1);
-                let (log, options) = (&self.context.log, &self.context.options);
                 let by_count = after_snapshot.saturating_sub(options.snapshot_catchup_entries);
                 let by_bytes = log.first_within(after_snapshot, options.snapshot_log_bytes);
                 let wanted = by_count.max(by_bytes.unwrap_or(0));
@@ -33,17 +53,36 @@ impl<R: AsyncRuntime> Consensus<R> {
                             || log.first_within(wanted, bytes).is_none_or(|first| first <= from))
                 };
                 let wanted = backlog().filter(fits).map_or(wanted, |(from, _)| from);
-                let first = self.first_to_keep(wanted);
-                if first >= log.first_index() + if by_bytes.is_some() { 1 } else { batch } {
+                let room = room();
+                let needed = self.first_to_keep(wanted, room.as_ref());
+                let first = if room.is_some() { self.plan_step(needed, wanted) } else { needed };
+                let least = if by_bytes.is_some() || first < needed { 1 } else { batch };
+                if first >= log.first_index() + least {
                     // Fails only if Raft has stopped, which is reported elsewhere.
                     let _ = self.raft.trigger().purge_log(first - 1).await;
                 }
                 if first == wanted {
                     break;
                 }
-                R::sleep(self.context.timeouts.election).await;
+                let timeouts = &self.context.timeouts;
+                R::sleep(if first < needed { timeouts.heartbeat } else { timeouts.election }).await;
             }
         }
+    }
+
+    /// The first entry that the next purge keeps, on the way to `needed`. A long log is removed in
+    /// steps, because appends wait while its segments are deleted.
+    fn plan_step(&self, needed: u64, wanted: u64) -> u64 {
+        let (log, options) = (&self.context.log, &self.context.options);
+        let unneeded = log.bytes_before(needed);
+        let left = unneeded.saturating_sub(options.snapshot_log_bytes);
+        let first = log.first_within(needed, left).filter(|_| left > 0).unwrap_or(needed);
+        let is_overdue = log.size().is_ok_and(|(_, bytes)| bytes > options.catchup_log_bytes);
+        self.context.state().purging = Purging {
+            kept_bytes: log.bytes_before(wanted).saturating_sub(log.bytes_before(first)),
+            overdue_before: if is_overdue { first } else { 0 },
+        };
+        first
     }
 
     /// Makes a snapshot if the log has grown much since `written`, which is then updated. openraft
@@ -68,10 +107,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         let _ = wait().metrics(|metrics| metrics.purged >= Some(applied), "a purge").await;
     }
 
-    /// The first entry that members need after their snapshots; at most `wanted`.
-    fn first_to_keep(&self, wanted: u64) -> u64 {
+    /// The first entry that other members need; at most `wanted`.
+    fn first_to_keep(&self, wanted: u64, room: Option<&LogRoom>) -> u64 {
         let (status, now) = (self.status(), self.context.now());
-        let mut first = wanted;
+        let lagging = room.and_then(|room| self.first_for_lagging(room));
+        let mut first = lagging.map_or(wanted, |first| first.min(wanted));
         let contacts = self.context.state().followers.contacts.clone();
         for (id, contact) in &contacts {
             let (Some(snapshot), Some(&matched)) = (contact.snapshot, status.matched.get(id))
@@ -81,7 +121,8 @@ impl<R: AsyncRuntime> Consensus<R> {
             let needed = snapshot.max(matched) + 1;
             let has_caught_up = matched >= snapshot && needed >= wanted;
             let is_gone = contact.silence(now) > self.context.timeouts.snapshot_silence;
-            if has_caught_up || is_gone || (needed < wanted && self.is_log_full(*id)) {
+            if has_caught_up || is_gone || (needed < wanted && self.is_log_full(*id, needed, room))
+            {
                 self.context.peer(*id).with_contact(|contact| contact.snapshot = None);
             } else {
                 first = first.min(needed);
@@ -90,15 +131,20 @@ impl<R: AsyncRuntime> Consensus<R> {
         first
     }
 
-    /// Whether the log has outgrown its limit for `member`; logs it if so.
-    fn is_log_full(&self, member: u64) -> bool {
-        let limit = self.context.options.catchup_log_bytes;
-        let is_full = !self.context.log.size().is_ok_and(|(_, bytes)| bytes <= limit);
+    /// Whether the entries from `needed` on can no longer be kept for `member`, which receives a
+    /// snapshot or has received one; logs it if so.
+    fn is_log_full(&self, member: u64, needed: u64, room: Option<&LogRoom>) -> bool {
+        let bytes = self.context.log.size().map_or(u64::MAX, |(_, bytes)| bytes);
+        let fits = |room: &LogRoom| {
+            self.first_that_fits(room.snapshot * SNAPSHOTS_AFTER_TRANSFER, room) <= needed
+        };
+        let is_full = (bytes > self.context.options.catchup_log_bytes && !room.is_some_and(fits))
+            || room.is_some_and(|room| room.is_database_bloating);
         if is_full {
             crate::log!(
                 warn,
                 remote_peer_id = format!("{member:x}"),
-                limit = humanize_bytes(limit),
+                limit = humanize_bytes(bytes),
                 "the log kept for a member has reached its limit, so the member will need another \
                  snapshot; it receives data more slowly than clients write"
             );

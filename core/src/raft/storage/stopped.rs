@@ -114,6 +114,7 @@ pub fn replay(
     let backend = &Arc::new(backend);
     let members = Arc::new(Members::open(backend.clone())?);
     let host = LogHost {
+        reader: None,
         disk,
         worker: Arc::new(InlineWorker),
         clock: Clock::stopped(),

@@ -10,6 +10,9 @@ use super::tamper::COPY_PREFIX;
 use super::unsynced::Change;
 use crate::protocol::Fault;
 
+/// The free space that a disk reports. A fault fills the disk without warning.
+const FREE_BYTES: u64 = 1 << 40;
+
 /// A disk that can be full, fail, and lose its power.
 pub(super) struct LabDisk {
     pub(super) below: Arc<dyn Disk>,
@@ -84,6 +87,10 @@ impl Disk for LabDisk {
         self.shared.check_power()?;
         self.shared.lock().unsynced.forget(name);
         self.below.remove(name)
+    }
+
+    fn free_bytes(&self, _: &str) -> Option<u64> {
+        self.shared.lock().reports_free_space.then_some(FREE_BYTES)
     }
 }
 

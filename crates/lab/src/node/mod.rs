@@ -121,6 +121,8 @@ pub(crate) struct State {
     pub(crate) fault: Option<Fault>,
     /// There is no power: nothing reaches the disk or the network.
     pub(crate) power_is_off: bool,
+    /// Whether the disk knows its free space. Only the retention for lagging members needs that.
+    pub(crate) reports_free_space: bool,
     pub(crate) unsynced: Unsynced,
     /// When the latest sync of the log ends, on the node's clock.
     pub(crate) sync_ends: Duration,
@@ -332,6 +334,7 @@ impl NodeProcess {
         {
             let mut state = self.shared.lock();
             state.disk = setup.disk;
+            state.reports_free_space = setup.tuning.keeps_log_for_lagging;
             state.next_call = u64::from(setup.incarnation) << 32;
             if setup.tuning.loses_unsynced {
                 state.unsynced.keep(setup.seed);
@@ -552,6 +555,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         election_spread: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
         redraws_election_timeout: tuning.server_timing,
         tolerates_slowness: tuning.tolerates_slowness,
+        keeps_log_for_lagging: tuning.keeps_log_for_lagging,
+        streams_catch_up: tuning.streams_catch_up,
         // Simulated clients are slower than real ones, so the delay grows with the heartbeats.
         commit_notice_delay: Duration::from_millis(match tuning.server_timing {
             true => (setup.heartbeat_ms / 10).into(),

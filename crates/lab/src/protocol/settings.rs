@@ -69,6 +69,10 @@ pub struct Tuning {
     pub server_timing: bool,
     /// Whether slow members and lost large messages are handled as in the native server.
     pub tolerates_slowness: bool,
+    /// Whether the log is kept for lagging members, as in the native server.
+    pub keeps_log_for_lagging: bool,
+    /// Whether snapshots and old entries are streamed as in the native server.
+    pub streams_catch_up: bool,
 }
 
 impl Default for Tuning {
@@ -88,6 +92,8 @@ impl Default for Tuning {
             election_spread_ms: None,
             server_timing: false,
             tolerates_slowness: false,
+            keeps_log_for_lagging: false,
+            streams_catch_up: false,
         }
     }
 }

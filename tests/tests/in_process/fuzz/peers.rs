@@ -54,7 +54,7 @@ fn rare_requests() -> Vec<Request> {
         Request::HashKv(HashKvRequest { revision: 2 }),
         Request::MeasureLinks(pb::MeasureLinks { bytes: 100 }),
         Request::FetchValues(pb::FetchValues { revisions: vec![vec![0; 17].into()] }),
-        Request::FetchState(pb::FetchState { transfer: 1, chunk: 0, oldest: Some(1) }),
+        Request::FetchState(pb::FetchState { transfer: 1, chunk: 0, oldest: Some(1), bytes: 9 }),
         Request::Space(pb::Empty {}),
     ]
 }

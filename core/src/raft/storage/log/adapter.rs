@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for RaftLog<R> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start..end, self.shared.options.read_bytes)
+        self.read_for_member(start..end).await
     }
 }
 

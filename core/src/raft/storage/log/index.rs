@@ -1,10 +1,13 @@
-//! The position of each entry in the log: 24 bytes of memory per entry.
+//! The position of each entry in the log: 32 bytes of memory per entry.
 
 use std::collections::VecDeque;
 
 use super::record::{Change, later};
 use crate::raft::types::{CommittedLeaderId, LogId};
 use crate::wal::Position;
+
+/// Up to this capacity, a purge frees no memory.
+const SPARE_SLOTS: usize = 64 * 1024;
 
 /// The term and position of each entry after the purge point, without gaps.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +23,14 @@ pub(super) struct Slot {
     term: u64,
     /// `None` while the entry is not durable.
     pub(super) position: Option<Position>,
+    /// A running sum of the lengths of the durable entries before this one.
+    start: u64,
+}
+
+impl Slot {
+    fn end(&self) -> u64 {
+        self.start + self.position.map_or(0, |position| position.length.into())
+    }
 }
 
 impl Index {
@@ -78,15 +89,42 @@ impl Index {
         if self.slots.is_empty() {
             self.first = id.index;
         }
-        self.slots.push_back(Slot { term: id.leader_id.term, position });
+        let start = self.slots.back().map_or(0, Slot::end);
+        self.slots.push_back(Slot { term: id.leader_id.term, position, start });
     }
 
     /// Records that the entry `id` is durable at `position`, if the log still has it.
     pub(super) fn place(&mut self, id: LogId, position: Position) {
-        let Some(at) = id.index.checked_sub(self.first) else { return };
-        let slot = usize::try_from(at).ok().and_then(|at| self.slots.get_mut(at));
-        if let Some(slot) = slot.filter(|slot| slot.term == id.leader_id.term) {
-            slot.position = Some(position);
+        if self.log_id(id.index) != Some(id) {
+            return;
+        }
+        let start =
+            id.index.checked_sub(1).and_then(|before| self.get(before)).map_or(0, Slot::end);
+        let slot = &mut self.slots[(id.index - self.first) as usize];
+        (slot.position, slot.start) = (Some(position), start);
+    }
+
+    /// The first of the durable entries before `end` that together have at most `bytes`; `None` if
+    /// all fit.
+    pub(super) fn first_within(&self, end: u64, bytes: u64) -> Option<u64> {
+        let last = self.last_durable()?.index.min(end.checked_sub(1)?);
+        let start = self.get(last)?.end().saturating_sub(bytes);
+        let skipped = self.slots.partition_point(|it| it.position.is_some() && it.start < start);
+        (skipped > 0).then_some(self.first + skipped as u64)
+    }
+
+    /// The bytes of the durable entries before `end`.
+    pub(super) fn bytes_before(&self, end: u64) -> u64 {
+        let last = self.last_durable().zip(end.checked_sub(1));
+        let last = last.and_then(|(durable, last)| self.get(durable.index.min(last)));
+        last.zip(self.slots.front()).map_or(0, |(last, first)| last.end() - first.start)
+    }
+
+    /// The last entry of an earlier term than `term`, if it is in the log or the last purged one.
+    pub(super) fn last_before_term(&self, term: u64) -> Option<u64> {
+        match self.slots.partition_point(|slot| slot.term < term) {
+            0 => self.purged.filter(|purged| purged.leader_id.term < term).map(|it| it.index),
+            count => Some(self.first + count as u64 - 1),
         }
     }
 
@@ -106,6 +144,10 @@ impl Index {
         let next = upto.index + 1;
         let gone = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX);
         self.slots.drain(..gone.min(self.slots.len()));
+        // Returns the memory of a long log that was kept for a member.
+        if self.slots.capacity() > (self.slots.len() * 8).max(SPARE_SLOTS) {
+            self.slots.shrink_to(self.slots.len() * 2);
+        }
         self.first = self.first.max(next);
         self.purged = later(self.purged, Some(upto));
     }

@@ -17,6 +17,7 @@ use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 use super::record::{decode_entry, entry_bytes};
 use super::{LogStore, State};
 use crate::error::Fatal;
+use crate::platform::on_worker;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::wal::{Located, Segments};
 
@@ -85,6 +86,22 @@ impl LogStore {
         limit: usize,
     ) -> io::Result<Vec<Entry>> {
         self.read_with_vote(bounds(&range), limit).map(|(_, entries)| entries)
+    }
+
+    /// The first entries in `range`, for one message. Reading gigabytes for a member that catches
+    /// up would otherwise keep the node's thread waiting for the disk.
+    pub(super) async fn read_for_member(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        let shared = &self.shared;
+        let sources =
+            shared.state.lock().locate(&shared.segments, range, shared.options.read_bytes);
+        let sources = sources.map_err(|fatal| shared.fail(fatal))?;
+        let is_cached = sources.iter().all(|source| matches!(source, Source::Cache(_)));
+        let read = move || sources.into_iter().map(Source::read).collect();
+        let entries = match &shared.host.reader {
+            Some(reader) if !is_cached => on_worker(reader, read).await,
+            _ => read(),
+        };
+        entries.map_err(|fatal| shared.fail(fatal))
     }
 
     /// The function with which the state machine reads the entries that it applies.

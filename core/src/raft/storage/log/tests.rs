@@ -68,6 +68,7 @@ impl Bench {
     pub(super) fn open(&self, options: LogOptions) -> Result<Log, Fatal> {
         let fatal = self.fatal.clone();
         let host = LogHost {
+            reader: None,
             disk: Arc::new(self.disk.clone()),
             worker: self.worker.clone(),
             clock: Clock::stopped(),

@@ -106,6 +106,7 @@ struct Builder {
 impl StoreBuilder<Config, RaftLog<StepRuntime>, Machine> for Builder {
     async fn build(&self) -> Result<((), RaftLog<StepRuntime>, Machine), StorageError<Config>> {
         let host = LogHost {
+            reader: None,
             disk: Arc::new(MemoryDisk::default()),
             worker: self.worker.clone(),
             clock: Clock::stopped(),

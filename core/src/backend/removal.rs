@@ -1,0 +1,83 @@
+//! Removes many keys from a table.
+//!
+//! redb rewrites a leaf for each key that is removed by itself, but only once for all keys that
+//! `retain_in` rejects. That call visits its whole range, so it is given only dense runs of keys.
+
+use bytes::Bytes;
+use redb::ReadableTable;
+
+type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
+
+/// A run ends at this many consecutive entries that stay.
+const GAP: usize = 16;
+/// The most keys in a run. Its pages are read twice, and should still be cached.
+const RUN_KEYS: usize = 512;
+
+/// Removes the ascending `keys`, and passes each that exists to `removed`, with its stored value.
+pub(super) fn remove_all(
+    table: &mut Table<'_>,
+    mut keys: &[&Bytes],
+    mut removed: impl FnMut(&Bytes, &[u8]),
+) -> Result<(), redb::Error> {
+    while !keys.is_empty() {
+        let (run, rest) = keys.split_at(run_length(table, &keys[..keys.len().min(RUN_KEYS)])?);
+        let mut pending = run.iter().peekable();
+        table.retain_in(&run[0][..]..=&run[run.len() - 1][..], |key, value| {
+            while pending.next_if(|missing| missing[..] < *key).is_some() {}
+            pending.next_if(|next| next[..] == *key).map(|key| removed(key, value)).is_none()
+        })?;
+        keys = rest;
+    }
+    Ok(())
+}
+
+/// How many of the first `keys` are close to each other in the table; at least one.
+fn run_length(table: &Table<'_>, keys: &[&Bytes]) -> Result<usize, redb::Error> {
+    let (mut length, mut gap) = (1, 0);
+    let mut entries = table.range(&keys[0][..]..)?;
+    while length < keys.len() && gap <= GAP {
+        let Some(entry) = entries.next() else { return Ok(keys.len()) };
+        let (key, _) = entry?;
+        gap += 1;
+        while keys.get(length).is_some_and(|next| next[..] <= *key.value()) {
+            (length, gap) = (length + 1, 0);
+        }
+    }
+    Ok(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::platform::SplitMix64;
+
+    #[test]
+    fn exactly_the_given_keys_are_removed_at_any_density() {
+        let backend = redb::backends::InMemoryBackend::new();
+        let database = redb::Builder::new().create_with_backend(backend).unwrap();
+        let mut random = SplitMix64(1);
+        for percent in [1, 10, 90, 100] {
+            let mut choose = |percent| -> BTreeSet<Bytes> {
+                let numbers = (0..3_000_u16).filter(|_| random.chance(percent));
+                numbers.map(|number| number.to_be_bytes().to_vec().into()).collect()
+            };
+            let (stored, keys) = (choose(80), choose(percent));
+            let write = database.begin_write().unwrap();
+            let mut table: Table<'_> = write.open_table(redb::TableDefinition::new("t")).unwrap();
+            for key in &stored {
+                table.insert(&key[..], &key[..]).unwrap();
+            }
+            let mut removed = Vec::new();
+            let note = |key: &Bytes, value: &[u8]| {
+                assert_eq!(key, value);
+                removed.push(key.clone());
+            };
+            remove_all(&mut table, &Vec::from_iter(&keys), note).unwrap();
+            assert!(removed.iter().eq(stored.intersection(&keys)), "{percent}%");
+            let left = table.iter().unwrap().map(|entry| entry.unwrap().0.value().to_vec());
+            assert!(left.eq(stored.difference(&keys).map(|key| key.to_vec())), "{percent}%");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Lists the changes that a compaction removes, in the order of the backend's tree.
+//!
+//! The index is ordered by key and the backend by revision. Deleting in the order of keys would
+//! rewrite a page of the backend for almost every change. Ascending order also removes a tombstone
+//! only after the key's earlier puts, which would otherwise come back after a crash.
+
+use std::ops::Bound;
+
+use super::index::Index;
+use super::revision::Revision;
+use super::sorted_runs::SortedRuns;
+use crate::limits::RANGE_SLICE_KEYS;
+
+/// Changes that one step of the search collects and sorts.
+const RUN_CHANGES: usize = 16 * 1024;
+/// The list holds about this many changes, in 64 MiB. Further ones take another search.
+pub(super) const LISTED_CHANGES: usize = 4 << 20;
+
+/// The lowest of the changes that a compaction still has to remove.
+pub(super) struct Garbage {
+    /// The compact revision.
+    revision: i64,
+    /// Keys that have not changed since this revision have no garbage.
+    since: i64,
+    capacity: usize,
+    /// Changes up to this one were listed by an earlier search.
+    floor: Option<Revision>,
+    /// Changes above this one did not fit into the list.
+    ceiling: Option<Revision>,
+    /// Where the search continues; `None` once the list is complete.
+    cursor: Option<Cursor>,
+    listed: SortedRuns,
+}
+
+#[derive(Default)]
+struct Cursor {
+    key: Box<[u8]>,
+    /// How many of this key's oldest changes were visited.
+    visited: usize,
+}
+
+impl Garbage {
+    pub(super) fn new(revision: i64, since: i64, capacity: usize) -> Garbage {
+        let (cursor, listed) = (Some(Cursor::default()), SortedRuns::default());
+        Garbage { revision, since, capacity, floor: None, ceiling: None, cursor, listed }
+    }
+
+    /// Takes a step of the search, unless the list is complete; returns whether it is. The index
+    /// must not lose changes between two calls.
+    pub(super) fn search(&mut self, index: &Index) -> bool {
+        let Some(cursor) = self.cursor.take() else { return true };
+        let bounds = (Bound::Included(&*cursor.key), Bound::Unbounded);
+        let mut run = Vec::new();
+        for (looked, (key, changes)) in index.changed_since(bounds, self.since).enumerate() {
+            let visited = if *key == *cursor.key { cursor.visited } else { 0 };
+            let up_to = |limit: Option<Revision>| limit.map(|limit| changes.count_up_to(limit));
+            let start = visited.max(up_to(self.floor).unwrap_or(0));
+            let end = changes.garbage(self.revision).min(up_to(self.ceiling).unwrap_or(usize::MAX));
+            let taken = end.min(start + RUN_CHANGES.min(self.capacity) - run.len()).max(start);
+            run.extend((start..taken).map(|place| changes.nth(place)));
+            if taken < end || looked >= RANGE_SLICE_KEYS {
+                self.cursor = Some(Cursor { key: key.into(), visited: taken });
+                break;
+            }
+        }
+        self.listed.add(run);
+        if self.listed.len() > self.capacity {
+            self.ceiling = self.listed.drop_upper_half();
+        }
+        self.cursor.is_none()
+    }
+
+    /// Takes up to `count` changes from the complete list. If that empties it and more garbage
+    /// exists, the next search begins.
+    pub(super) fn take(&mut self, count: usize) -> Vec<Revision> {
+        assert!(self.cursor.is_none(), "an incomplete list may lack lower changes");
+        let taken = std::iter::from_fn(|| self.listed.pop()).take(count).collect();
+        if self.listed.len() == 0 && self.ceiling.is_some() {
+            (self.floor, self.cursor) = (self.ceiling.take(), Some(Cursor::default()));
+        }
+        taken
+    }
+
+    /// Whether all garbage has been taken.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.cursor.is_none() && self.listed.len() == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key_range::KeyRange;
+    use crate::platform::SplitMix64;
+
+    #[test]
+    fn each_change_is_listed_once_and_in_order_whatever_the_capacity() {
+        let (mut index, mut random) = (Index::default(), SplitMix64(1));
+        for main in 2..30_000 {
+            // One key has more garbage than a run holds.
+            let key = if random.chance(70) { 0 } else { random.below(3_000) }.to_be_bytes();
+            match random.chance(10) {
+                true => {
+                    index.delete(&KeyRange::Key(&key), None, 1, |_| Revision::tombstone(main, 0));
+                }
+                false => _ = index.put(&key, Revision::put(main, 0), 0),
+            }
+        }
+        let mut expected = Vec::new();
+        for (_, changes) in index.all() {
+            expected.extend((0..changes.garbage(29_000)).map(|place| changes.nth(place)));
+        }
+        expected.sort();
+        for capacity in [700, 5_000, LISTED_CHANGES] {
+            let (mut garbage, mut listed) = (Garbage::new(29_000, 0, capacity), Vec::new());
+            while !garbage.is_exhausted() {
+                if garbage.search(&index) {
+                    listed.extend(garbage.take(333));
+                }
+                assert!(garbage.listed.len() <= capacity.saturating_mul(3));
+            }
+            assert!(listed == expected, "capacity {capacity}");
+        }
+    }
+}

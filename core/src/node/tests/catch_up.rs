@@ -1,0 +1,272 @@
+//! A member that was down returns from the log while that is cheaper, and otherwise from a snapshot
+//! that fills the link.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::cluster::{Cluster, On};
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::etcdserverpb as pb;
+use crate::auth::Caller;
+use crate::node::NodeConfig;
+use crate::platform::step::Tag;
+use crate::sync::Mutex;
+
+const PLENTY: u64 = 1 << 40;
+const CHUNK_BYTES: usize = 10_000;
+/// Keys with values of one chunk each.
+const STORED: usize = 200;
+/// Many more writes than the log usually keeps.
+const MISSED: usize = 600;
+
+fn short_log(config: &mut NodeConfig) {
+    config.snapshot_count = 20;
+    config.snapshot_catchup_entries = 5;
+    config.limits.snapshot_chunk_bytes = CHUNK_BYTES;
+}
+
+fn keeping(config: &mut NodeConfig) {
+    short_log(config);
+    config.keeps_log_for_lagging = true;
+}
+
+/// A cluster with 2 MB of data, one of whose members is down.
+struct Outage {
+    cluster: Cluster,
+    absent: Tag,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Absent {
+    Follower,
+    Leader,
+}
+
+#[derive(Debug, PartialEq)]
+enum Source {
+    Log,
+    Snapshot,
+}
+
+/// The chunks on their way to the absent member.
+#[derive(Default)]
+struct Chunks {
+    sent: usize,
+    in_flight: usize,
+    most_in_flight: usize,
+    transfers: usize,
+    copies: usize,
+}
+
+impl Outage {
+    fn begin(adjust: fn(&mut NodeConfig), free_bytes: Option<u64>, absent: Absent) -> Outage {
+        let mut cluster = Cluster::with(3, adjust);
+        cluster.disks.values().for_each(|disk| disk.set_free_bytes(free_bytes));
+        let leader = cluster.leader();
+        for number in 0..STORED {
+            cluster.put(leader, format!("stored{number}"), vec![1; CHUNK_BYTES]);
+        }
+        cluster.run(Duration::from_secs(1));
+        let absent = match absent {
+            Absent::Follower => cluster.others(leader)[0],
+            Absent::Leader => leader,
+        };
+        cluster.kill(absent);
+        Outage { cluster, absent }
+    }
+
+    /// Overwrites one key, whose history is compacted, so that only the log grows.
+    fn write(&self, count: usize, bytes: usize) {
+        let leader = self.cluster.only_leader();
+        let node = &self.cluster.nodes[&leader];
+        let store = &node.handles.state.store;
+        for _ in 0..count {
+            self.cluster.put(leader, "missed", vec![2; bytes]);
+            if store.current_revision() % 50 == 0 {
+                let request =
+                    pb::CompactionRequest { revision: store.current_revision(), physical: false };
+                node.compact(&Caller::Internal, request).on(&self.cluster).unwrap();
+            }
+        }
+        self.cluster.run(Duration::from_secs(1));
+    }
+
+    fn log_length(&self, tag: Tag) -> u64 {
+        self.cluster.raft(tag).log_length()
+    }
+
+    /// Starts the absent member. `delay` returns the extra latency of the nth chunk.
+    fn resume(&mut self, delay: fn(usize) -> Duration) -> Arc<Mutex<Chunks>> {
+        let chunks = Arc::new(Mutex::new(Chunks::default()));
+        let counted = chunks.clone();
+        self.cluster.route(move |sent, _| {
+            let (Request::Snapshot(chunk), mut chunks) = (sent.request, counted.lock()) else {
+                return Some(Duration::ZERO);
+            };
+            if sent.is_answer {
+                chunks.in_flight -= 1;
+                return Some(Duration::ZERO);
+            }
+            chunks.sent += 1;
+            chunks.in_flight += 1;
+            chunks.most_in_flight = chunks.most_in_flight.max(chunks.in_flight);
+            chunks.transfers += usize::from(chunk.offset == 0 && !chunk.again);
+            chunks.copies += usize::from(chunk.again);
+            Some(delay(chunks.sent))
+        });
+        self.cluster.start(self.absent);
+        chunks
+    }
+
+    fn await_catch_up(&self) {
+        let leader = self.cluster.only_leader();
+        self.cluster.until("the member catches up", |nodes| {
+            nodes[&self.absent].progress().applied == nodes[&leader].progress().applied
+        });
+        let hash = |tag| self.cluster.nodes[&tag].handles.state.store.hash_kv(0).unwrap().unwrap();
+        assert_eq!(hash(self.absent), hash(leader));
+    }
+
+    fn end(&mut self) -> Source {
+        let chunks = self.resume(|_| Duration::ZERO);
+        self.await_catch_up();
+        if chunks.lock().sent == 0 { Source::Log } else { Source::Snapshot }
+    }
+}
+
+#[test]
+fn an_absent_member_returns_from_the_log_which_then_shrinks() {
+    for absent in [Absent::Follower, Absent::Leader] {
+        let mut outage = Outage::begin(keeping, Some(PLENTY), absent);
+        outage.write(MISSED, 100);
+        assert_eq!(outage.end(), Source::Log, "{absent:?}");
+        outage.write(1, 100);
+        for tag in 1..=3 {
+            assert!(outage.log_length(tag) < 60, "{absent:?}: {}", outage.log_length(tag));
+        }
+    }
+}
+
+#[test]
+fn the_log_for_an_absent_member_survives_a_change_of_leader() {
+    let mut outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, 100);
+    let leader = outage.cluster.only_leader();
+    outage.cluster.kill(leader);
+    assert_eq!(outage.end(), Source::Log);
+}
+
+#[test]
+fn slow_reads_of_the_log_for_a_lagging_member_delay_no_write() {
+    let with_small_cache = |config: &mut NodeConfig| {
+        keeping(config);
+        config.limits.log_cache_bytes = 1_000;
+    };
+    let mut outage = Outage::begin(with_small_cache, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, 100);
+    let leader = outage.cluster.only_leader();
+    outage.cluster.slow_down(leader, "wal-reader", Duration::from_secs(5));
+    outage.resume(|_| Duration::ZERO);
+    outage.cluster.run(Duration::from_secs(1));
+    assert!(outage.cluster.serves(leader));
+    let applied = |tag| outage.cluster.nodes[&tag].progress().applied;
+    assert!(applied(outage.absent) + MISSED as u64 <= applied(leader), "the read is in progress");
+    outage.await_catch_up();
+}
+
+#[test]
+fn the_log_is_not_kept_once_a_snapshot_is_smaller() {
+    let mut outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, CHUNK_BYTES);
+    for tag in outage.cluster.others(outage.absent) {
+        assert!(outage.log_length(tag) < 60, "{}", outage.log_length(tag));
+    }
+    assert_eq!(outage.end(), Source::Snapshot);
+}
+
+#[test]
+fn the_log_is_not_kept_unless_the_database_has_room_to_reach_its_quota() {
+    for free_bytes in [None, Some(1 << 30)] {
+        let mut outage = Outage::begin(keeping, free_bytes, Absent::Follower);
+        outage.write(MISSED, 100);
+        assert_eq!(outage.end(), Source::Snapshot, "{free_bytes:?}");
+    }
+}
+
+#[test]
+fn the_log_is_purged_when_another_program_fills_the_disk() {
+    let outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, 100);
+    // The follower is first, because it keeps no more than the leader.
+    let leader = outage.cluster.only_leader();
+    for tag in [outage.cluster.others(leader)[0], leader] {
+        assert!(outage.log_length(tag) > MISSED as u64);
+        outage.cluster.disk(tag).set_free_bytes(Some(1 << 30));
+        outage.cluster.run(Duration::from_secs(1));
+        assert!(outage.log_length(tag) < 60, "{}", outage.log_length(tag));
+    }
+}
+
+#[test]
+fn a_fixed_retention_ignores_absent_members() {
+    let mut outage = Outage::begin(short_log, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, 100);
+    assert_eq!(outage.end(), Source::Snapshot);
+}
+
+#[test]
+fn chunks_fill_a_long_link_and_may_overtake_each_other() {
+    let mut outage = Outage::begin(short_log, None, Absent::Follower);
+    outage.write(60, 100);
+    let chunks =
+        outage.resume(|number| Duration::from_millis(if number % 3 == 0 { 15 } else { 5 }));
+    outage.await_catch_up();
+    let chunks = chunks.lock();
+    assert!(chunks.most_in_flight > 16, "{}", chunks.most_in_flight);
+    assert_eq!((chunks.transfers, chunks.copies), (1, 0));
+}
+
+#[test]
+fn a_congested_link_gets_one_chunk_at_a_time() {
+    let mut outage = Outage::begin(short_log, None, Absent::Follower);
+    outage.write(60, 100);
+    let chunks = outage.resume(|_| Duration::from_millis(200));
+    outage.await_catch_up();
+    assert_eq!(chunks.lock().most_in_flight, 1);
+}
+
+#[test]
+fn a_receiver_without_a_window_gets_one_chunk_at_a_time() {
+    let mut outage = Outage::begin(short_log, None, Absent::Follower);
+    outage.write(60, 100);
+    outage.cluster.adjust = |config| {
+        short_log(config);
+        config.streams_catch_up = false;
+    };
+    let chunks = outage.resume(|_| Duration::from_millis(5));
+    outage.await_catch_up();
+    assert_eq!(chunks.lock().most_in_flight, 1);
+}
+
+#[test]
+fn a_transfer_ends_when_the_entries_after_its_snapshot_are_purged() {
+    let with_small_quota = |config: &mut NodeConfig| {
+        short_log(config);
+        // The log for a transfer is limited to the quota and two segments.
+        config.quota_backend_bytes = 16 << 20;
+    };
+    let mut outage = Outage::begin(with_small_quota, None, Absent::Follower);
+    outage.write(60, 100);
+    let chunks = outage.resume(|_| Duration::from_millis(250));
+    outage.cluster.eventually("the transfer begins", || (chunks.lock().sent > 0).then_some(()));
+    // Deletions of a missing key enlarge only the log.
+    let leader = &outage.cluster.nodes[&outage.cluster.only_leader()];
+    for _ in 0..100 {
+        let request = pb::DeleteRangeRequest { key: vec![1; 250_000].into(), ..Default::default() };
+        leader.delete_range(&Caller::Internal, request).on(&outage.cluster).unwrap();
+    }
+    outage.cluster.eventually("a new transfer", || (chunks.lock().transfers > 1).then_some(()));
+    assert!(chunks.lock().sent < STORED / 2, "{}", chunks.lock().sent);
+    outage.cluster.heal();
+    outage.await_catch_up();
+}

@@ -1,0 +1,63 @@
+//! How many bytes of a snapshot may be unacknowledged.
+//!
+//! A fixed window would either leave a long link idle, or fill the queue of a slow one and delay
+//! the heartbeats. So it begins with one chunk, and doubles with each round trip while chunks take
+//! little longer than a small request.
+
+use std::time::Duration;
+
+pub(super) struct ChunkWindow {
+    bytes: u64,
+    chunk_bytes: u64,
+    /// The shortest round trip so far.
+    round_trip: Duration,
+    /// The window shrinks if a chunk takes this much longer, and grows below half of it.
+    congestion: Duration,
+}
+
+impl ChunkWindow {
+    pub(super) fn new(chunk_bytes: usize, round_trip: Duration, congestion: Duration) -> Self {
+        ChunkWindow { bytes: 0, chunk_bytes: chunk_bytes as u64, round_trip, congestion }
+    }
+
+    /// Whether another chunk may follow `unacknowledged` bytes.
+    pub(super) fn has_room(&self, unacknowledged: u64) -> bool {
+        unacknowledged <= self.bytes
+    }
+
+    /// Records a response. The receiver accepts chunks that begin at most `advertised` bytes after
+    /// the next one that it needs; released members advertise 0.
+    pub(super) fn acknowledge(&mut self, took: Duration, advertised: u64) {
+        self.round_trip = self.round_trip.min(took);
+        let bytes = match took - self.round_trip {
+            delay if delay < self.congestion / 2 => self.bytes + self.chunk_bytes,
+            delay if delay < self.congestion => self.bytes,
+            _ => self.bytes.saturating_sub(self.chunk_bytes),
+        };
+        self.bytes = bytes.min(advertised);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_follows_the_delay_and_the_receiver() {
+        let millis = Duration::from_millis;
+        let mut window = ChunkWindow::new(10, millis(100), millis(500));
+        assert!(window.has_room(0) && !window.has_room(1));
+        for (took, advertised, expected) in [
+            (110, 0, 0),
+            (5_000, 25, 0),
+            (110, 25, 10),
+            (110, 25, 20),
+            (110, 25, 25),
+            (400, 99, 25),
+            (700, 99, 15),
+        ] {
+            window.acknowledge(millis(took), advertised);
+            assert_eq!(window.bytes, expected, "{took} ms");
+        }
+    }
+}
