@@ -28,6 +28,11 @@ pub(crate) struct Options {
     /// Compare only waits and failovers with 2 and 40 ms between the members.
     #[arg(long, group = "part")]
     distance: bool,
+    /// Compare only the compaction of node leases, and a snapshot over a long link. With
+    /// `-- --goal leases` (45 minutes) or `-- --goal catch-up` (10 minutes), check Coracle alone at
+    /// full size instead, which takes 55 GB of disk.
+    #[arg(long, group = "part")]
+    capacity: bool,
     /// Compare only how a quiet client fares beside one that floods, and measure the limits.
     #[arg(long, group = "part")]
     floods: bool,
@@ -91,6 +96,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.kubernetes || options.fairness => "kubernetes",
         _ if options.patterns => "patterns",
         _ if options.distance => "distance",
+        _ if options.capacity => "capacity",
         _ if options.floods => "floods",
         _ if options.faults => "faults",
         _ if options.work => "work",

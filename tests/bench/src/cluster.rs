@@ -173,6 +173,7 @@ pub(crate) struct Cluster {
     folder: PathBuf,
     /// The relays at the peer URLs, if the members are apart.
     relays: Vec<Relay>,
+    round_trip: Option<Duration>,
     members: Vec<Member>,
     /// The members' addresses for clients without TLS.
     endpoints: Vec<SocketAddr>,
@@ -213,7 +214,8 @@ impl Cluster {
         Cluster::launch(programs, system, size, setup, Some(round_trip))
     }
 
-    fn launch(
+    /// Like [`Cluster::start_with`]. With a round trip, each member is behind a relay.
+    pub(crate) fn launch(
         programs: &Programs,
         system: System,
         size: usize,
@@ -228,16 +230,14 @@ impl Cluster {
             setup,
             folder,
             relays: Vec::new(),
+            round_trip,
             members: Vec::new(),
             endpoints: Vec::new(),
             secure_endpoint: None,
             roster: Roster::default(),
         };
         for _ in 0..size {
-            let mut member = cluster.next_member()?;
-            if let Some(round_trip) = round_trip {
-                cluster.relays.push(member.put_behind_relay(RoundTrip(round_trip))?);
-            }
+            let member = cluster.next_member()?;
             cluster.members.push(member);
         }
         (0..size).try_for_each(|number| cluster.start_member(number, "new"))?;
@@ -273,6 +273,9 @@ impl Cluster {
         member.flags.extend_from_slice(&self.setup.flags);
         if self.setup.cores == Cores::First {
             member.wrapper = ["taskset", "--cpu-list", "0"].map(String::from).into();
+        }
+        if let Some(round_trip) = self.round_trip {
+            self.relays.push(member.put_behind_relay(RoundTrip(round_trip))?);
         }
         self.endpoints.push(member.client_address().parse()?);
         if self.setup.tls {
@@ -336,11 +339,33 @@ impl Cluster {
     /// Kills one member unless it has ended, starts it again on its data, and waits until each
     /// member answers a linearizable read.
     pub(crate) fn restart_member(&mut self, number: usize) -> Result<()> {
+        self.kill_member(number);
+        self.resume_member(number)?;
+        self.wait_until_ready()
+    }
+
+    pub(crate) fn kill_member(&mut self, number: usize) {
+        self.members[number].kill();
+    }
+
+    /// Kills one member, and deletes its data.
+    pub(crate) fn wipe_member(&mut self, number: usize) -> Result<()> {
         let member = &mut self.members[number];
         member.kill();
-        member.start()?;
+        member.flags.push("--initial-cluster-state=existing".into());
+        Ok(fs::remove_dir_all(&member.data_dir)?)
+    }
+
+    /// Starts a member that was killed, without waiting for it.
+    pub(crate) fn resume_member(&mut self, number: usize) -> Result<()> {
+        self.members[number].start()?;
         self.roster.set(self.processes());
-        self.wait_until_ready()
+        Ok(())
+    }
+
+    /// The output of all starts of one member.
+    pub(crate) fn log(&self, number: usize) -> String {
+        self.members[number].log()
     }
 
     /// Fails if the process of a member has ended.

@@ -2,13 +2,14 @@
 //!
 //! | command | does |
 //! |---|---|
-//! | `coracle-bench summary` | runs the next three, `large` and `compare` |
+//! | `coracle-bench summary` | runs the next three, `capacity`, `large` and `compare` |
 //! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
 //! | `coracle-bench patterns` | measures both with the loads of etcd's benchmark, and disk wear |
 //! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
 //! | `coracle-bench floods` | measures a quiet client of both beside one that floods them |
 //! | `coracle-bench work` | measures small requests of both beside huge deletions and many leases |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
+//! | `coracle-bench capacity` | measures compaction and catch-up of large Kubernetes clusters |
 //! | `coracle-bench audit` | measures the overhead of the audit log |
 //! | `coracle-bench load` | runs one load against the endpoints of any server |
 //! | `coracle-bench compare` | starts both servers, runs the same loads on both, writes a report |
@@ -67,7 +68,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run kubernetes, patterns, distance, large and compare, and write their tables.
+    /// Run kubernetes, patterns, distance, capacity, large and compare, and write their tables.
     Summary(summary::Options),
     /// Measure Coracle and etcd with objects of Kubernetes' sizes.
     Kubernetes(kubernetes::Options),
@@ -81,6 +82,8 @@ enum Command {
     Work(work::Options),
     /// Measure one member of Coracle with stores of several gigabytes.
     Growth(kubernetes::growth::Options),
+    /// Measure compaction and catch-up of large Kubernetes clusters.
+    Capacity(kubernetes::capacity::Options),
     /// Measure what a continuous backup costs, and how long restores take.
     Backup(kubernetes::backup::Options),
     /// Measure the overhead of the audit log.
@@ -106,6 +109,7 @@ fn main() -> ExitCode {
         Command::Floods(options) => floods::main(&options),
         Command::Work(options) => work::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
+        Command::Capacity(options) => kubernetes::capacity::main(&options),
         Command::Backup(options) => kubernetes::backup::main(&options),
         Command::Audit(options) => audit::main(&options),
         Command::Load(options) => load::main(&options),

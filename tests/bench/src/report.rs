@@ -28,6 +28,10 @@ pub(crate) const PATTERNS: &str = "patterns";
 pub(crate) const DISTANCE: &str = "distance";
 /// The part about stores of several gigabytes.
 pub(crate) const GROWTH: &str = "growth";
+/// The parts about compaction and catch-up of large Kubernetes clusters.
+pub(crate) const CAPACITY: &str = "capacity";
+pub(crate) const LEASES_GOAL: &str = "leases-goal";
+pub(crate) const CATCH_UP_GOAL: &str = "catch-up-goal";
 /// The part about huge deletions and many leases.
 pub(crate) const WORK: &str = "work";
 /// The part about the overhead of the audit log.

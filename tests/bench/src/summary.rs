@@ -31,6 +31,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     kubernetes::main(&kubernetes::Options::all(programs, h2load, output))?;
     patterns::main(&patterns::Options::all(programs, output))?;
     distance::main(&distance::Options::all(programs, output))?;
+    kubernetes::capacity::main(&kubernetes::capacity::Options::comparison(programs, output))?;
     let size = large::Size { keys: 1_000_000, value_size: 256, restarts: 3 };
     let rows = large::measure(programs, &size)?;
     let text = format!("- Machine: {}.\n\n{}", machine::description(), report::comparisons(&rows));

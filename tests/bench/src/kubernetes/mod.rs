@@ -3,10 +3,11 @@
 //! A [`store::Store`] is a cluster and a record of what it must contain, against which responses
 //! are checked. [`loads`] and [`front`] list the loads, [`sides`] runs each on etcd and then on
 //! Coracle, and [`table`] shows the figures. [`fairness`] measures small requests beside large
-//! ones. [`growth`] is a command of its own with the same objects.
+//! ones. [`growth`] and [`capacity`] are commands of their own.
 
 pub(crate) mod backup;
 mod bystanders;
+pub(crate) mod capacity;
 mod fairness;
 mod front;
 pub(crate) mod growth;
