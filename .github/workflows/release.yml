@@ -33,7 +33,7 @@ jobs:
         run: grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - if: matrix.architecture == 'amd64'
         run: cargo package --locked
-      - run: cargo xtask dist ${{ matrix.parts }}
+      - run: cargo xtask dist ${{ matrix.parts }} --pgo
       - name: Pack the symbols, which debuggers find only under the name coracle.debug
         working-directory: target/dist
         run: |
