@@ -1,4 +1,4 @@
-//! CRC-32C of pages and large values, and SHA-256 of snapshots, with the fastest code for each target.
+//! CRC-32C of pages and values, and SHA-256 of snapshots, with the fastest code for each target.
 
 /// `crc-fast` has no vector code for WebAssembly.
 #[cfg(target_family = "wasm")]

@@ -18,13 +18,14 @@ use futures_channel::oneshot;
 
 use super::handles::Handles;
 use super::leadership::Leadership;
+use super::stop::Spawner;
 use crate::api::coraclepb as pb;
 use crate::backend::{Backend, Restorer};
 use crate::cluster::MemberIdentity;
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
 use crate::meters::{Meters, PeerMeters};
-use crate::platform::{Clock, Runtime, Worker, on_worker};
+use crate::platform::{Clock, Worker, on_worker};
 use crate::raft::{PeerError, RaftGroup};
 use crate::sync::Mutex;
 
@@ -117,7 +118,7 @@ pub(super) struct SnapshotReceiver {
     consensus: Arc<dyn RaftGroup>,
     leadership: Arc<Leadership>,
     meters: Arc<Meters>,
-    runtime: Runtime,
+    spawner: Spawner,
     window_bytes: u64,
     incoming: IncomingSnapshot,
 }
@@ -132,7 +133,7 @@ impl SnapshotReceiver {
             consensus: handles.consensus.clone(),
             leadership: handles.leadership.clone(),
             meters: handles.meters.clone(),
-            runtime: handles.runtime,
+            spawner: handles.spawner.clone(),
             window_bytes: handles.config.snapshot_window_bytes(),
             incoming: IncomingSnapshot::default(),
         })
@@ -140,6 +141,23 @@ impl SnapshotReceiver {
 
     /// Takes one chunk. After the last one the received state replaces this member's own.
     pub(super) async fn receive_snapshot(
+        self: &Arc<Self>,
+        from: u64,
+        chunk: pb::SnapshotChunk,
+    ) -> Result<pb::Vote, PeerError> {
+        if self.window_bytes == 0 {
+            return self.receive_chunk(from, chunk).await;
+        }
+        // With a window, some chunk is almost always being written. That must outlive its request,
+        // or each broken connection would end the transfer.
+        let (sender, taken) = oneshot::channel();
+        self.spawner.spawn_on(self, |receiver| async move {
+            _ = sender.send(receiver.receive_chunk(from, chunk).await);
+        });
+        taken.await.unwrap_or(Err(PeerError::SnapshotAborted("the member is stopping")))
+    }
+
+    async fn receive_chunk(
         &self,
         from: u64,
         chunk: pb::SnapshotChunk,
@@ -195,7 +213,7 @@ impl SnapshotReceiver {
                 Step::Take(restorer, begun) => break (restorer, begun),
                 Step::Answer(vote) => return Ok(vote),
                 Step::Wait(turn) => {
-                    let waited = self.runtime.timeout(EARLY_WAIT, turn).await;
+                    let waited = self.spawner.runtime.timeout(EARLY_WAIT, turn).await;
                     _ = waited.map_err(|_| PeerError::ChunkInProgress)?;
                 }
             }

@@ -58,7 +58,8 @@ pub(super) struct State {
     pub links: LinkHistory,
     /// The end of the entries that this follower has last passed to openraft.
     pub received: Option<LogId>,
-    /// The first entry that some member may lack, by the leader's last heartbeat.
+    /// The first entry that some member may lack, by the leader's last heartbeat. Until the first
+    /// heartbeat after a start, that may be any entry.
     pub keep_from: Option<u64>,
     pub purging: Purging,
 }
@@ -98,7 +99,7 @@ impl<R: AsyncRuntime> Context<R> {
             confirmations: Confirmations::new(host.own.member_id),
             links: LinkHistory::default(),
             received: None,
-            keep_from: None,
+            keep_from: options.keeps_log_for_lagging.then_some(0),
             purging: Purging::default(),
         });
         let answered = Mutex::new(TypeConfig::<R>::watch_channel(()).0);

@@ -42,8 +42,8 @@ pub struct ConsensusOptions {
     pub separates_terms: bool,
     /// One chunk of a snapshot for another member, in bytes.
     pub snapshot_chunk_bytes: usize,
-    /// The log may grow to this size for a member that catches up after a snapshot, however full the
-    /// disk is, and for entries that wait to be applied.
+    /// The log may grow to this size for a member that catches up after a snapshot, however full
+    /// the disk is, and for entries that wait to be applied.
     pub catchup_log_bytes: u64,
     /// See [`MAX_COMMIT_APPLY_GAP`](crate::limits::MAX_COMMIT_APPLY_GAP).
     pub commit_apply_gap: u64,

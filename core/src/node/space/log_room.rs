@@ -48,6 +48,7 @@ impl LogRoomGauge {
             free,
             reserve: growth.saturating_add(in_use),
             snapshot: in_use,
+            headroom: quota.map_or(u64::MAX, |quota| quota.saturating_sub(self.backend.size())),
             is_database_bloating: has_grown && is_near_alarm,
         })
     }

@@ -157,6 +157,46 @@ fn the_log_for_an_absent_member_survives_a_change_of_leader() {
 }
 
 #[test]
+fn the_log_for_an_absent_member_survives_restarts_of_the_others() {
+    let mut outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, 100);
+    for tag in outage.cluster.others(outage.absent) {
+        outage.cluster.stop(tag);
+        outage.cluster.start(tag);
+        outage.write(30, 100);
+    }
+    assert_eq!(outage.end(), Source::Log);
+}
+
+#[test]
+fn the_log_is_not_kept_if_applying_it_at_once_could_exceed_the_quota() {
+    let with_small_quota = |config: &mut NodeConfig| {
+        keeping(config);
+        config.quota_backend_bytes = 4 << 20;
+    };
+    let mut outage = Outage::begin(with_small_quota, Some(PLENTY), Absent::Follower);
+    outage.write(MISSED, 2_500);
+    assert_eq!(outage.end(), Source::Snapshot);
+}
+
+#[test]
+fn a_leader_with_a_fixed_retention_asks_no_follower_to_keep_more() {
+    let mut cluster = Cluster::with(3, keeping);
+    cluster.disks.values().for_each(|disk| disk.set_free_bytes(Some(PLENTY)));
+    let former = cluster.leader();
+    let fixed = cluster.others(former)[0];
+    cluster.stop(fixed);
+    cluster.start_with(fixed, short_log).unwrap();
+    cluster.put(former, "stored", vec![1; 100 * CHUNK_BYTES]);
+    cluster.run(Duration::from_secs(1));
+    let request = pb::MoveLeaderRequest { target_id: cluster.nodes[&fixed].member_id() };
+    cluster.nodes[&former].move_leader(&Caller::Internal, request).on(&cluster).unwrap();
+    (0..MISSED).for_each(|_| cluster.put(fixed, "key", ""));
+    cluster.run(Duration::from_secs(1));
+    assert!(cluster.raft(former).log_length() < 60, "{}", cluster.raft(former).log_length());
+}
+
+#[test]
 fn slow_reads_of_the_log_for_a_lagging_member_delay_no_write() {
     let with_small_cache = |config: &mut NodeConfig| {
         keeping(config);
@@ -257,7 +297,9 @@ fn a_transfer_ends_when_the_entries_after_its_snapshot_are_purged() {
     };
     let mut outage = Outage::begin(with_small_quota, None, Absent::Follower);
     outage.write(60, 100);
-    let chunks = outage.resume(|_| Duration::from_millis(250));
+    let chunks = outage.resume(|_| Duration::ZERO);
+    // The first chunk is still being written when the transfer must end.
+    outage.cluster.slow_down(outage.absent, "backend", Duration::from_secs(20));
     outage.cluster.eventually("the transfer begins", || (chunks.lock().sent > 0).then_some(()));
     // Deletions of a missing key enlarge only the log.
     let leader = &outage.cluster.nodes[&outage.cluster.only_leader()];
@@ -265,8 +307,8 @@ fn a_transfer_ends_when_the_entries_after_its_snapshot_are_purged() {
         let request = pb::DeleteRangeRequest { key: vec![1; 250_000].into(), ..Default::default() };
         leader.delete_range(&Caller::Internal, request).on(&outage.cluster).unwrap();
     }
-    outage.cluster.eventually("a new transfer", || (chunks.lock().transfers > 1).then_some(()));
-    assert!(chunks.lock().sent < STORED / 2, "{}", chunks.lock().sent);
-    outage.cluster.heal();
+    outage.cluster.run(Duration::from_secs(2));
+    assert_eq!(chunks.lock().transfers, 2);
+    outage.cluster.slow_down(outage.absent, "backend", Duration::ZERO);
     outage.await_catch_up();
 }

@@ -471,6 +471,12 @@ fn mnt_07_an_unexpected_chunk_does_not_end_the_transfer_of_a_snapshot() {
         assert!(!is_taken(chunk(transfer, offset, b"stray").on(&cluster)));
     }
     assert!(is_taken(chunk(1, 2, b"\0\0").on(&cluster)), "the transfer goes on");
+    // A broken connection drops the request while its chunk is being written.
+    cluster.slow_down(1, "backend", Duration::from_secs(1));
+    let dropped =
+        async { node.handles.runtime.timeout(Duration::from_millis(1), chunk(1, 4, b"\0")).await };
+    assert!(dropped.on(&cluster).is_err());
+    assert!(is_taken(chunk(1, 5, b"\0").on(&cluster)), "the transfer goes on");
 }
 
 #[test]

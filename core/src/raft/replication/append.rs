@@ -76,7 +76,7 @@ impl<R: AsyncRuntime> Peer<R> {
             request.quorum_silence_millis = state.followers.quorum_silence.as_millis() as u64;
             request.call_back = state.followers.call_back;
             request.cannot_commit = state.followers.cannot_commit;
-            request.keep_from = state.keep_from;
+            request.keep_from = state.keep_from.filter(|_| context.options.keeps_log_for_lagging);
             state.confirmations.ticket(vote.leader_id.term, context.now())
         };
 

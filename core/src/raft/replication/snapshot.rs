@@ -146,7 +146,11 @@ impl<R: AsyncRuntime> Peer<R> {
         drop(view);
         let mut last = pb::SnapshotChunk { done: true, ..first.clone() };
         // A higher vote means that another leader has taken over, and makes openraft step down.
-        if let Some(higher) = self.send_data(&first, chunks, window, &mut last.offset).await? {
+        let sent = {
+            let sending = pin!(self.send_data(&first, chunks, window, &mut last.offset));
+            select(sending, pin!(self.until_useless(snapshot_index))).await.factor_first().0
+        };
+        if let Some(higher) = sent? {
             return Ok(SnapshotResponse::new(higher));
         }
         let (bytes, size) = (last.offset, humanize_bytes(last.offset));
@@ -166,7 +170,6 @@ impl<R: AsyncRuntime> Peer<R> {
     ) -> Streamed<R, Option<Vote>> {
         let (mut in_flight, mut unread) = (VecDeque::new(), Some(chunks));
         loop {
-            self.check_useful(first)?;
             let unacknowledged = bytes_of(&in_flight);
             if let Some(chunks) = unread.take_if(|_| window.has_room(unacknowledged)) {
                 if let Some((data, rest)) = driving(&mut in_flight, self.read(chunks)).await? {
@@ -187,14 +190,16 @@ impl<R: AsyncRuntime> Peer<R> {
         }
     }
 
-    /// Fails if the entries after the snapshot are purged: the member would need another one, and
+    /// Fails when the entries after the snapshot are purged: the member would need another one, and
     /// the view keeps the database from reusing space.
-    fn check_useful(&self, first: &pb::SnapshotChunk) -> Streamed<R, ()> {
-        let next = first.last_log_id.map_or(0, |id| id.index + 1);
-        if self.context.host.snapshot_reader.is_some() && self.context.log.first_index() > next {
-            return Err(network_error("the log no longer has the entries after the snapshot"));
+    async fn until_useless<T>(&self, snapshot_index: u64) -> Streamed<R, T> {
+        if self.context.host.snapshot_reader.is_none() {
+            return std::future::pending().await;
         }
-        Ok(())
+        while self.context.log.first_index() <= snapshot_index + 1 {
+            R::sleep(self.context.timeouts.heartbeat).await;
+        }
+        Err(network_error("the log no longer has the entries after the snapshot"))
     }
 
     /// The next chunk, and the remaining ones.

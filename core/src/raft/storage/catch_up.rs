@@ -1,6 +1,6 @@
 //! How much of the log is kept for members that are down or lag, so that they need no snapshot.
 //!
-//! The log is kept while it is smaller than a snapshot and fits into the disk's spare room. The
+//! The log is kept while it is smaller than a snapshot, and fits into the disk and the quota. The
 //! leader tells its followers what to keep, because one of them may lead when the member returns.
 
 use std::ops::RangeInclusive;
@@ -21,6 +21,8 @@ pub struct LogRoom {
     pub reserve: u64,
     /// The approximate size of a snapshot.
     pub snapshot: u64,
+    /// What the database may still grow within its quota.
+    pub headroom: u64,
     /// Whether the database's files are growing towards the size at which they raise `NOSPACE`. A
     /// transfer causes that, because its view prevents the reuse of compacted space.
     pub is_database_bloating: bool,
@@ -29,8 +31,12 @@ pub struct LogRoom {
 impl LogRoom {
     /// The size up to which a log of `log_bytes` may grow. It leaves half of the spare room to
     /// other programs, and to the writes until a purge takes effect.
-    pub(super) fn allowance(&self, log_bytes: u64) -> u64 {
-        self.free.saturating_add(log_bytes).saturating_sub(self.reserve) / 2
+    ///
+    /// A returning member applies entries faster than its compactions free space. All of them must
+    /// therefore fit into the quota, where a small one takes up to twice its size.
+    fn allowance(&self, log_bytes: u64) -> u64 {
+        let spare = self.free.saturating_add(log_bytes).saturating_sub(self.reserve);
+        spare.min(self.headroom) / 2
     }
 }
 
