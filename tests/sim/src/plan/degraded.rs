@@ -68,6 +68,13 @@ pub(super) fn apply(plan: &mut Plan) {
     if place == Place::Survivors {
         plan.faults.push(Fault { kind: Kind::Crash, begin: BEGIN + 500, ..fault(Victim::Leader) });
     }
+    if let (LargeLoss, Place::All) = (degradation, place) {
+        // TCP retransmits a lost message or breaks the connection. The simulated network does
+        // neither, so the leader would wait for the message as if its link were very slow.
+        let reconnect =
+            |node| Fault { kind: Kind::Reconnect, begin: end, ..fault(Victim::Node(node)) };
+        plan.faults.extend((0..plan.settings.nodes).map(reconnect));
+    }
     plan.expects = match (degradation, place) {
         // No leader can replicate a large entry. The run checks safety and the later recovery.
         (LargeLoss, Place::All) => None,
