@@ -57,6 +57,9 @@ pub struct NodeConfig {
     /// leader (rules 22 to 24 of [`crate::raft`]). Off in the laboratory, whose saved runs have the
     /// timing of earlier releases.
     pub tolerates_slowness: bool,
+    /// Whether an election timeout waits for a vote that is being synced (rule 7 of
+    /// [`crate::raft`]). Off only to replay the laboratory's runs of 0.6.0 and earlier.
+    pub awaits_vote_sync: bool,
     /// Unanswered entries are sent again no sooner than this. For a transport that loses messages
     /// only together with their connection: there, a copy only queues behind the original.
     pub earliest_resend: Duration,
@@ -294,6 +297,7 @@ impl NodeConfig {
             election_spread: None,
             redraws_election_timeout: false,
             tolerates_slowness: false,
+            awaits_vote_sync: true,
             earliest_resend: Duration::ZERO,
             commit_notice_delay: Duration::ZERO,
             lease_reads: false,

@@ -443,6 +443,7 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         election_spread: config.election_spread,
         redraws_election_timeout: config.redraws_election_timeout,
         tolerates_slowness: config.tolerates_slowness,
+        awaits_vote_sync: config.awaits_vote_sync,
         earliest_resend: config.earliest_resend,
         commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,

@@ -12,7 +12,7 @@ use openraft::type_config::alias::WatchSenderOf;
 use super::election::ballot::Ballot;
 use super::election::link_speed::LinkHistory;
 use super::election::recovery::LogRecovery;
-use super::election::timer::ElectionTimer;
+use super::election::timer::{ElectionTimer, PendingVote};
 use super::error::ConsensusError;
 use super::options::ConsensusOptions;
 use super::replication::acknowledged::Acknowledged;
@@ -51,6 +51,8 @@ pub struct ConsensusHost {
 pub(super) struct State {
     pub timer: ElectionTimer,
     pub ballot: Ballot,
+    /// The votes that this member is syncing, or is about to (rule 7).
+    pub pending_votes: BTreeSet<PendingVote>,
     pub recovery: LogRecovery,
     pub followers: Followers,
     pub acknowledged: Acknowledged,
@@ -93,6 +95,7 @@ impl<R: AsyncRuntime> Context<R> {
         let state = Mutex::new(State {
             timer: ElectionTimer::start(host.clock.now(), options.former_promise),
             ballot: Ballot::default(),
+            pending_votes: BTreeSet::new(),
             recovery: LogRecovery::new(log.is_new() && !options.may_be_wiped),
             followers: Followers::default(),
             acknowledged: Acknowledged::default(),

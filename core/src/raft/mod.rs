@@ -62,7 +62,8 @@
 //!    former *T* if that was longer. It has forgotten when it last heard the leader.
 //! 6. A member grants no pre-vote for *T* after it has voted, and of members with equal logs that
 //!    ask at once, only the highest ID continues. Otherwise they would split the vote.
-//! 7. A further vote for the same candidate does not restart the voter's timer. A candidate that
+//! 7. A granted vote restarts the voter's timer once it is synced, and a timeout during the sync
+//!    waits for that. A further vote for the same candidate does not restart it: a candidate that
 //!    receives no answers would otherwise keep all voters from standing.
 //! 8. After a start, and until a leader has shown that it has all committed entries, a member asks
 //!    for pre-votes first and helps only the longest log to win: its own may be an older copy. It

@@ -17,6 +17,8 @@ pub struct ConsensusOptions {
     pub redraws_election_timeout: bool,
     /// See [`NodeConfig::tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness).
     pub tolerates_slowness: bool,
+    /// See [`NodeConfig::awaits_vote_sync`](crate::node::NodeConfig::awaits_vote_sync).
+    pub awaits_vote_sync: bool,
     /// See [`NodeConfig::earliest_resend`](crate::node::NodeConfig::earliest_resend).
     pub earliest_resend: Duration,
     /// How long a commit notice may wait for the next entries (rule 14).

@@ -7,8 +7,8 @@ use std::time::Duration;
 use prost::Message;
 
 use super::cluster::{Cluster, On};
-use crate::api::coraclepb::PeerRequest;
 use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::{LogId, PeerRequest, Vote, VoteRequest};
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::node::NodeConfig;
@@ -273,4 +273,42 @@ fn the_leader_stays_if_another_one_would_lose_large_requests_too() {
         assert!(serves(&cluster, others[1], 1));
         assert_eq!(term(&cluster), first_term);
     }
+}
+
+#[test]
+fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
+    fn without_pre_vote(config: &mut NodeConfig) {
+        etcds_timing(config);
+        (config.pre_vote, config.tolerates_slowness) = (false, false);
+    }
+    let terms_after_vote = |adjust: fn(&mut NodeConfig)| {
+        let cluster = Cluster::seeded(1, 3, adjust);
+        cluster.run(SECOND * 3);
+        let voter = cluster.others(cluster.leader())[0];
+        let (raft, others) = (cluster.raft(voter), cluster.others(voter));
+        let (term, node_id) = (term(&cluster) + 1, cluster.nodes[&others[0]].info().member_id);
+        cluster.partition(&[voter], &others);
+        // The sync outlasts every election timeout.
+        cluster.slow_down(voter, "wal", SECOND * 3);
+        let request = VoteRequest {
+            vote: Some(Vote { term, node_id, committed: false }),
+            last_log_id: Some(LogId { term: term - 1, index: 1_000, ..LogId::default() }),
+            leadership_transfer: true,
+            leader_ended: false,
+        };
+        assert!(raft.vote(request).on(&cluster).unwrap().granted);
+        cluster.slow_down(voter, "wal", Duration::ZERO);
+        cluster.run(SECOND);
+        let own_term = || cluster.nodes[&voter].info().term;
+        let soon = own_term() - term;
+        cluster.run(SECOND * 5);
+        assert!(own_term() > term, "the restarted timer expires");
+        soon
+    };
+    assert_eq!(terms_after_vote(without_pre_vote), 0);
+    let as_released = |config: &mut NodeConfig| {
+        without_pre_vote(config);
+        config.awaits_vote_sync = false;
+    };
+    assert_eq!(terms_after_vote(as_released), 1);
 }

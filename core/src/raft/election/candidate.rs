@@ -174,6 +174,11 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Has openraft ask for votes. Returns `None` if Raft has stopped.
     async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<Next> {
         let context = &self.context;
+        let reset_at = context.state().timer.reset_at;
+        self.await_pending_votes().await;
+        if context.state().timer.reset_at != reset_at {
+            return Some(Next::AfterSilence);
+        }
         let pre_vote = context.options.pre_vote || context.state().timer.needs_pre_vote();
         crate::log!(info, "{:x} is starting a new election at term {}", self.own_id, self.term());
         let begun = context.now();
@@ -185,6 +190,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         if !pre_vote && refused_term > self.term() {
             self.enter_term_without_voting(refused_term).await;
         }
+        self.await_pending_votes().await;
         // A leader that was heard meanwhile relies on this member.
         if context.state().timer.reset_at != begun || self.voter().hears_leader {
             return Some(Next::AfterSilence);
@@ -192,6 +198,16 @@ impl<R: AsyncRuntime> Consensus<R> {
         let is_recovering = !context.state().recovery.has_all_committed_entries();
         self.raft.trigger().elect(pre_vote || is_recovering).await.ok()?;
         Some(self.await_votes(begun, deadline, random).await)
+    }
+
+    /// Waits for the votes that this member is syncing, which may restart its timer (rule 7). It
+    /// ignores later requests, or a series of them could prevent every campaign.
+    async fn await_pending_votes(&self) {
+        let context = &self.context;
+        let pending = context.state().pending_votes.clone();
+        while !context.state().pending_votes.is_disjoint(&pending) {
+            R::sleep(context.timeouts.poll).await;
+        }
     }
 
     /// Waits until this member leads, supports another member, or has lost.

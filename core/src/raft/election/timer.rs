@@ -28,6 +28,13 @@ pub(in crate::raft) struct ElectionTimer {
     supported: Supported,
 }
 
+/// A request for this member's vote that will probably be granted, but is not answered yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::raft) struct PendingVote {
+    pub term: u64,
+    pub candidate: u64,
+}
+
 /// The member that this one last supported, and when.
 #[derive(Clone, Copy)]
 enum Supported {

@@ -5,7 +5,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteResponse;
 
 use super::refusal::Voter;
+use super::timer::PendingVote;
 use crate::api::coraclepb as pb;
+use crate::raft::context::Context;
 use crate::raft::convert::Malformed;
 use crate::raft::storage::log::VoteWrite;
 use crate::raft::types::{LogId, TypeConfig};
@@ -13,6 +15,18 @@ use crate::raft::{Consensus, PeerError};
 use crate::trace::{Event, Note, VoteRefusal};
 
 const NO_VOTE: Malformed = Malformed("a vote request without a vote");
+
+/// Delays this member's campaigns until it is dropped, also if the request is cancelled.
+struct CampaignHold<'a, R: AsyncRuntime> {
+    context: &'a Context<R>,
+    vote: PendingVote,
+}
+
+impl<R: AsyncRuntime> Drop for CampaignHold<'_, R> {
+    fn drop(&mut self) {
+        self.context.state().pending_votes.remove(&self.vote);
+    }
+}
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Answers a candidate's request for a vote.
@@ -24,6 +38,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             self.trace_refusal(&asked, false, why);
             return Ok(pb::VoteResponse { vote: Some(self.current_vote()), ..Default::default() });
         }
+        let _pending = self.hold_campaigns(&asked);
         let begun = context.now();
         let answer = self.vote_ignoring_lease(vote.into(), asked.last_log_id.map(LogId::from));
         let answer = vote_response(answer.await?);
@@ -37,6 +52,19 @@ impl<R: AsyncRuntime> Consensus<R> {
             timer.refused_term = timer.refused_term.max(vote.term);
         }
         Ok(answer)
+    }
+
+    /// Delays campaigns while the vote is synced (rule 7). A candidate with an old term or log is
+    /// rejected, and delays nothing.
+    fn hold_campaigns(&self, asked: &pb::VoteRequest) -> Option<CampaignHold<'_, R>> {
+        let (context, vote) = (&*self.context, asked.vote?);
+        let vote = PendingVote { term: vote.term, candidate: vote.node_id };
+        let may_be_granted = vote.term > self.term()
+            && asked.last_log_id.map(LogId::from) >= context.log.last_log_id();
+        let holds = context.options.awaits_vote_sync
+            && may_be_granted
+            && context.state().pending_votes.insert(vote);
+        holds.then(|| CampaignHold { context, vote })
     }
 
     /// Counts a futile campaign if this member's own campaigns have raised its term above that of a

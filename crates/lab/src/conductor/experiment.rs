@@ -28,6 +28,7 @@ pub(super) struct Experiment {
     /// The release of Coracle that saved it.
     #[serde(default)]
     release: String,
+    #[serde(deserialize_with = "Settings::deserialize_saved")]
     settings: Settings,
     #[serde(default)]
     memory: Option<String>,
@@ -122,7 +123,7 @@ impl Experiment {
         until: Nanos,
         trace_hash: &str,
     ) -> Result<Experiment, String> {
-        let usual = json(&Settings::default())?;
+        let usual = json(&Settings::omitted_in_saved())?;
         // The conductor also ignores a memory that it cannot read.
         let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         let memory = memory.map(|mut memory: Value| {
@@ -142,7 +143,7 @@ impl Experiment {
     /// A short text without default values. [`Experiment::parse`] reads it.
     pub(super) fn to_link(&self) -> Result<String, String> {
         let mut link = json(self)?;
-        shorten(&mut link["settings"], &json(&Settings::default())?);
+        shorten(&mut link["settings"], &json(&Settings::omitted_in_saved())?);
         shorten(&mut link, &serde_json::json!({ "disks": {} }));
         Ok(link.to_string())
     }

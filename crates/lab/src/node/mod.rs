@@ -555,6 +555,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         election_spread: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
         redraws_election_timeout: tuning.server_timing,
         tolerates_slowness: tuning.tolerates_slowness,
+        awaits_vote_sync: tuning.awaits_vote_sync,
         keeps_log_for_lagging: tuning.keeps_log_for_lagging,
         streams_catch_up: tuning.streams_catch_up,
         // Simulated clients are slower than real ones, so the delay grows with the heartbeats.

@@ -1,6 +1,7 @@
 //! The settings of an experiment.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_json::Value;
 
 use super::NodeNumber;
 use crate::looks::json::decimal;
@@ -40,6 +41,28 @@ impl Default for Settings {
     }
 }
 
+impl Settings {
+    /// The values of the settings that a saved run omits. They never change, so that the run keeps
+    /// its results.
+    pub(crate) fn omitted_in_saved() -> Settings {
+        let tuning = Tuning { awaits_vote_sync: false, ..Tuning::default() };
+        Settings { tuning, ..Settings::default() }
+    }
+
+    /// Reads the settings of a saved run, which may be from an earlier release.
+    ///
+    /// # Errors
+    /// If they are not settings.
+    pub fn deserialize_saved<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
+        let json = Value::deserialize(from)?;
+        let mut settings = Settings::deserialize(&json).map_err(de::Error::custom)?;
+        if json["tuning"]["awaits_vote_sync"].is_null() {
+            settings.tuning.awaits_vote_sync = Settings::omitted_in_saved().tuning.awaits_vote_sync;
+        }
+        Ok(settings)
+    }
+}
+
 /// Settings that the page does not offer. Saved runs of the simulator use them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -73,6 +96,9 @@ pub struct Tuning {
     pub keeps_log_for_lagging: bool,
     /// Whether snapshots and old entries are streamed as in the native server.
     pub streams_catch_up: bool,
+    /// Whether an election timeout waits for a vote that is being synced. A saved run that does not
+    /// mention it has it disabled: see [`Settings::deserialize_saved`].
+    pub awaits_vote_sync: bool,
 }
 
 impl Default for Tuning {
@@ -94,6 +120,7 @@ impl Default for Tuning {
             tolerates_slowness: false,
             keeps_log_for_lagging: false,
             streams_catch_up: false,
+            awaits_vote_sync: true,
         }
     }
 }

@@ -78,6 +78,7 @@ impl From<String> for Finding {
 
 #[derive(Deserialize)]
 struct Saved {
+    #[serde(deserialize_with = "Settings::deserialize_saved")]
     settings: Settings,
     actions: Vec<(Nanos, Action)>,
     until: Nanos,
@@ -128,10 +129,15 @@ async fn of_run(task: &Task, variant: Option<u64>, run: &str) -> Result<Outcome,
     if saved.until > TIME_MAX || saved.actions.len() > ACTIONS_MAX {
         return Err(Finding::TooLong);
     }
-    let task = &match task.incident {
+    let mut task = match task.incident {
         Some(_) => play::with_seed(task, variant.unwrap_or(saved.settings.seed)),
         None => task.clone(),
     };
+    // Runs of earlier releases keep their timing, which makes no task easier.
+    let mut setup: Settings = serde_json::from_str(&task.setup).map_err(|it| it.to_string())?;
+    setup.tuning.awaits_vote_sync = saved.settings.tuning.awaits_vote_sync;
+    task.setup = serde_json::to_string(&setup).map_err(|it| it.to_string())?;
+    let task = &task;
     let local = Local::new(Settings::default());
     let player = play::prepare(&local, task).await?;
     let prepared = Saved::read(&local.link(None)?)?;
