@@ -69,6 +69,7 @@ test("the vote always splits without randomness, and seldom with much of it", LO
   await page.goto("about:blank");
   await page.goto(address);
   await ready(page);
+  assert.ok((await lab(page).state()).nodes.every((it) => it.term < term), "the election is still to come");
   await lab(page).run(1_000);
   const replayed = leader(await lab(page).state());
   assert.deepEqual([replayed.id, replayed.term], [Number(winner), term]);

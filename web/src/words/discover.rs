@@ -37,7 +37,8 @@ pub(crate) mod timeouts {
     pub(crate) const Y_AXIS: &str = "Elections finished";
     pub(crate) const PICK: &str = "Elections, from the fastest to the slowest";
     pub(crate) const REPLAY: &str = "Replay";
-    pub(crate) const REPLAY_ABOUT: &str = "Opens this election in the laboratory, in a new tab";
+    pub(crate) const REPLAY_ABOUT: &str =
+        "Opens the laboratory in a new tab, paused just before this election";
     pub(crate) const CANDIDATE: &str = "candidate";
     pub(crate) const LEADER: &str = "leader";
 

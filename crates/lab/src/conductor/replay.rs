@@ -125,6 +125,10 @@ impl Conductor {
             Action::Burst(actions) => actions.iter().for_each(|action| self.show(action)),
             action => self.show(action),
         }
+        // The effects of an action at the end of the run are still to be seen.
+        if self.replay.as_ref().is_some_and(|replay| replay.until == self.now) {
+            self.slow_down_for(&action);
+        }
         // An action that fails after the check failed in the original run too.
         let _ = self.act(action);
         true

@@ -56,7 +56,8 @@ pub struct Election {
     /// One for each later term. If there is a winner, it won the last one.
     pub rounds: Vec<Round>,
     pub winner: Option<Winner>,
-    /// The run as the part of an address that begins with `#`.
+    /// The run up to the crash, as the part of an address that begins with `#`. The election
+    /// follows when time continues.
     pub link: String,
 }
 
@@ -178,7 +179,7 @@ impl Trial {
                 break;
             }
         }
-        Ok(Election { link: local.link(None)?, ..election })
+        Ok(Election { link: local.link(Some(before.time))?, ..election })
     }
 }
 

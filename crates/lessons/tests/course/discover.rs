@@ -1,9 +1,11 @@
 //! Checks that the elections of the discovery step show what its text says.
 
+use std::collections::BTreeSet;
+
 use coracle_lab::protocol::Request;
 use coracle_lessons::discover::election::{
     CRASHED, Election, MAJORITY, SHORTEST_TIMEOUT_MS, SPLIT_VOTES_GOAL, SPREAD_MAX_MS, TRIALS,
-    Trial,
+    Trial, Vote,
 };
 use coracle_lessons::lesson::Entry;
 use coracle_lessons::play::moment;
@@ -21,7 +23,7 @@ fn without_randomness_the_vote_splits_until_the_trial_gives_up() {
 }
 
 #[test]
-fn a_trial_is_repeatable_and_its_link_replays_it() {
+fn a_trial_is_repeatable_and_its_link_starts_before_the_election() {
     let election = elect(30, 1);
     assert_eq!(election, elect(30, 1));
     let (winner, round) = (election.winner.unwrap(), election.rounds.last().unwrap());
@@ -31,9 +33,38 @@ fn a_trial_is_repeatable_and_its_link_replays_it() {
     let experiment = moment::from_fragment(&election.link).expect("a link");
     let mut lab = Laboratory::new(settings(1, 1));
     lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
+    assert!(lab.state().nodes.iter().all(|node| node.term == election.first_term));
+    lab.run(winner.at_ms.ceil() as u64);
     let state = lab.state();
     let leader = state.nodes.iter().find(|node| node.id == winner.node).unwrap();
     assert_eq!((leader.leader, leader.term), (Some(winner.node), round.term));
+}
+
+#[test]
+fn a_voter_waits_a_whole_timeout_except_in_runs_that_earlier_releases_saved() {
+    let mut races = 0;
+    for election in (1..=20).map(|seed| elect(20, seed)) {
+        let votes = || election.rounds.iter().flat_map(|round| &round.votes);
+        // A second vote for the same candidate does not restart the timer (rule 7).
+        let mut supported = BTreeSet::new();
+        let is_first = |it: &&Vote| supported.insert((it.voter, it.candidate));
+        for vote in votes().filter(|it| it.voter != it.candidate).filter(is_first) {
+            let campaigns =
+                votes().filter(|it| (it.voter, it.candidate) == (vote.voter, vote.voter));
+            let mut waits = campaigns.map(|it| it.at_ms - vote.at_ms);
+            assert!(!waits.any(|wait| (0.0..5.0).contains(&wait)), "{election:?}");
+        }
+        let hash_after = |experiment: String| {
+            let mut lab = Laboratory::new(settings(1, 1));
+            lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
+            lab.run(300);
+            lab.text(|id| Request::TraceHash { id })
+        };
+        let link = moment::from_fragment(&election.link).expect("a link");
+        let released = link.replace(r#""awaits_vote_sync":true,"#, "");
+        races += usize::from(hash_after(link) != hash_after(released));
+    }
+    assert!((1..10).contains(&races), "{races} runs differ");
 }
 
 #[test]
@@ -53,8 +84,7 @@ mod long {
         let with_split_votes = |spread_ms| {
             let all: Vec<_> = (1..=TRIALS as u64).map(|seed| elect(spread_ms, seed)).collect();
             for it in &all {
-                // The plot has no colour for another kind of failure. A win can take two rounds
-                // even so, if a node's timeout expires just as it grants its vote.
+                // The plot has no colour for another kind of failure.
                 assert!(it.winner.is_some() || it.split_votes() > 0, "{spread_ms} ms: {it:?}");
                 assert!(spread_ms > 0 || it.winner.is_none(), "{it:?}");
             }
