@@ -2,7 +2,7 @@
 // and each row of labels. Scrolling does not change a layout.
 
 import {
-  coincide, describe, isClient, milestonesOf, nameOf, phasesOf, roundsOf, stretchesOf, withoutRetries,
+  coincide, describe, isClient, milestonesOf, nameOf, phasesOf, repeatsOf, roundsOf, stretchesOf, withoutRetries,
 } from "./diagram-run.js";
 
 /**
@@ -45,7 +45,11 @@ export class Layout {
     this.left = this.margin + 64;
     this.right = view.width - this.margin - 26;
     this.faults = run.faults.map((it, at) => ({ ...it, key: `fault-${at}` })).filter((it) => overlaps(it.time_ms));
-    this.messages = withoutRetries(run.messages.filter((it) => overlaps(it.sent_ms, it.arrives_ms)));
+    const messages = run.messages.filter((it) => overlaps(it.sent_ms, it.arrives_ms));
+    /** The rounds that are folded like idle time. */
+    this.repeats = repeatsOf(run, roundsOf(run, new Set(messages)));
+    const folded = new Set(this.repeats.flatMap((it) => [...it.requests, ...it.replies]));
+    this.messages = withoutRetries(messages).filter((it) => !folded.has(it));
     this.operations = run.operations.map((it, at) => ({ ...it, at, key: `operation-${at}` }))
       .filter((it) => overlaps(it.begun_ms, it.ended_ms ?? Infinity));
     this.rounds = roundsOf(run, new Set(this.messages));
@@ -85,10 +89,12 @@ export class Layout {
     const { from, to, zoom } = this.view;
     const flights = this.messages.map((it) => it.arrives_ms - it.sent_ms).sort((a, b) => a - b);
     const hop = Math.max(flights[flights.length >> 1] ?? 10, 0.1);
+    const foldedTerms = new Set(this.repeats.filter((it) => it.kind === "vote").map((it) => it.term));
+    const states = this.run.states.filter((it) => !foldedTerms.has(it.term) || !/^(candidate|follower)$/.test(it.state));
     const events = [
       ...this.messages.flatMap((it) => [it.sent_ms, it.arrives_ms]),
       ...this.operations.flatMap((it) => [it.begun_ms, it.ended_ms]),
-      ...[...this.faults, ...this.run.states].map((it) => it.time_ms),
+      ...[...this.faults, ...states].map((it) => it.time_ms),
     ].filter((it) => it > from && it < to);
     this.times = [...new Set([from, ...events, Math.max(to, from + 1)])].sort((a, b) => a - b);
     const hops = this.times.map((it, at) => at && (it - this.times[at - 1]) / hop);

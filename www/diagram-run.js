@@ -159,6 +159,35 @@ export function roundsOf(run, shown) {
     .map((it) => (it.kind === "append" ? { ...it, ...entriesOf(run, it) } : it));
 }
 
+/**
+ * The rounds that achieve nothing, and repeat an earlier round of the same node since the last
+ * fault or change of leader. A minority repeats its campaigns for as long as a partition lasts.
+ * @type {(run: Run, rounds: Round[]) => Round[]}
+ */
+export function repeatsOf(run, rounds) {
+  const elected = run.states.filter((it) => it.state === "leader");
+  const changes = [...run.faults, ...elected].map((it) => it.time_ms);
+  const latest = new Map(rounds.map((it) => [`${it.node} ${it.kind} ${it.term}`, it]));
+  const seen = new Set();
+  return rounds.filter((round) => {
+    const { node, kind, term, from, requests, replies } = round;
+    let content = `${requests[0].fields} ${requests.map((it) => it.to)}`;
+    if (kind === "vote" || kind === "pre_vote") {
+      const campaigns = latest.get(`${node} ${kind} ${term}`) === round && latest.has(`${node} vote ${term}`);
+      if (campaigns && victory(run, round)) return false;
+      content = String(campaigns);
+    } else if (kind === "propose" || replies.some((it) => !it.lost && !isRejection(it))) {
+      return false;
+    } else if (kind === "append" && !round.write && requests.every((it) => it.lost)) {
+      // A leader's retries to unreachable followers differ only in the entries that they carry.
+      content = "lost";
+    }
+    const period = changes.filter((time) => time <= from).length;
+    const key = `${period} ${node} ${kind} ${content}`;
+    return seen.has(key) || !seen.add(key);
+  });
+}
+
 /** Says what rounds of one kind carry, if they share a caption. @type {(run: Run, rounds: Round[]) => string} */
 export function summary(run, rounds) {
   const [{ kind, term, detail }] = rounds;

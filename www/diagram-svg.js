@@ -415,7 +415,7 @@ export class Drawing {
   }
 
   drawCaptions() {
-    const { run, rounds, folds, detailRow } = this.layout;
+    const { run, rounds, repeats, folds, detailRow } = this.layout;
     /** @type {Round[][]} */
     const groups = [];
     for (const round of rounds) {
@@ -434,7 +434,11 @@ export class Drawing {
     MAIN_ROUNDS.forEach(captionAll);
     for (const { from, to } of folds.filter((it) => this.shows(it.from) && this.inside(it.to) - this.x(it.from) > 36)) {
       const idle = to - from < 950 ? `${Math.round(to - from)} ms` : `${((to - from) / 1000).toFixed(1)} s`;
-      this.caption(detailRow ? idle : `+${idle}`, "skipped", (this.inside(from) + this.inside(to)) / 2);
+      const x = (this.inside(from) + this.inside(to)) / 2;
+      const names = new Set(repeats.filter((it) => it.from > from && it.from < to).map((it) => it.name));
+      const name = ["RequestVote", "PreVote"].find((it) => names.has(it));
+      if (name && detailRow && this.caption(`${name}s`, `for ${idle}`, x)) continue;
+      this.caption(detailRow ? idle : `+${idle}`, name ? "of retries" : "skipped", x);
     }
     new Set(rounds.map((it) => it.kind).filter((it) => !MAIN_ROUNDS.includes(it))).forEach(captionAll);
   }

@@ -15,7 +15,7 @@ import { Drawing } from "./diagram-svg.js";
 const PAUSE_MS = 120;
 const [ZOOM_STEP, ZOOM_MAX] = [1.5, 12];
 const LEGEND = "Solid arrows are requests, dashed ones are replies, and × marks a lost message. " +
-  "A rejection ends in a bar. Dots are heartbeats. Idle time is skipped in the shaded strips. " +
+  "A rejection ends in a bar. Dots are heartbeats. The shaded strips skip idle time and repeated rounds. " +
   "Operations are numbered in an order that explains all responses. Probes and retries of a lost message are omitted.";
 const ARROW = '<svg viewBox="0 0 22 8"><path d="M0 4h16"/><path class="tip" d="M22 4l-7-3v6z"/></svg>';
 /** @type {(name: string, label: string, path: string) => string} */

@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { openMenu } from "./controls.mjs";
-import { assert, lab } from "./harness.mjs";
+import { assert, lab, leader } from "./harness.mjs";
 import * as css from "./selectors.mjs";
 import { visitor } from "./tabs.mjs";
 import { advance, sees, settled } from "./time.mjs";
@@ -131,6 +131,21 @@ test("the space-time diagram", async (t) => {
       await coracle.start({ nodes, storage: "memory" });
       await coracle.run(420);
       assert.deepEqual(await page.evaluate(collisions), [], `${nodes} nodes`);
+    }
+  });
+
+  await t.test("folds the repeated campaigns of a minority", async () => {
+    for (const [pre_vote, name, millis] of [[true, "PreVote", 60_000], [false, "RequestVote", 10_000]]) {
+      await coracle.start({ seed: "1", nodes: 5, storage: "memory", tuning: { pre_vote } });
+      await coracle.run(3000);
+      const old = leader(await coracle.state()).id;
+      const others = [1, 2, 3, 4, 5].filter((it) => it !== old);
+      await coracle.act({ partition: [others.slice(1), [old, others[0]]] });
+      await coracle.run(4000);
+      await coracle.exec("put x 1", { node: others[1] });
+      await coracle.run(millis);
+      await settled(page);
+      for (const text of ["put x 1", `${name}s`]) await label(text).waitFor();
     }
   });
 

@@ -1,7 +1,7 @@
 //! Records the recent run for the space-time diagram: messages with their answers, the states of
 //! nodes and clients, faults, and the cluster at each of these moments. It does not change the run.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coracle_core::trace::{Event, Note, Role};
 use serde_json::{Value, json};
@@ -60,6 +60,31 @@ fn is_routine(flight: &Flight) -> bool {
 
 fn is_success(flight: &Flight) -> bool {
     flight.raft == Some(RaftMessage::AppendResponse(AppendResult::Success))
+}
+
+/// Makes room in a full diagram, so that the retries during a long partition do not displace the
+/// election before them. Drops the oldest pre-votes and lost requests, except for the first and the
+/// last of identical ones.
+fn drop_repeats(exchanges: &mut Vec<&Exchange>) {
+    let excess = exchanges.len().saturating_sub(SHOWN);
+    if excess == 0 {
+        return;
+    }
+    let mut series: BTreeMap<String, Vec<&Flight>> = BTreeMap::new();
+    for Exchange { request, .. } in exchanges.iter() {
+        let Flight { from, to, lost, message, .. } = request;
+        if *lost || message.kind == MessageKind::PreVote {
+            series.entry(format!("{from} {to} {lost} {message:?}")).or_default().push(request);
+        }
+    }
+    let inner = series.values().filter_map(|all| all.get(1..all.len() - 1));
+    let mut repeats: Vec<&Flight> = inner.flatten().copied().collect();
+    repeats.sort_by_key(|it| it.sent);
+    // The requests of a round are sent at the same time, and are dropped together.
+    let until = repeats.get(excess - 1).map_or(Nanos::MAX, |it| it.sent);
+    let dropped: BTreeSet<PacketId> =
+        repeats.iter().filter(|it| it.sent <= until).map(|it| it.id).collect();
+    exchanges.retain(|it| !dropped.contains(&it.request.id));
 }
 
 fn push<T>(list: &mut VecDeque<T>, limit: usize, element: T) {
@@ -267,7 +292,8 @@ impl Conductor {
         let chart = &recorder.chart;
         let [from, to] = [stretch.from_ms, stretch.to_ms].map(|it| it.saturating_mul(MILLISECOND));
         let is_inside = |it: &&Exchange| it.flights().any(|it| it.arrives >= from && it.sent <= to);
-        let inside: Vec<_> = chart.exchanges.iter().filter(is_inside).collect();
+        let mut inside: Vec<_> = chart.exchanges.iter().filter(is_inside).collect();
+        drop_repeats(&mut inside);
         let omitted = inside.len().saturating_sub(SHOWN);
         let beats = chart.beats.iter().filter(|(at, _)| (from..=to).contains(at));
         let state = |(at, id, state, term): &(Nanos, NodeNumber, String, u64)| {
