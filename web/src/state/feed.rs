@@ -10,6 +10,7 @@ use std::rc::Rc;
 use coracle_core::trace::{Change, Event, Note, Role};
 use coracle_lab::protocol::{Action, Frame, MessageKind, Nanos, NodeNumber, Record, What};
 
+use super::affected::{Affected, Routes};
 use super::causes::Causes;
 use crate::words::labels::feed as text;
 use crate::words::{Names, trace};
@@ -166,10 +167,18 @@ pub(crate) struct Line {
     pub(crate) number: u64,
     pub(crate) at: Nanos,
     pub(crate) node: NodeNumber,
+    /// The other nodes among whose events it is listed.
+    affected: Affected,
     pub(crate) topic: Topic,
     pub(crate) text: String,
     /// The number of consecutive heartbeats.
     pub(crate) count: u32,
+}
+
+impl Line {
+    fn new(at: Nanos, node: NodeNumber, topic: Topic, text: String) -> Line {
+        Line { number: 0, at, node, affected: Affected::None, topic, text, count: 1 }
+    }
 }
 
 /// Selects lines.
@@ -194,6 +203,7 @@ pub(crate) struct Feed {
     noise: VecDeque<Rc<Line>>,
     causes: Causes,
     names: Names,
+    routes: Routes,
 }
 
 impl Feed {
@@ -205,7 +215,7 @@ impl Feed {
             self.causes = Causes::default();
             let at = frame.records.first().map_or(frame.lab.time, |record| record.at);
             let text = trace::omitted(frame.omitted);
-            self.push(Line { number: 0, at, node: 0, topic: Topic::Log, text, count: 1 }, true);
+            self.push(Line::new(at, 0, Topic::Log, text), true);
         }
         for record in &frame.records {
             self.record(record, &names);
@@ -217,6 +227,7 @@ impl Feed {
     }
 
     fn record(&mut self, record: &Record, names: &Names) {
+        self.routes.note(record);
         let is_known = self.causes.is_told_by_vote(record);
         let explained = self.causes.explain(record, names);
         let Some(topic) = Topic::of(&record.what) else { return };
@@ -228,7 +239,8 @@ impl Feed {
             return self.heartbeat(record);
         }
         let text = explained.unwrap_or_else(|| trace::sentence(record, names));
-        let line = Line { number: 0, at: record.at, node: record.node, topic, text, count: 1 };
+        let affected = Affected::by(&record.what, &self.routes);
+        let line = Line { affected, ..Line::new(record.at, record.node, topic, text) };
         self.push(line, topic.is_noise() && !changes_log(record));
     }
 
@@ -244,11 +256,7 @@ impl Feed {
             return;
         }
         let text = trace::heartbeats(record.node, 1);
-        let topic = Topic::Heartbeat;
-        self.push(
-            Line { number: 0, at: record.at, node: record.node, topic, text, count: 1 },
-            true,
-        );
+        self.push(Line::new(record.at, record.node, Topic::Heartbeat, text), true);
     }
 
     fn push(&mut self, line: Line, is_noise: bool) {
@@ -266,7 +274,8 @@ impl Feed {
     /// The lines that the filter selects, oldest first.
     pub(crate) fn lines(&self, filter: &Filter) -> Vec<Rc<Line>> {
         let wanted = |line: &&Rc<Line>| {
-            filter.topics.contains(&line.topic) && filter.node.is_none_or(|node| line.node == node)
+            let is_about = |node| line.node == node || line.affected.contains(node);
+            filter.topics.contains(&line.topic) && filter.node.is_none_or(is_about)
         };
         let mut lines: Vec<_> =
             self.story.iter().chain(&self.noise).filter(wanted).cloned().collect();
@@ -370,6 +379,17 @@ mod tests {
                 "Node 1 times out after 700 ms and campaigns in term 2."
             ]
         );
+    }
+
+    #[test]
+    fn the_events_of_a_node_include_its_faults() {
+        let mut feed = Feed::default();
+        let partition = Action::Partition(vec![vec![1], vec![2, 3]]);
+        let actions = [Action::Crash(1), Action::Cut(1, 3), partition, Action::DropMessage(1)];
+        absorb(&mut feed, vec![record(1, sent(MessageKind::Append))]);
+        absorb(&mut feed, actions.map(|action| record(0, What::Acted(action))).into());
+        let count = |node| feed.lines(&Filter { node: Some(node), ..Filter::default() }).len();
+        assert_eq!([1, 2, 3].map(count), [4, 2, 2]);
     }
 
     #[test]

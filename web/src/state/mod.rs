@@ -15,7 +15,8 @@
 //! | [`contents`] | the store's content for the pictures |
 //! | [`presets`], [`guide`] | faults for the visitor's own cluster; the open scenario |
 
-pub(crate) mod causes;
+pub(crate) mod affected;
+mod causes;
 pub(crate) mod classroom;
 pub(crate) mod command;
 pub(crate) mod contents;
