@@ -79,7 +79,9 @@ impl PlaybackControl {
             store.dispatch_all([moment, PlaybackMsg::Sought(time)].map(Msg::from));
         };
         let snapshot = self.store.read().playback.past.at(time);
-        if snapshot.is_some_and(|it| time.abs_diff(it.lab.time) <= GAP_MAX) {
+        // In a short run, that gap could contain a whole election.
+        let gap = GAP_MAX.min(self.store.read().present().time / 100);
+        if snapshot.is_some_and(|it| time.abs_diff(it.lab.time) <= gap) {
             return show(&self.store, PlaybackMsg::LookBack(Some(time)));
         }
         self.store.dispatch(PlaybackMsg::Sought(time));

@@ -1,7 +1,8 @@
 //! The timeline: marks for elections, faults and writes, and a slider that selects earlier moments.
 //!
-//! Its scale changes only when the span doubles. The slider covers the part that has run, so a
-//! pixel is the same time for the pointer and for the marks.
+//! Its span grows in steps, so that the run fills at least half of it and the marks seldom move.
+//! The slider covers the part that has run, so a pixel is the same time for the pointer and for the
+//! marks.
 
 use std::rc::Rc;
 
@@ -17,17 +18,30 @@ use crate::words::timeline as text;
 
 pub(super) const RANGE: &str = "timeline-range";
 const TRACK: &str = "timeline-track";
-/// The interval in which the timeline advances, and its shortest span, in milliseconds.
-const STEP_MS: u64 = 100;
-const SPAN_MIN_MS: u64 = 30_000;
 /// The number of intervals between the times below the track.
 const INTERVALS: u64 = 3;
+/// The lengths of such an interval, in milliseconds. After the last one, it doubles.
+const INTERVALS_MS: [u64; 9] = [100, 200, 300, 500, 1_000, 2_000, 3_000, 5_000, 10_000];
+
+/// The shortest span that contains a run of this length, in milliseconds.
+fn span_for(end: u64) -> u64 {
+    let spans = INTERVALS_MS.map(|interval| interval * INTERVALS);
+    let longest = spans[spans.len() - 1];
+    let doubled = end.div_ceil(longest).next_power_of_two() * longest;
+    spans.into_iter().find(|span| *span >= end).unwrap_or(doubled)
+}
+
+/// The interval in which the timeline advances, in milliseconds.
+fn step_for(end: u64) -> u64 {
+    if end <= 1_500 { 10 } else { 100 }
+}
 
 #[component]
 pub(super) fn Timeline() -> Html {
     let control = use_controller();
     let (end, at) = use_slice((), |state, ()| {
-        let end = (state.present().time / MILLISECOND).next_multiple_of(STEP_MS);
+        let now = state.present().time / MILLISECOND;
+        let end = now.next_multiple_of(step_for(now));
         let at = state
             .playback
             .sought
@@ -36,7 +50,7 @@ pub(super) fn Timeline() -> Html {
     });
     // The last frame before the pause must not change the scale under the pointer.
     let held = use_state_eq(|| None::<u64>);
-    let span = held.unwrap_or(end.div_ceil(SPAN_MIN_MS).next_power_of_two() * SPAN_MIN_MS);
+    let span = held.unwrap_or(span_for(end));
     let onpointerdown = {
         let held = held.setter();
         control.on(move |it| {
@@ -65,7 +79,7 @@ pub(super) fn Timeline() -> Html {
             <div class="timeline-scale" aria-hidden="true">{ for (0..=INTERVALS).map(tick) }</div>
             <input type="range" id={RANGE} data-testid={RANGE} aria-label={text::TITLE}
                 aria-valuetext={text::seconds(at)} min="0" max={end.to_string()}
-                step={STEP_MS.to_string()} value={at.to_string()} {oninput}
+                step={step_for(end).to_string()} value={at.to_string()} {oninput}
                 {onpointerdown} onpointerup={release.clone()} onpointercancel={release} />
         </div>
     }
@@ -107,4 +121,17 @@ fn Marks(props: &MarksProps) -> Html {
     let placed = marks::place(&all, props.span, *width);
     // The most important mark is drawn last, on top.
     html! { <div aria-hidden="true">{ for placed.into_iter().rev().map(draw) }</div> }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_fills_at_least_half_of_the_span() {
+        for end in (150..4_000_000).step_by(10) {
+            assert!((end..=2 * end).contains(&span_for(end)), "{end} ms");
+        }
+        assert_eq!([0, 25_430].map(span_for), [300, 30_000]);
+    }
 }

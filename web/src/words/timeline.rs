@@ -21,6 +21,7 @@ pub(crate) fn seconds(millis: u64) -> String {
 /// A time below the track.
 pub(crate) fn tick(millis: u64) -> String {
     match millis / 1000 {
+        _ if !millis.is_multiple_of(1000) => format!("{:.1} s", millis as f64 / 1000.0),
         seconds @ ..=120 => format!("{seconds} s"),
         seconds => format!("{}:{:02}", seconds / 60, seconds % 60),
     }
