@@ -8,7 +8,7 @@ import { begin, prepared, reach, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
 import { openPage, visitor } from "./tabs.mjs";
 import { advance, comes, sees, settled } from "./time.mjs";
-import { dots, draw, drawByTouch, elected, id, node, openPanel, place, press, succeeds } from "./visitor.mjs";
+import { dots, draw, drawByTouch, elected, id, node, openPanel, place, press, succeeds, type } from "./visitor.mjs";
 
 const viewport = SMALL_WINDOWS.laptop;
 const QUICK = { viewport, reducedMotion: "reduce" };
@@ -221,6 +221,31 @@ test("a put that waits for its value says so, outside of its output", async (t) 
   assert.deepEqual(keys.map(({ key, value }) => `${key}=${value.trim()}`), ["w=4", "x=1", "y=2", "z=3"]);
 });
 
+test("Write and Read avoid an isolated node, and a command that fails there says why", async (t) => {
+  const page = await openPage(t, "#laboratory", QUICK);
+  await elected(page);
+  await lab(page).act({ isolate: 1 });
+  await advance(page, 3_000);
+  const ended = (count) => page.locator("[data-testid=run][data-state=ended]").nth(count - 1);
+  for (const [at, name] of ["write", "read"].entries()) {
+    await id(page, name).click();
+    await comes(ended(at + 1));
+    assert.equal(await ended(at + 1).getAttribute("data-code"), "0");
+  }
+  const { actions } = JSON.parse(await lab(page).save());
+  const asked = actions.flatMap(([, it]) => (it.exec ? [it.exec.node] : []));
+  assert.deepEqual(asked, Array(2).fill(leader(await lab(page).state()).id));
+
+  for (const [at, line] of ["put x 9", "get x", "get x --consistency=s", "get --wrong"].entries()) {
+    await type(page, line);
+    await comes(ended(at + 3));
+  }
+  const cause = "Node 1 had no majority: it reached only 1 of 3 voters.";
+  assert.deepEqual(await texts(page, id(page, "run-cause")), [cause, cause]);
+  await openPanel(page, 1);
+  assert.equal(await id(page, "feed").locator("[data-topic=faults]").count(), 1);
+});
+
 test("the timeline keeps its width, has marks, follows a drag, and its moment can be shared", async (t) => {
   const { page, rest } = await visitor(t, QUICK);
   await lab(page).run(1_000);
@@ -262,6 +287,9 @@ test("the timeline keeps its width, has marks, follows a drag, and its moment ca
 test("the timeline keeps its scale under the pointer, and gets the focus from the clock's menu", async (t) => {
   const { page } = await visitor(t, QUICK);
   const scale = () => texts(page, page.locator(".timeline-scale span"));
+  await lab(page).start({ storage: "memory" });
+  await advance(page, 1_200);
+  assert.deepEqual(await scale(), ["0 s", "0.5 s", "1 s", "1.5 s"]);
   await advance(page, 20_000);
   const before = await scale();
   const track = await id(page, "timeline").boundingBox();

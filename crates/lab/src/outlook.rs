@@ -85,11 +85,63 @@ pub fn outlook(lab: &Lab) -> Outlook {
     }
 }
 
+/// The node that serves a command without a node: the first running one that is not a learner.
+pub fn default_node(lab: &Lab) -> Option<&NodeView> {
+    lab.nodes.iter().find(|node| node.condition == Condition::Up && node.role != Role::Learner)
+}
+
+/// The node to ask for a write or a linearizable read, if a command without a node would go to one
+/// that cannot serve it. During an election, it is a node that reaches a majority.
+pub fn better_node(lab: &Lab) -> Option<NodeNumber> {
+    // Unlike `default_node`, this can be a node that delays the request or passes it on.
+    let runs = |it: &&NodeView| matches!(it.condition, Condition::Starting | Condition::Up);
+    let default = lab.nodes.iter().find(runs)?;
+    let is_connected = |node: &NodeView| {
+        works(node) && node.role != Role::Learner && isolation(lab, node.id).is_none()
+    };
+    match outlook(lab) {
+        Outlook::Commits { only_through: None, .. } if is_connected(default) => None,
+        Outlook::Commits { leader, .. }
+        | Outlook::Uncertain { leader, .. }
+        | Outlook::Refused { leader, .. } => Some(leader).filter(|it| *it != default.id),
+        Outlook::Waits if !is_connected(default) => {
+            lab.nodes.iter().find(|it| is_connected(it)).map(|it| it.id)
+        }
+        Outlook::Waits | Outlook::Blocked { .. } => None,
+    }
+}
+
+/// Why a running node cannot serve writes and linearizable reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// It reaches this number of the voters, including itself if it is one.
+    Minority { reached: usize, voters: usize },
+    /// It reaches a majority, but not the leader.
+    FromLeader(NodeNumber),
+}
+
+/// Returns `None` if the node reaches a working leader or can elect one, or does not run.
+pub fn isolation(lab: &Lab, node: NodeNumber) -> Option<Isolation> {
+    let node = lab.nodes.iter().find(|it| it.id == node).filter(|it| works(it))?;
+    let leader = match outlook(lab) {
+        Outlook::Commits { leader, .. }
+        | Outlook::Uncertain { leader, .. }
+        | Outlook::Refused { leader, .. } => Some(leader),
+        Outlook::Waits | Outlook::Blocked { .. } => None,
+    };
+    if node.voters.is_empty() || leader.is_some_and(|it| it == node.id || talk(lab, node.id, it)) {
+        return None;
+    }
+    let reached = reached(lab, node, u64::MAX).len();
+    match is_majority(node, reached) {
+        true => leader.map(Isolation::FromLeader),
+        false => Some(Isolation::Minority { reached, voters: node.voters.len() }),
+    }
+}
+
 /// The outlook if `leader` reaches these voters, which are a majority.
 fn under_leader(lab: &Lab, leader: &NodeView, reached: &[&NodeView]) -> Outlook {
-    // The terminal sends a write to the first running node that is not a learner.
-    let accepts = |node: &&NodeView| node.condition == Condition::Up && node.role != Role::Learner;
-    let first = lab.nodes.iter().find(accepts).unwrap_or(leader);
+    let first = default_node(lab).unwrap_or(leader);
     let first_refusal = first.refusal.filter(|_| reached.contains(&first));
     if let Some(refusal) = leader.refusal.or(first_refusal) {
         return Outlook::Refused { leader: leader.id, refusal };

@@ -101,3 +101,23 @@ fn the_outlook_promises_writes_exactly_if_a_majority_can_commit_them() {
     }
     assert!(seen.iter().all(|count| *count > 500), "too few of a kind: {seen:?}");
 }
+
+#[test]
+fn the_buttons_ask_a_node_that_reaches_the_leader_or_can_elect_one() {
+    let mut random = SplitMix64(21);
+    let mut redirected = 0;
+    for number in 0..10_000 {
+        let lab = random_lab(&mut random);
+        let runs = |it: &&NodeView| matches!(it.condition, Condition::Starting | Condition::Up);
+        let better = lab.nodes.iter().find(|it| Some(it.id) == better_node(&lab));
+        let Some(asked) = better.or(lab.nodes.iter().find(runs)) else { continue };
+        let serves = match outlook(&lab) {
+            Outlook::Commits { leader, .. } => works(asked) && is_answered(&lab, asked.id, leader),
+            Outlook::Waits => works(asked) && isolation(&lab, asked.id).is_none(),
+            _ => better.is_none(),
+        };
+        assert!(serves, "number {number}: node {} of {lab:#?}", asked.id);
+        redirected += usize::from(better.is_some());
+    }
+    assert!(redirected > 500, "{redirected}");
+}

@@ -11,7 +11,7 @@ use super::terminal_queue::awaits_value;
 use crate::cluster_view::Selection;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::state::command::{Line, quote};
-use crate::state::runs::Run;
+use crate::state::runs::{Isolated, Run};
 use crate::words::labels::terminal as text;
 use crate::words::{self, steps};
 
@@ -29,6 +29,8 @@ pub(super) fn RunView(props: &Props) -> Html {
     let (run, id) = (&props.run, props.run.id);
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
     let is_present = use_slice((), |state, ()| !state.playback.is_looking_back());
+    // In an incident, the learner has to find the cause.
+    let is_concealed = use_slice((), |state, ()| state.classroom.is_concealed());
     let is_running = run.is_running();
     let is_brief = matches!(&run.output[..], [(_, data)]
         if data.len() <= BRIEF_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
@@ -62,6 +64,9 @@ pub(super) fn RunView(props: &Props) -> Html {
                 }
             </div>
             <pre><Output run={run.clone()} /></pre>
+            if let Some(Isolated { node, how }) = run.failed_by().filter(|_| !is_concealed) {
+                <p class="run-hint" data-testid="run-cause">{ steps::isolated(node, how) }</p>
+            }
             { hint(&control, run) }
         </div>
     }

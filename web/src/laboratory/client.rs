@@ -1,5 +1,6 @@
 //! The client's buttons above the terminal, and the bar of frequent actions in a compact window.
 
+use coracle_lab::outlook::better_node;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
@@ -10,6 +11,7 @@ use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::model::Tab;
+use crate::state::State;
 use crate::state::command::Line;
 use crate::state::workspace::{Change, Draft};
 use crate::widgets::dropdown::{Dropdown, heading, opener, option, remark};
@@ -17,9 +19,15 @@ use crate::words::labels::client as text;
 use crate::words::panels;
 use crate::words::pictures::clipped;
 
+/// The chosen node. With "Any node", it is one that can serve the request. The command records it,
+/// so that a replay asks the same node.
+fn node_to_ask(state: &State) -> Option<NodeNumber> {
+    state.target().or_else(|| better_node(state.present()))
+}
+
 fn write(control: &Controller) {
     let (Draft { key, value }, node) =
-        control.store.get(|it| (it.workspace.draft.clone(), it.target()));
+        control.store.get(|it| (it.workspace.draft.clone(), node_to_ask(it)));
     if control.driver.refuses_in_past() {
         return;
     }
@@ -34,7 +42,8 @@ fn write(control: &Controller) {
 fn read(control: &Controller, copy_of: Option<NodeNumber>) {
     let (key, node, is_compact) = {
         let state = control.store.read();
-        (state.workspace.draft.key.clone(), copy_of.or(state.target()), state.is_compact())
+        let node = copy_of.or_else(|| node_to_ask(&state));
+        (state.workspace.draft.key.clone(), node, state.is_compact())
     };
     let line = Line::new("get").flag("consistency", copy_of.map_or("", |_| "s")).argument(&key);
     control.cluster.exec(&line.finish(), node, &[]);

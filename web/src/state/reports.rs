@@ -82,6 +82,7 @@ impl State {
             flights.settle();
         }
         let time = frame.lab.time;
+        self.runs.note_isolation(&frame.lab);
         self.runs.mark(time);
         self.playback.past.keep(&frame.lab, is_event, || flights.under_way(time, true));
         if let Some((present, _)) = &mut self.playback.present {

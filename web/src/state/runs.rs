@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
+use coracle_lab::outlook::{Isolation, default_node, isolation};
 use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, Stream};
 use coracle_lab::shell::Purpose;
 use coracle_lessons::play::Transcript;
@@ -15,6 +16,8 @@ const RUNS_MAX: usize = 100;
 const OUTPUT_BYTES_MAX: usize = 128 * 1024;
 /// Of a command that prints for long, so many moments are remembered.
 const MARKS_MAX: usize = 500;
+/// Parts of the errors that the isolation of a node causes.
+const UNAVAILABLE: [&str; 4] = ["deadline exceeded", "timed out", "no leader", "leader changed"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Run {
@@ -32,10 +35,18 @@ pub(crate) struct Run {
     pub(crate) piped: Option<Piped>,
     /// For a serializable read: how far its node lagged behind the most recent store.
     pub(crate) revisions_behind: u64,
+    /// The state of its node, if that was isolated while the command ran.
+    isolated: Option<Isolated>,
     /// So many bytes were printed, those included that are no longer kept.
     printed: usize,
     /// How far the command was when, oldest first.
     marks: Vec<Mark>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Isolated {
+    pub(crate) node: NodeNumber,
+    pub(crate) how: Isolation,
 }
 
 /// The commands after a `|`, and their result so far.
@@ -147,6 +158,14 @@ impl Run {
         pieces.map(|(_, data)| String::from_utf8_lossy(data)).collect()
     }
 
+    /// The isolation that explains why the command has failed.
+    pub(crate) fn failed_by(&self) -> Option<Isolated> {
+        let isolated = self.isolated.filter(|_| self.code.is_some_and(|code| code != 0))?;
+        let errors = self.output.iter().filter(|(source, _)| *source == Source::Stderr);
+        let errors: String = errors.map(|(_, data)| String::from_utf8_lossy(data)).collect();
+        UNAVAILABLE.iter().any(|part| errors.contains(part)).then_some(isolated)
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.code.is_none()
     }
@@ -173,6 +192,7 @@ impl Runs {
             transcript: Rc::default(),
             piped: None,
             revisions_behind: 0,
+            isolated: None,
             printed: 0,
             marks: Vec::new(),
         }));
@@ -215,6 +235,18 @@ impl Runs {
         let newest = lab.nodes.iter().map(|node| node.revision).max().unwrap_or(0);
         let own = lab.nodes.iter().find(|node| Some(node.id) == run.node);
         run.revisions_behind = own.map_or(0, |node| newest.abs_diff(node.revision));
+    }
+
+    /// Notes for each command that has run since the last frame whether its node is isolated. Call
+    /// it before [`Runs::mark`].
+    pub(crate) fn note_isolation(&mut self, lab: &Lab) {
+        let has_run = |run: &&mut Rc<Run>| run.is_running() || self.changed.contains(&run.id);
+        for run in self.all.iter_mut().filter(has_run).filter(|run| run.isolated.is_none()) {
+            let Some(node) = run.node.or_else(|| Some(default_node(lab)?.id)) else { continue };
+            if let Some(how) = isolation(lab, node) {
+                Rc::make_mut(run).isolated = Some(Isolated { node, how });
+            }
+        }
     }
 
     /// Ends all running commands, because their cluster no longer exists.

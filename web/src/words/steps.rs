@@ -1,6 +1,8 @@
 //! Sentences for the steps of a command in the cluster.
 
 use coracle_lab::looks::requests::{Passed, Request, Step};
+use coracle_lab::outlook::Isolation;
+use coracle_lab::protocol::NodeNumber;
 
 use super::{list, node, node_first, nodes};
 
@@ -78,6 +80,19 @@ pub(crate) fn waits_briefly(request: &Request) -> Option<String> {
         () => has(Passed::Arrived).then_some("a leader"),
     }?;
     Some(format!("{} is waiting for {awaited}", nodes(&[request.node])))
+}
+
+/// Why a request to an isolated node has failed.
+pub(crate) fn isolated(asked: NodeNumber, how: Isolation) -> String {
+    let who = node_first(asked);
+    match how {
+        Isolation::Minority { reached, voters } => {
+            format!("{who} had no majority: it reached only {reached} of {voters} voters.")
+        }
+        Isolation::FromLeader(leader) => {
+            format!("{who} could not reach the leader, {}.", node(leader))
+        }
+    }
 }
 
 /// Why a request has no answer yet.
