@@ -123,9 +123,7 @@ fn after(control: &ClassroomControl, open: &Open, terms: &Terms) -> Html {
     }
     html! {
         <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
-            <h3>{ words::SEEN }</h3>
-            { prediction::outcome(open) }
-            { no_credit(control, open) }
+            { prediction::result(open, no_credit(control, open)) }
             { text }
         </div>
     }

@@ -45,8 +45,18 @@ pub(super) fn reminder(open: &Open) -> Html {
     }
 }
 
+/// The outcome and a `remark` on it, followed by the heading of the explanation.
+pub(super) fn result(open: &Open, remark: Html) -> Html {
+    match open.task().predict {
+        Some(_) => html! {
+            <><h3>{ words::SEEN }</h3>{ outcome(open) }{ remark }<h3>{ words::WHY }</h3></>
+        },
+        None => html! { <><h3>{ words::SEEN_AND_WHY }</h3>{ remark }</> },
+    }
+}
+
 /// The learner's answer next to the right one. It replaces the question.
-pub(super) fn outcome(open: &Open) -> Html {
+fn outcome(open: &Open) -> Html {
     let Some(Prediction { question, choices, right, .. }) = &open.task().predict else {
         return html! {};
     };

@@ -45,6 +45,9 @@ pub(crate) const GO_BACK: &str = "Restart the step";
 pub(crate) const TIME_WAITS: &str = "Time is paused until your next move.";
 pub(crate) const LET_TIME_RUN: &str = "Let it run";
 pub(crate) const SEEN: &str = "What you saw";
+/// An explanation also describes what the picture does not show, so it has its own heading.
+pub(crate) const WHY: &str = "Why";
+pub(crate) const SEEN_AND_WHY: &str = "What you saw, and why";
 pub(crate) const HINT: &str = "Hint";
 pub(crate) const SOLUTION: &str = "Show me how";
 pub(crate) const NEXT: &str = "Next";

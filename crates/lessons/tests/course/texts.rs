@@ -1,6 +1,7 @@
 //! Checks the texts of the lessons.
 
 use coracle_lessons::lesson::{Text, id, plain};
+use coracle_lessons::symbol::Symbol;
 
 use crate::lessons;
 
@@ -99,4 +100,27 @@ fn the_page_for_teachers_lists_every_lesson() {
     }
     let rows = page.lines().filter(|line| line.contains("| `#lesson=") && !line.contains("&step="));
     assert_eq!(rows.count(), lessons.len(), "docs/teaching.md lists a lesson that does not exist");
+}
+
+#[test]
+fn results_do_not_report_what_the_picture_hides() {
+    let hidden = [(Symbol::Terms, "the new term"), (Symbol::Terms, " in term ")];
+    let hidden = hidden.into_iter().chain([(Symbol::Heartbeats, "heartbeat")]);
+    for (name, lesson) in lessons() {
+        for (index, step) in lesson.steps.iter().enumerate().filter(|(_, it)| it.task.counts()) {
+            let Some(symbols) = lesson.symbols(index) else { continue };
+            let result = plain(step.after.get(..1).unwrap_or_default());
+            for (_, words) in hidden.clone().filter(|(symbol, _)| !symbols.contains(symbol)) {
+                assert!(!result.contains(words), "{name}/{}: {words}", step.id);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_story_accounts_for_the_terms_before_its_first_election() {
+    let (_, story) = lessons().into_iter().find(|(file, _)| id(file) == "raft").unwrap();
+    let mut texts = story.steps.iter().map(|step| plain(&step.text));
+    let first = texts.find(|text| text.contains("term 3")).unwrap();
+    assert!(first.contains("term 1") && first.contains("term 2"), "{first}");
 }

@@ -85,8 +85,7 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
                     if is_done {
                         <div class="lesson-text lesson-after is-revealed"
                             data-testid="lesson-after">
-                            <h3>{ classroom::SEEN }</h3>
-                            { prediction::outcome(open) }
+                            { prediction::result(open, Html::default()) }
                             { texts(&step.after, open) }
                         </div>
                     } else if is_committed {
