@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { clarity } from "./clarity.mjs";
 import { button, drop, isClear, openClass, saved } from "./class.mjs";
-import { assert, lab, ready, violations } from "./harness.mjs";
-import { course, prepared, solve, solveAlone, state } from "./learner.mjs";
+import { assert, lab, ready, until, violations } from "./harness.mjs";
+import { course, err, prepared, solve, solveAlone, state } from "./learner.mjs";
 import * as css from "./selectors.mjs";
 import { blankTab } from "./tabs.mjs";
 import { advance, comes } from "./time.mjs";
@@ -368,4 +368,42 @@ test("a teacher's own lesson is loaded for a link, and never for a student's fil
   await enter(page, "Your name", "Ada");
   await doTask(page, `${address}/first-key`, () => solveAlone(page, stepAt(STEP)));
   await page.getByText("Ada: 1 of 1 solved").waitFor();
+});
+
+test("failed attempts reach the teacher, and a shown solution earns no credit", async (t) => {
+  const homework = `seed=7&task=${PREDICTED}&task=${CHALLENGE}&task=${STEP}&homework=1`;
+  const page = await openClass(await blankTab(t, { reducedMotion: "reduce" }), `#${homework}`);
+  await enter(page, "Your name", "Bob");
+  const attempt = async (place, work, isStored) => {
+    const step = place.split("/")[1];
+    await page.locator(`.tasks a[href$="step=${step}"]`).press("Enter");
+    await ready(page);
+    await prepared(page, step, { pause: place !== CHALLENGE });
+    await work(stepAt(place));
+    const stored = () => page.evaluate((place) =>
+      JSON.parse(Object.entries(localStorage).find(([key]) => key.endsWith(place))?.[1] ?? "{}"), place);
+    await until("the attempt is stored", async () => isStored(await stored()));
+    await id(page, "to-homework").press("Enter");
+  };
+  await attempt(PREDICTED, async (step) => {
+    await id(page, "choice").nth(1).check();
+    await err(page, step);
+  }, ({ answer }) => answer && /crash/.test(inflateRawSync(Buffer.from(answer.run.slice(5), "base64url"))));
+  await attempt(CHALLENGE, () => id(page, "move-isolate-3").click(), ({ answer }) => answer);
+  await attempt(STEP, async (step) => {
+    await solve(page, step);
+    await comes(state(page, "done"));
+    assert.match(await id(page, "lesson-after").locator("h3").textContent(), /What you saw, and why/);
+  }, ({ solved }) => solved === false);
+
+  const file = await saved(page, "Save the file to hand in");
+  assert.equal(JSON.parse(file).tasks[STEP].answer, null);
+  await page.evaluate((homework) => (location.hash = `grade&${homework}`), homework);
+  await page.getByText("No files yet.").waitFor();
+  await drop(page, { "bob.json": file });
+  await page.getByText("1 file, graded in this browser.").waitFor();
+  assert.deepEqual(await marks(page), { Bob: "xx-" });
+  assert.match(await row(page, "Bob").innerText(), /Crashed node \d\.\sMissed: Crash the leader.*Played/s);
+  await row(page, "Bob").locator("button").first().press("Enter");
+  assert.match(await page.getByRole("dialog").innerText(), /Predicted: “Never.*\(wrong\)/);
 });

@@ -37,7 +37,7 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &Select) -> Html
             <td>
                 <button data-mark={words::mark(mark)}
                     onclick={select.reform(move |_| Some(selected))}>
-                    { sign(mark) }<b class="hidden">{ words::verdict(mark) }</b>{ " " }
+                    { sign(mark) }<b class="hidden">{ words::verdict_of(cell, outcomes) }</b>{ " " }
                     <span>
                         { did }{ " " }
                         if let Some(flaw) = flaw {
@@ -143,7 +143,7 @@ fn answer(table: &Table, outcomes: &Outcomes, selected: Selected) -> Option<Html
             <h3><bdi>{ &row.name }</bdi>{ ": " }{ &column.title }</h3>
             <p class="faint">{ &row.file }</p>
             <p>
-                <b>{ words::verdict(cell.mark(outcomes)) }{ ": " }</b>
+                <b>{ words::verdict_of(cell, outcomes) }{ ": " }</b>
                 { words::reason(cell, outcomes) }
             </p>
             if let Some(prediction) = words::predicted(cell, column) { <p>{ prediction }</p> }

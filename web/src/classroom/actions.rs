@@ -74,6 +74,7 @@ impl ClassroomControl {
             self.credit(&open);
         }
         self.look_for_goals();
+        self.note_attempt();
         self.advance_tour();
         self.director.catch_up_for_laboratory();
         self.playback.resume_after_message();

@@ -3,14 +3,18 @@
 //!
 //! The student is the one who has entered a name in this browser, so students can share addresses.
 
+use std::cell::Cell;
+
 use coracle_lessons::homework::file::{Evidence, Work};
 use coracle_lessons::homework::link::{Homework, Student};
+use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::actions::ClassroomControl;
 use crate::control::use_slice;
 use crate::dom;
-use crate::state::classroom::Open;
+use crate::state::State;
+use crate::state::classroom::{Cluster, Open};
 use crate::words::homework as words;
 
 /// The page for homework and for "You are the node".
@@ -37,6 +41,8 @@ thread_local! {
     /// It is read once, so that the work goes to the name that the page shows, also if another tab
     /// changes the name.
     static ORIGIN: Origin = Origin::read();
+    /// The stage that was stored last.
+    static STAGE: Cell<Option<Stage>> = const { Cell::new(None) };
 }
 
 impl Origin {
@@ -168,25 +174,103 @@ pub(crate) fn Recording() -> Html {
     }
 }
 
-/// What is handed in for a solved step, whose run is in `link`.
+/// What is handed in for a step, whose run is in `link`.
 pub(super) fn answer(open: &Open, link: &str) -> Option<Evidence> {
     if open.task().challenge.is_some() {
-        return Some(Evidence::Moves(open.direction.moves[..open.direction.played].to_vec()));
+        let moves = open.direction.moves.iter().take(open.direction.played);
+        return Some(Evidence::Moves(moves.cloned().collect()));
     }
     Some(Evidence::Run(link[link.find('#')?..].split('&').next()?.to_owned()))
 }
 
+/// How far an attempt has come. It is stored again whenever this changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Stage {
+    attempt: u32,
+    /// The commands and faults of the preparation, and those including the student's.
+    prepared_actions: usize,
+    actions: usize,
+    moves: usize,
+    open_goals: usize,
+    choice: Option<usize>,
+}
+
+impl Stage {
+    /// `None` unless the student is working on a step with goals.
+    fn of(state: &State, before: Option<Stage>) -> Option<Stage> {
+        let open = state.classroom.lesson().filter(|it| it.has_goals() && !it.is_done())?;
+        let is_ready =
+            open.cluster == Cluster::Ready && state.present().time >= open.player.ready_at;
+        let (attempt, actions) = (state.classroom.attempt, state.actions);
+        let before = before.filter(|it| it.attempt == attempt);
+        is_ready.then(|| Stage {
+            attempt,
+            prepared_actions: before.map_or(actions, |it| it.prepared_actions),
+            actions,
+            moves: open.direction.played,
+            open_goals: open.progress.open(open.task()).len(),
+            choice: open.choice,
+        })
+    }
+
+    fn has_moves(self, open: &Open) -> bool {
+        match open.task().challenge {
+            Some(_) => self.moves > 0,
+            None => self.actions > self.prepared_actions,
+        }
+    }
+}
+
 impl ClassroomControl {
-    /// Is called when a step ends, with the answer if the attempt counts. Only the first prediction
-    /// is kept, because the page then shows the right one.
+    /// Is called when a step ends, with the answer if the attempt counts. The prediction is final
+    /// from then on, because the page shows the right one.
     pub(super) fn note_homework(&self, open: &Open, answer: Option<Evidence>) {
+        self.change_work(open, |work| {
+            work.predict(open.choice, true);
+            if let Some(answer) = answer {
+                work.solve(answer, dom::release());
+            }
+        });
+    }
+
+    /// Stores an unfinished attempt after each action, because the engine cannot be asked for the
+    /// run when the student leaves the page. It is called before each repaint.
+    pub(super) fn note_attempt(&self) {
+        let is_recorded = ORIGIN.with(|origin| matches!(origin, Origin::Named { .. }));
+        let before = STAGE.get();
+        let stage = is_recorded.then(|| Stage::of(&self.store.read(), before)).flatten();
+        let Some(stage) = stage.filter(|it| Some(*it) != before) else { return };
+        STAGE.set(Some(stage));
+        let Some(open) = self.store.read().classroom.lesson().cloned() else { return };
+        let has_moves = stage.has_moves(&open);
+        if !has_moves && open.choice.is_none() {
+            return;
+        }
+        self.change_work(&open, |work| work.predict(open.choice, false));
+        let control = self.clone();
+        spawn_local(async move {
+            let Ok(link) = control.engine.link(None).await else { return };
+            // Moves that follow a shown solution or a link are not the student's own.
+            let is_own = control.store.get(|state| {
+                state.classroom.attempt == stage.attempt
+                    && state.classroom.lesson().is_some_and(Open::earns_credit)
+            });
+            let Some(answer) = answer(&open, &link).filter(|_| is_own) else { return };
+            control.change_work(&open, |work| {
+                // A new prediction alone does not replace the moves of an earlier attempt.
+                if has_moves || work.answer.is_none() {
+                    work.attempt(answer, dom::release());
+                }
+            });
+        });
+    }
+
+    fn change_work(&self, open: &Open, change: impl FnOnce(&mut Work)) {
         let Some(student) = student() else { return };
         let place = open.place();
-        let first = Work { prediction: open.choice, ..Work::default() };
+        let first = Work { is_prediction_open: true, ..Work::default() };
         let mut work = stored_work(student, &place).unwrap_or(first);
-        if let Some(answer) = answer {
-            work.solve(answer, dom::release());
-        }
+        change(&mut work);
         if !store_work(student, &place, &work) {
             self.store.notice(words::NOT_STORED);
         }

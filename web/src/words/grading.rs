@@ -34,7 +34,7 @@ pub const MARKS: &str = "What the marks mean";
 pub const MEANINGS: [&str; 4] = [
     "Solved: the answer was replayed on your set-up and solves the task. The CSV file calls this \
      “checked”.",
-    "Failed: the answer was replayed and does not solve the task.",
+    "Failed: the answer does not solve the task, or the student did not finish it unaided.",
     "Unverified: the file says that the task is solved, but no replay has confirmed it. The CSV \
      file calls this “claimed”.",
     "Not checkable: the answer cannot be judged here. Ask the student to solve the task again on \
@@ -109,6 +109,14 @@ pub fn verdict(mark: Mark) -> &'static str {
     }
 }
 
+/// The name of a cell's mark. Code that never passed is an attempt, even before it is run here.
+pub fn verdict_of(cell: &Cell, outcomes: &Outcomes) -> &'static str {
+    match cell.mark(outcomes) {
+        Mark::NotDone if cell.check.is_some() || cell.work.prediction.is_some() => "unfinished",
+        mark => verdict(mark),
+    }
+}
+
 /// The name of a mark in the CSV file, which teachers' spreadsheets depend on.
 pub fn mark(mark: Mark) -> &'static str {
     match mark {
@@ -145,13 +153,16 @@ pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
     let Some(outcome) = cell.outcome(outcomes) else {
         return match () {
             () if cell.is_unknown => "The file is unreadable, or this site does not have the task.",
+            () if !cell.work.solved && cell.work.code().is_some() => {
+                "The code has not passed for the student, and has not been run here yet."
+            }
             () if cell.check.is_some() => "The answer has not been checked yet.",
             () if cell.work.solved => "Marked as solved, but the file has no run to replay.",
             () => "No solution was handed in.",
         }
         .to_owned();
     };
-    let release = match cell.is_other_release {
+    let release = match cell.is_other_release && !cell.work.is_failed_attempt() {
         true => {
             " It was not made with this version of the site, and may have been correct on \
                  that one."
@@ -159,6 +170,9 @@ pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
         false => "",
     };
     match &outcome.finding {
+        Finding::Solved | Finding::WithoutMoves if cell.work.is_failed_attempt() => {
+            "The attempt was left, or the solution shown, before the goals were reached.".into()
+        }
         Finding::Solved if cell.work.code().is_some() => "The code passes all runs.".into(),
         Finding::Solved => "The replay reaches all goals.".into(),
         Finding::WithoutMoves => {
@@ -184,12 +198,13 @@ pub fn account(cell: &Cell, column: &Column, outcomes: &Outcomes) -> (String, Op
             submission::of_run(outcome)
         }
         _ if cell.mark(outcomes) == Mark::NotDone && cell.check.is_none() => {
-            return ("Not attempted.".to_owned(), None);
+            let did = cell.work.prediction.map_or("Not attempted.", |_| "Made only a prediction.");
+            return (did.to_owned(), None);
         }
         _ => return (reason(cell, outcomes), None),
     };
     let flaw = match outcome.map(|outcome| &outcome.finding) {
-        Some(Finding::Solved) => None,
+        Some(Finding::Solved) if !cell.work.is_failed_attempt() => None,
         Some(Finding::Missed(goal)) if !cell.is_other_release => Some(format!("Missed: {goal}")),
         _ => Some(reason(cell, outcomes)),
     };

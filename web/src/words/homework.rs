@@ -28,8 +28,8 @@ pub const NAME_ABOUT: &str = "Enter your full name before you begin. It selects 
                               of any incident. This browser stores each name's work separately.";
 pub const BEGIN: &str = "Begin";
 pub const OTHER_NAME: &str = "Use another name";
-pub const SHEET_ABOUT: &str = "Open each task from this list. This browser keeps your solved \
-                               tasks and your code, so you can come back later with the same \
+pub const SHEET_ABOUT: &str = "Open each task from this list. This browser keeps your \
+                               attempts and your code, so you can come back later with the same \
                                link.";
 pub const SAVE: &str = "Save the file to hand in";
 pub const SAVE_ABOUT: &str = "The file contains your name, predictions, commands, moves and code. \

@@ -28,8 +28,12 @@ pub struct Work {
     pub solved: bool,
     /// The hash of the site with which it was done.
     pub release: String,
-    /// The index of the choice when the step first ended, which shows the right one.
+    /// The index of the latest choice before the step first ended, which shows the right one.
     pub prediction: Option<usize>,
+    /// Whether the step has never ended. Releases up to 0.6.0 stored work only when it had.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_prediction_open: bool,
+    /// The solution, or else the latest attempt.
     pub answer: Option<Evidence>,
 }
 
@@ -100,12 +104,34 @@ impl Work {
     /// Records a solution. An earlier one stays if it has fewer moves in the same release.
     pub fn solve(&mut self, answer: Evidence, release: String) {
         if let (Some(Evidence::Moves(old)), Evidence::Moves(new)) = (&self.answer, &answer)
+            && self.solved
             && old.len() < new.len()
             && self.release == release
         {
             return;
         }
-        *self = Work { solved: true, release, answer: Some(answer), prediction: self.prediction };
+        (self.solved, self.release, self.answer) = (true, release, Some(answer));
+    }
+
+    /// Records an attempt that has not solved the task. It never replaces a solution.
+    pub fn attempt(&mut self, answer: Evidence, release: String) {
+        if !self.solved {
+            (self.release, self.answer) = (release, Some(answer));
+        }
+    }
+
+    /// Records the student's choice, unless the step has already shown the right one.
+    pub fn predict(&mut self, choice: Option<usize>, has_ended: bool) {
+        if self.is_prediction_open {
+            self.prediction = choice.or(self.prediction);
+            self.is_prediction_open = !has_ended;
+        }
+    }
+
+    /// Whether it has a run or moves that the student's browser did not credit. Code is different:
+    /// a draft can be right although the student never tested it.
+    pub fn is_failed_attempt(&self) -> bool {
+        !self.solved && matches!(self.answer, Some(Evidence::Run(_) | Evidence::Moves(_)))
     }
 
     pub fn code(&self) -> Option<&str> {

@@ -103,6 +103,8 @@ impl Cell {
     pub fn mark(&self, outcomes: &Outcomes) -> Mark {
         match self.outcome(outcomes).map(|outcome| &outcome.finding) {
             None if self.is_unknown => Mark::NotCheckable,
+            // A replay runs a little longer than the attempt did, and may then reach the goals.
+            _ if self.work.is_failed_attempt() => Mark::Failed,
             None if self.work.solved => Mark::Claimed,
             None => Mark::NotDone,
             Some(Finding::Solved) => Mark::Checked,

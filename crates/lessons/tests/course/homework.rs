@@ -8,7 +8,7 @@ use std::{env, fs};
 use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
 use coracle_lessons::homework::link::{BadLink, Homework};
 use coracle_lessons::homework::replay::{Finding, replay};
-use coracle_lessons::homework::table::{Column, File, Mark, Outcomes, Table};
+use coracle_lessons::homework::table::{Cell, Check, Column, File, Mark, Outcomes, Table};
 use coracle_lessons::homework::{csv, lesson_and_step, tidy, tidy_path};
 use coracle_lessons::lesson::{Lesson, Task, id};
 use coracle_lessons::play::check::play;
@@ -172,6 +172,25 @@ fn the_shortest_solution_of_a_release_and_the_first_prediction_stay() {
     assert_eq!((work.prediction, &work.answer), (Some(1), &Some(moves(2))));
     work.solve(moves(5), "b".into());
     assert_eq!(work.answer, Some(moves(5)));
+}
+
+#[test]
+fn a_failed_attempt_earns_no_credit_and_neither_blocks_nor_replaces_a_solution() {
+    let moves = |count| Evidence::Moves(vec!["wait".to_owned(); count]);
+    let mut work = Work { is_prediction_open: true, ..Work::default() };
+    work.predict(None, false);
+    work.predict(Some(1), false);
+    work.attempt(moves(1), "a".into());
+    let check = Check { place: String::new(), variant: None, answer: moves(1) };
+    let cell = Cell { work: work.clone(), check: Some(check.clone()), ..Cell::default() };
+    for finding in [Finding::Solved, Finding::WithoutMoves, Finding::Missed(String::new())] {
+        assert_eq!(cell.mark(&[(check.clone(), finding.into())].into()), Mark::Failed);
+    }
+    work.predict(None, true);
+    work.solve(moves(3), "a".into());
+    work.predict(Some(2), false);
+    work.attempt(moves(2), "a".into());
+    assert_eq!((work.solved, work.prediction, work.answer), (true, Some(1), Some(moves(3))));
 }
 
 #[test]
