@@ -128,7 +128,9 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
             if path and (ROOT / path).is_file():
                 add(path, published(path))
     for file in list(files):
-        if file.src_uri.endswith(".map") or file.src_uri.startswith("assets/javascripts/lunr/"):
+        # Without the static templates, MkDocs would copy the template of the sitemap unrendered.
+        is_unused = file.src_uri.endswith(".map") or file.src_uri == "sitemap.xml"
+        if is_unused or file.src_uri.startswith("assets/javascripts/lunr/"):
             files.remove(file)
 
 
