@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::build::{bindgen, lesson_reader};
-use crate::paths;
 use crate::run::run;
+use crate::{offline, paths, www};
 
 /// The package of this program.
 pub(crate) const PACKAGE: &str = "coracle-lessons";
@@ -19,6 +19,8 @@ const MANIFEST: &str = "imsmanifest.xml";
 const COURSE: &str = "lessons";
 /// The directories of `www` with Markdown in the format of lessons, one subdirectory per language.
 const COLLECTIONS: [&str; 2] = [COURSE, "scenarios"];
+/// The directory of `www` with the sources of the questions' pages.
+pub(crate) const QUESTIONS: &str = "questions";
 
 /// The files to publish, each with its path in the site. `compiled` is the folder with the
 /// program's module.
@@ -27,6 +29,7 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
     for collection in COLLECTIONS {
         files.extend(convert(collection, work)?);
     }
+    files.extend(questions(work)?);
     run(bindgen()?.arg(compiled.join(format!("{PACKAGE}.wasm"))).arg(work).arg(NAME))?;
     files.push((work.join(format!("{NAME}.js")), PathBuf::from(format!("{NAME}.js"))));
     files.push((work.join(format!("{NAME}_bg.wasm")), PathBuf::from(format!("{NAME}.wasm"))));
@@ -56,4 +59,18 @@ fn convert(collection: &str, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
         }
     }
     Ok(files)
+}
+
+/// Generates the pages of the questions and the sitemap. The course must be converted first.
+fn questions(work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let (sources, pages) = (paths::root().join("www").join(QUESTIONS), work.join(QUESTIONS));
+    if pages.exists() {
+        fs::remove_dir_all(&pages)?;
+    }
+    let course = work.join(COURSE).join("en/index.json");
+    let mut reader = lesson_reader()?;
+    reader.arg("questions").arg(sources).arg(course).arg(&pages).args(offline::site_url()?);
+    run(&mut reader).context("a question has to be corrected")?;
+    let places = www::files_below(&pages, Path::new(""))?;
+    Ok(places.into_iter().map(|place| (pages.join(&place), place)).collect())
 }

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 /// The path of the list in the site.
 const LIST: &str = "files.json";
 const PREVIEW: &str = "preview.png";
+const SITEMAP: &str = "sitemap.xml";
 /// The attributes of the element in each page that receives the name of the release.
 const UNNAMED: &str = r#"name="coracle-release" content="""#;
 /// What stands in a page for the size of the program, whose download it shows.
@@ -31,9 +32,7 @@ pub(crate) fn release(
     }
     let release = hash(&serde_json::to_vec(&hashes)?);
     let named = format!(r#"name="coracle-release" content="{release}""#);
-    // Most sites that show previews of links need the picture's whole address.
-    let site = std::env::var("CORACLE_SITE_URL").unwrap_or_else(|_| ".".to_owned());
-    let preview = format!("{}/{PREVIEW}", site.trim_end_matches('/'));
+    let site = site_url()?;
     let program = files.iter().find(|(_, place)| place.ends_with("coracle.wasm"));
     let bytes = fs::metadata(&program.context("the site has no program")?.0)?.len().to_string();
     for (from, place) in &mut files {
@@ -42,16 +41,37 @@ pub(crate) fn release(
             ensure!(page.contains(UNNAMED), "{} needs <meta {UNNAMED}>", from.display());
             *from = work.join("pages").join(&place);
             fs::create_dir_all(from.parent().unwrap_or(work))?;
+            let preview = preview(site.as_deref(), place);
             fs::write(from, page.replace(UNNAMED, &named).replace(PREVIEW, &preview))?;
             hashes.insert(place.display().to_string(), release.clone());
         }
     }
-    // Only other sites show this picture.
+    // Only other sites read these files.
     hashes.remove(PREVIEW);
+    hashes.remove(SITEMAP);
     let list = work.join(LIST);
     fs::write(&list, serde_json::to_string_pretty(&hashes)? + "\n")?;
     files.push((list, PathBuf::from(LIST)));
     Ok(files)
+}
+
+/// The public address of the site without a trailing slash, if `CORACLE_SITE_URL` has one.
+pub(crate) fn site_url() -> Result<Option<String>> {
+    let url = std::env::var("CORACLE_SITE_URL").unwrap_or_default();
+    let has_scheme = url.starts_with("https://") || url.starts_with("http://");
+    ensure!(
+        url.is_empty() || has_scheme && !url.contains([' ', '"', '?', '#']),
+        "CORACLE_SITE_URL must be an address such as https://example.org/coracle, not {url}"
+    );
+    Ok(has_scheme.then(|| url.trim_end_matches('/').to_owned()))
+}
+
+/// The address of the picture for link previews of a page. Most sites need an absolute one.
+fn preview(site: Option<&str>, page: &Path) -> String {
+    match site {
+        Some(site) => format!("{site}/{PREVIEW}"),
+        None => format!("./{}{PREVIEW}", "../".repeat(page.components().count() - 1)),
+    }
 }
 
 /// The beginning of the SHA-256, in hex.

@@ -188,6 +188,7 @@ fn laboratory_files(
     let work = work_folder(build)?;
     let mut files = static_files()?;
     files.retain(|(_, place)| !is_for_console(place) && !place.starts_with(exercises::FOLDER));
+    files.retain(|(_, place)| !place.starts_with(lessons::QUESTIONS));
     styles::join(&mut files, &work)?;
     files.extend(fonts);
     files.extend(LABORATORY.files(build, compiled)?);

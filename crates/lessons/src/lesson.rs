@@ -129,6 +129,9 @@ pub struct Stop {
     pub outputs: Option<usize>,
 }
 
+/// The default of [`Stop::outputs`] in the story of a question.
+pub const OUTPUTS_OF_QUESTION: usize = 2;
+
 /// The rules of a step in which the learner has only a few moves. The lines of its solution and
 /// its mistake are names of moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,7 @@
 //! | [`sketch`] | the drawings beside a lesson's takeaways | |
 //! | [`exercise`] | programming exercises, and their verdicts | |
 //! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
+//! | [`question`] | a question with its own page, and its still | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
 //! | [`decide`] | the situations of "You are the node" | `play` |
 //! | [`discover`] | the experiments of discovery steps | `play` |
@@ -30,6 +31,8 @@ pub mod homework;
 pub mod lesson;
 #[cfg(feature = "play")]
 pub mod play;
+#[cfg(feature = "read")]
+pub mod question;
 #[cfg(feature = "read")]
 pub mod read;
 pub mod script;

@@ -1,8 +1,10 @@
-//! Converts lessons. The native program converts those in a folder, for the build of the page. In
-//! the page, the same code converts lessons from other sites.
+//! Converts lessons. The native program converts those in a folder, and generates the pages of
+//! the questions, for the build of the site. In the browser, it converts lessons from other sites.
 
 #[cfg(not(target_arch = "wasm32"))]
 mod manifest;
+#[cfg(not(target_arch = "wasm32"))]
+mod pages;
 
 #[cfg(not(target_arch = "wasm32"))]
 mod build {
@@ -14,13 +16,24 @@ mod build {
 
     use crate::manifest::manifest;
 
-    /// `coracle-lessons FROM TO` converts the lessons in each folder of `FROM`, which has one
-    /// folder for each language. An error lists all mistakes.
+    const USAGE: &str = "usage: coracle-lessons FROM TO, or \
+                         coracle-lessons questions FROM COURSE_INDEX TO [SITE_URL]";
+
     pub(crate) fn main() -> Result<(), String> {
         let arguments: Vec<String> = env::args().skip(1).collect();
-        let [from, to] = &arguments[..] else {
-            return Err("usage: coracle-lessons FROM TO".to_owned());
-        };
+        match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            [from, to] => convert(from, to),
+            ["questions", from, course, to, url @ ..] if url.len() <= 1 => {
+                let [from, course, to] = [*from, *course, *to].map(Path::new);
+                crate::pages::write(from, course, to, url.first().copied())
+            }
+            _ => Err(USAGE.to_owned()),
+        }
+    }
+
+    /// Converts the lessons in each folder of `from`, which has one folder for each language. An
+    /// error lists all mistakes.
+    fn convert(from: &str, to: &str) -> Result<(), String> {
         let mut problems = Vec::new();
         for language in files(Path::new(from))? {
             let name = language.file_name().unwrap_or_default();
@@ -29,7 +42,7 @@ mod build {
         if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
     }
 
-    fn files(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>, String> {
         let entries =
             fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();

@@ -53,11 +53,21 @@ pub async fn play(
 /// # Errors
 /// Returns a sentence if it does not end as its author expects.
 pub async fn check(terminal: &impl Terminal, steps: &[Step]) -> Result<(), String> {
-    let Some(task @ Task { stop: Some(stop), .. }) = steps.last().map(|it| &it.task) else {
-        return Ok(());
-    };
-    let mut player = prepare(terminal, steps).await?;
-    play(terminal, &mut player, task).await?;
+    let Some(step) = steps.last().filter(|step| step.task.stop.is_some()) else { return Ok(()) };
+    play_and_check(terminal, &mut prepare(terminal, steps).await?, &step.task).await
+}
+
+/// Plays the script of a stop.
+///
+/// # Errors
+/// Returns a sentence if it does not end as its author expects.
+pub async fn play_and_check(
+    terminal: &impl Terminal,
+    player: &mut Player,
+    task: &Task,
+) -> Result<(), String> {
+    let Some(stop) = &task.stop else { return Ok(()) };
+    play(terminal, player, task).await?;
     let latest = terminal.runs().pop();
     let latest = latest.as_ref().map(|run| run as &dyn Ran);
     match player.holds(terminal, &stop.expected, latest.as_slice()).await? {

@@ -11,11 +11,13 @@
 //! | [`exercise`] | programming exercises |
 //! | [`script`] | instructions |
 //! | [`condition`] | conditions |
+//! | [`mod@question`] | a question, whose body has the format of a lesson |
 
 mod challenge;
 mod condition;
 mod exercise;
 mod options;
+mod question;
 mod script;
 mod task;
 mod text;
@@ -26,6 +28,7 @@ use std::fmt;
 use yaml_serde::Value;
 
 use self::options::Options;
+pub use self::question::question;
 pub use self::script::script;
 use self::text::{Block, Place};
 use crate::lesson::{Entry, Lesson, Step, Text};

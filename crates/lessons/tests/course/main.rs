@@ -11,6 +11,7 @@ mod decide;
 mod discover;
 mod homework;
 mod incidents;
+mod questions;
 mod recordings;
 mod released;
 mod sample;

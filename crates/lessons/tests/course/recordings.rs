@@ -16,7 +16,7 @@ use crate::bench::Bench;
 /// Collects the frames of one stop.
 #[derive(Default)]
 pub(crate) struct Recorder {
-    clip: Clip,
+    pub(crate) clip: Clip,
 }
 
 impl Recorder {

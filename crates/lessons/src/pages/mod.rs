@@ -1,0 +1,165 @@
+//! Generates the static pages of the questions, their index, and the sitemap.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`question`], [`index`] | the page of one question; the list of all |
+//! | [`still`], [`ring`] | the picture of the decisive step; its nodes and links |
+//! | [`html`] | escaping, templates and formatted text |
+
+mod html;
+mod index;
+mod question;
+mod ring;
+mod still;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use coracle_lessons::lesson::{Entry, id, plain};
+use coracle_lessons::question::Question;
+use coracle_lessons::question::still::Still;
+use coracle_lessons::read;
+
+use self::html::{escape, fill};
+
+/// The directory of the pages in the site.
+const DIRECTORY: &str = "questions";
+const INDEX: &str = "index";
+
+struct Page {
+    /// The name of its files in the site.
+    name: String,
+    question: Question,
+    still: Still,
+}
+
+struct Site {
+    pages: Vec<Page>,
+    course: Vec<Entry>,
+    /// The public address without a trailing slash, if it is known.
+    url: Option<String>,
+}
+
+/// Writes the pages for the questions in `from` below `to`. `course` is the list of lessons.
+pub(crate) fn write(
+    from: &Path,
+    course: &Path,
+    to: &Path,
+    url: Option<&str>,
+) -> Result<(), String> {
+    let course = serde_json::from_str(&load(course)?).map_err(|error| error.to_string())?;
+    let files = crate::build::files(&from.join("en"))?;
+    let pages = files.iter().map(|file| page(file, from)).collect::<Result<_, _>>()?;
+    let site = Site { pages, course, url: url.map(|url| url.trim_end_matches('/').to_owned()) };
+    let directory = to.join(DIRECTORY);
+    let failed = |error: std::io::Error| format!("{}: {error}", directory.display());
+    let save = |name: String, text: String| fs::write(directory.join(name), text).map_err(failed);
+    fs::create_dir_all(&directory).map_err(failed)?;
+    for page in &site.pages {
+        save(format!("{}.html", page.name), question::page(&site, page)?)?;
+        save(format!("{}.json", page.name), read::json(&page.question.story))?;
+    }
+    save(format!("{INDEX}.html"), index::page(&site))?;
+    let texts = site.pages.iter().map(|page| (&page.name, full_text(&page.question)));
+    save("texts.json".to_owned(), read::json(&texts.collect::<BTreeMap<_, _>>()))?;
+    site.sitemap().map_or(Ok(()), |map| fs::write(to.join("sitemap.xml"), map).map_err(failed))
+}
+
+fn load(file: &Path) -> Result<String, String> {
+    fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
+}
+
+fn page(file: &Path, from: &Path) -> Result<Page, String> {
+    let name = id(&file.file_stem().unwrap_or_default().to_string_lossy()).to_owned();
+    let question = read::question(&load(file)?).map_err(|problems| {
+        problems.iter().map(|it| format!("{}:{it}\n", file.display())).collect::<String>()
+    })?;
+    let still = load(&from.join(format!("stills/{name}.json")))
+        .and_then(|text| serde_json::from_str(&text).map_err(|error| error.to_string()))
+        .map_err(|error| {
+            format!("{error}: run `CORACLE_BLESS=1 cargo xtask test unit --only questions`")
+        })?;
+    Ok(Page { name, question, still })
+}
+
+/// The text that the index's filter searches besides titles, answers and keywords.
+fn full_text(question: &Question) -> String {
+    let sections = question.sections.iter().flat_map(|section| &section.text);
+    let blocks = question.lead.iter().chain(sections);
+    blocks.map(|block| plain(std::slice::from_ref(block)) + " ").collect()
+}
+
+/// What distinguishes the frame of one page from that of another.
+struct Head<'a> {
+    name: &'a str,
+    title: &'a str,
+    description: &'a str,
+    /// The name of its script and its style sheet.
+    kind: &'a str,
+}
+
+impl Site {
+    fn address(&self, name: &str) -> Option<String> {
+        Some(escape(&format!("{}/{DIRECTORY}/{name}.html", self.url.as_ref()?)))
+    }
+
+    fn document(&self, head: &Head<'_>, main: &str) -> String {
+        let canonical = self.address(head.name).map(|url| {
+            format!(
+                r#"<link rel="canonical" href="{url}"><meta property="og:url" content="{url}">"#
+            )
+        });
+        let values = [
+            ("title", &*escape(head.title)),
+            ("description", &escape(head.description)),
+            ("canonical", &canonical.unwrap_or_default()),
+            ("kind", head.kind),
+            ("current", if head.name == INDEX { "page" } else { "true" }),
+            ("main", main),
+        ];
+        fill(include_str!("document.html"), &values)
+    }
+
+    /// A sitemap needs absolute addresses.
+    fn sitemap(&self) -> Option<String> {
+        let front = format!("{}/", escape(self.url.as_ref()?));
+        let names = [INDEX].into_iter().chain(self.pages.iter().map(|page| &*page.name));
+        let addresses = [front].into_iter().chain(names.filter_map(|name| self.address(name)));
+        let urls: String = addresses.map(|it| format!("<url><loc>{it}</loc></url>\n")).collect();
+        Some(format!(
+            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
+             <urlset xmlns=\"http://www.sitemaps.org/schemas/sitemap/0.9\">\n{urls}</urlset>\n"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn site(url: Option<&str>) -> Site {
+        let from = Path::new("../../www/questions");
+        let pages = vec![page(&from.join("en/13-split-brain.md"), from).unwrap()];
+        Site { pages, course: Vec::new(), url: url.map(str::to_owned) }
+    }
+
+    #[test]
+    fn absolute_addresses_need_the_url_of_the_site() {
+        let (public, private) = (site(Some("https://example.org/a&b")), site(None));
+        let sitemap = public.sitemap().unwrap();
+        for path in ["", "questions/index.html", "questions/split-brain.html"] {
+            assert!(sitemap.contains(&format!("<loc>https://example.org/a&amp;b/{path}</loc>")));
+        }
+        assert!(index::page(&public).contains(r#"canonical" href="https://example.org/a&amp;b/q"#));
+        assert_eq!(private.sitemap(), None);
+        assert!(!index::page(&private).contains("og:url"));
+    }
+
+    #[test]
+    fn a_link_to_an_unknown_lesson_fails_the_build() {
+        let site = site(None);
+        let error = question::page(&site, &site.pages[0]).unwrap_err();
+        assert_eq!(error, "split-brain: there is no lesson raft");
+    }
+}

@@ -1,0 +1,80 @@
+//! The page of one question. It is complete without `www/question.js`, which adds the live cluster.
+
+use std::slice;
+
+use coracle_lessons::lesson::{Step, Text, plain};
+use coracle_lessons::question::Section;
+use coracle_lessons::question::still::Entry;
+
+use super::html::{CHEVRON, escape, fill, formatted};
+use super::{Head, Page, Site, index, still};
+
+pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
+    let Page { name, question, .. } = page;
+    let lesson = site.course.iter().find(|lesson| lesson.id == question.lesson);
+    let lesson = lesson.ok_or_else(|| format!("{name}: there is no lesson {}", question.lesson))?;
+    let related = |other: &String| match site.pages.iter().find(|page| page.name == *other) {
+        Some(page) => Ok(format!("<li>{}</li>\n", index::link(page))),
+        None => Err(format!("{name}: there is no question {other}")),
+    };
+    let entries: Vec<&Entry> =
+        page.still.nodes.iter().flat_map(|node| node.entries.iter().flatten()).collect();
+    let steps = || question.story.steps.iter().enumerate();
+    let current = |at: usize| if at == question.decisive { r#" aria-current="step""# } else { "" };
+    let button = |(at, step): (usize, &Step)| {
+        let (current, number, title) = (current(at), at + 1, escape(&step.title));
+        format!(r#"<button type="button"{current}>{number} <span>{title}</span></button>"#)
+    };
+    let caption = |(at, step): (usize, &Step)| {
+        let (title, text) = (escape(&step.title), formatted(&step.text, &entries));
+        format!("<li{}><b>{title}</b>{text}</li>\n", current(at))
+    };
+    let sections = question.sections.iter().map(|it| section(it, &entries));
+    let values = [
+        ("name", &**name),
+        ("chevron", CHEVRON),
+        ("topic_id", question.topic.id()),
+        ("topic", question.topic.name()),
+        ("title", &escape(&question.title)),
+        ("lead", &formatted(&question.lead, &[])),
+        ("moment", &formatted(&question.moment, &entries)),
+        ("decisive", &(question.decisive + 1).to_string()),
+        ("still", &still::draw(&page.still, question)),
+        ("buttons", &steps().map(button).collect::<String>()),
+        ("captions", &steps().map(caption).collect::<String>()),
+        ("sections", &sections.collect::<String>()),
+        ("lesson_id", &lesson.id),
+        ("minutes", &lesson.minutes.to_string()),
+        ("lesson", &escape(&lesson.title)),
+        ("about", &escape(&lesson.about.replace('`', ""))),
+        ("count", &site.pages.len().to_string()),
+        ("related", &question.related.iter().map(related).collect::<Result<String, _>>()?),
+    ];
+    let description = plain(&question.answer);
+    let head = Head { name, title: &question.title, description: &description, kind: "question" };
+    Ok(site.document(&head, &fill(include_str!("question.html"), &values)))
+}
+
+/// A section that is only a list becomes a box of notes.
+fn section(section: &Section, entries: &[&Entry]) -> String {
+    let is = |text: &Text, name: &str| matches!(text, Text::Element(tag, _) if tag == name);
+    let title = escape(&section.title);
+    let block = |text: &Text| match text {
+        Text::Element(_, parts) if is(text, "blockquote") => {
+            format!(r#"<div class="source">{}</div>"#, formatted(parts, &[]))
+        }
+        _ if is(text, "table") => format!(
+            r#"<div class="table" role="group" aria-label="{title}" tabindex="0">{}</div>"#,
+            formatted(slice::from_ref(text), entries)
+        ),
+        _ => formatted(slice::from_ref(text), entries),
+    };
+    let passage = |texts: &[Text]| {
+        format!("<div class=\"passage\">{}</div>\n", texts.iter().map(block).collect::<String>())
+    };
+    let passages = section.text.chunk_by(|_, next| is(next, "blockquote"));
+    let is_notes = section.text.iter().all(|text| is(text, "ul") || is(text, "blockquote"));
+    let class = if is_notes { "notes" } else { "explanation" };
+    let passages: String = passages.map(passage).collect();
+    format!("<section class=\"{class}\"><h2>{title}</h2>\n{passages}</section>\n")
+}

@@ -1,0 +1,89 @@
+//! A question with its own page: a short answer, a story on a cluster, and an explanation.
+
+pub mod still;
+
+use serde::Deserialize;
+
+use crate::lesson::{Lesson, Step, Text};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question {
+    pub title: String,
+    /// One line for the index and for link previews.
+    pub answer: Vec<Text>,
+    pub topic: Topic,
+    /// Other words for the same question, which the index's filter also searches.
+    pub keywords: String,
+    /// The names of its lesson and of other questions.
+    pub lesson: String,
+    pub related: Vec<String>,
+    /// The first paragraph, which answers the question.
+    pub lead: Vec<Text>,
+    /// A lesson whose steps are all stops.
+    pub story: Lesson,
+    /// The index of the step that the still shows.
+    pub decisive: usize,
+    /// What the still shows, in one line.
+    pub moment: Vec<Text>,
+    pub sections: Vec<Section>,
+}
+
+/// A part of the explanation. A quotation in it cites the source of the paragraph before it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Section {
+    pub title: String,
+    pub text: Vec<Text>,
+}
+
+impl Question {
+    pub fn decisive_step(&self) -> &Step {
+        &self.story.steps[self.decisive]
+    }
+}
+
+/// A group in the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Topic {
+    Basics,
+    Elections,
+    Log,
+    Failures,
+    Etcd,
+}
+
+impl Topic {
+    pub const ALL: [Topic; 5] =
+        [Topic::Basics, Topic::Elections, Topic::Log, Topic::Failures, Topic::Etcd];
+
+    /// Its anchor in the index.
+    pub fn id(self) -> &'static str {
+        match self {
+            Topic::Basics => "basics",
+            Topic::Elections => "elections",
+            Topic::Log => "log",
+            Topic::Failures => "failures",
+            Topic::Etcd => "etcd",
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Topic::Basics => "Basics",
+            Topic::Elections => "Elections",
+            Topic::Log => "The log",
+            Topic::Failures => "Failures and changes",
+            Topic::Etcd => "etcd",
+        }
+    }
+
+    pub fn about(self) -> &'static str {
+        match self {
+            Topic::Basics => "What Raft is, and where it fits in.",
+            Topic::Elections => "How one node becomes the leader.",
+            Topic::Log => "How the nodes stay in sync.",
+            Topic::Failures => "What holds when things break.",
+            Topic::Etcd => "What your program can rely on.",
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The cluster at a question's decisive step, from which the build draws the page's first picture.
+//!
+//! A test captures it from the real nodes into `www/questions/stills`, so that the build needs no
+//! engine. Only the same commit reads these files, so their format has no number.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Still {
+    pub nodes: Vec<Node>,
+    /// The pairs of nodes whose link is cut in at least one direction, lower number first.
+    pub cuts: Vec<[u8; 2]>,
+    /// The index of the first element of each [`Node::entries`].
+    pub first: u64,
+    /// The entries before this index only bootstrap the cluster.
+    pub set_up: u64,
+    /// The highest index that any node has committed.
+    pub committed: u64,
+    /// It replaces the logs if the step shows a picture of the store.
+    pub store: Option<Store>,
+    pub calls: Vec<Call>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    pub id: u8,
+    pub status: Status,
+    pub term: u64,
+    /// The value that it has applied last.
+    pub value: Option<String>,
+    pub commit: u64,
+    /// The leader's `nextIndex` for it.
+    pub next: Option<u64>,
+    /// The index after its last entry.
+    pub end: u64,
+    /// A snapshot has replaced its entries before this index.
+    pub start: u64,
+    pub entries: Vec<Option<Entry>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    Leader,
+    Candidate,
+    Follower,
+    Learner,
+    Paused,
+    Crashed,
+}
+
+impl Status {
+    pub fn name(self) -> &'static str {
+        match self {
+            Status::Leader => "leader",
+            Status::Candidate => "candidate",
+            Status::Follower => "follower",
+            Status::Learner => "learner",
+            Status::Paused => "paused",
+            Status::Crashed => "crashed",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub term: u64,
+    pub label: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Store {
+    pub revision: i64,
+    pub compacted: i64,
+    pub keys: Vec<Key>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Key {
+    pub key: String,
+    pub value: String,
+    pub create_revision: i64,
+    pub mod_revision: i64,
+    pub version: i64,
+    /// The remaining time of its lease.
+    pub lease_seconds: Option<u64>,
+}
+
+/// A command or a simulated client, with its output.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Call {
+    pub name: String,
+    /// The command's endpoint, or the client's state.
+    pub note: String,
+    pub output: String,
+    pub has_failed: bool,
+}

@@ -1,0 +1,68 @@
+//! Converts Markdown to a [`Question`]. Its body has the format of a lesson: the steps with `play`
+//! form the story, and the others the explanation.
+
+use yaml_serde::Value;
+
+use super::options::{self, Options};
+use super::text::{self, Block, Place};
+use super::{Problem, Reader};
+use crate::lesson::{Lesson, Step};
+use crate::question::{Question, Section};
+
+const KNOWN: &str = "title, answer, topic, keywords, lesson, related, still, moment";
+
+/// Converts a question.
+///
+/// # Errors
+/// Returns the mistakes in its body, or else those in its front matter.
+pub fn question(markdown: &str) -> Result<Question, Vec<Problem>> {
+    let mut reader = Reader { has_front_matter: true, ..Reader::default() };
+    let mut front_matter = String::new();
+    for Place { line, block } in text::blocks(markdown, &mut reader.problems) {
+        match block {
+            Block::FrontMatter(yaml) => front_matter = yaml,
+            block => reader.take(line, block),
+        }
+    }
+    let body = reader.finish()?;
+    let options = Options::read(2, &front_matter).map_err(|problem| vec![problem])?;
+    let mut problems = Vec::new();
+    if body.intro.is_empty() {
+        problems.push(Problem::new(1, "answer the question in a paragraph before the first step"));
+    }
+    assemble(options, body, &mut problems).filter(|_| problems.is_empty()).ok_or(problems)
+}
+
+fn assemble(mut options: Options, body: Lesson, problems: &mut Vec<Problem>) -> Option<Question> {
+    let (steps, sections): (Vec<Step>, Vec<Step>) =
+        body.steps.into_iter().partition(|step| step.task.stop.is_some());
+    let line = |value: Value| text::inline(&options::text(value)?);
+    let position = |value: Value| {
+        let name = options::text(value)?;
+        let found = steps.iter().position(|step| step.id == name);
+        found.ok_or_else(|| "the name of a step with `play`".to_owned())
+    };
+    let title = options.take("title", options::text, problems);
+    let answer = options.take("answer", line, problems);
+    let topic = options.take("topic", options::typed, problems);
+    let keywords = options.take("keywords", options::text, problems);
+    let lesson = options.take("lesson", options::text, problems);
+    let related = options.take("related", options::typed, problems);
+    let decisive = options.take("still", position, problems);
+    let moment = options.take("moment", line, problems);
+    options.end(KNOWN, problems);
+    let section = |step: Step| Section { title: step.title, text: step.text };
+    Some(Question {
+        story: Lesson { title: title.clone()?, steps, ..Lesson::default() },
+        title: title?,
+        answer: answer?,
+        topic: topic?,
+        keywords: keywords?,
+        lesson: lesson?,
+        related: related?,
+        lead: body.intro,
+        decisive: decisive?,
+        moment: moment?,
+        sections: sections.into_iter().map(section).collect(),
+    })
+}

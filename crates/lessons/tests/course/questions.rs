@@ -1,0 +1,223 @@
+//! Plays the story of each question, and compares its decisive step with `www/questions/stills`.
+//! `CORACLE_BLESS=1` writes the files, and `LESSON=NAME` prints the run of one question.
+
+use std::{env, fs, slice};
+
+use coracle_lab::looks::{KeysOf, Look, NodeOf, Seen};
+use coracle_lab::protocol::{ClientView, Condition, Lab, NodeView};
+use coracle_lessons::lesson::{OUTPUTS_OF_QUESTION, Picture, Task, id, plain};
+use coracle_lessons::play::check::Terminal;
+use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::{Laboratory, story};
+use coracle_lessons::question::Question;
+use coracle_lessons::question::still::{Call, Entry, Key, Node, Status, Still, Store};
+use coracle_lessons::{condition, read};
+use futures_util::FutureExt;
+
+use crate::bench::Bench;
+use crate::recordings::Recorder;
+
+const QUESTIONS: &str = "../../www/questions";
+/// The number of log entries that fit into a still.
+const COLUMNS: u64 = 4;
+const EXPLANATION_WORDS_MAX: usize = 499;
+/// A longer answer takes two lines in the index.
+const ANSWER_LETTERS_MAX: usize = 102;
+
+fn questions() -> Vec<(String, Question)> {
+    let only = env::var("LESSON").unwrap_or_default();
+    let files = fs::read_dir(format!("{QUESTIONS}/en")).unwrap().map(|file| file.unwrap().path());
+    let mut files: Vec<_> = files.filter(|it| it.to_string_lossy().contains(&only)).collect();
+    files.sort();
+    let read = |path: &std::path::PathBuf| {
+        let question = read::question(&fs::read_to_string(path).unwrap());
+        let question = question.unwrap_or_else(|it| panic!("{}: {it:#?}", path.display()));
+        (id(&path.file_stem().unwrap().to_string_lossy()).to_owned(), question)
+    };
+    files.iter().map(read).collect()
+}
+
+fn node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
+    let end = view.log.next();
+    let entry = |index: u64| {
+        let term = view.log.term(index)?;
+        let label = view.tail.iter().rev().nth((end - 1 - index) as usize);
+        let label = label.map_or("", |it| if it == "new leader" { "no-op" } else { it });
+        Some(Entry { term, label: label.to_owned() })
+    };
+    let status = match view.condition {
+        Condition::Up => serde_json::from_value(view.role.name().into()).expect("a known role"),
+        Condition::Paused => Status::Paused,
+        _ => Status::Crashed,
+    };
+    let mut followers = lab.nodes.iter().flat_map(|node| &node.followers);
+    let write = view.last_write.as_ref().filter(|_| status != Status::Crashed);
+    Node {
+        id: view.id,
+        status,
+        term: view.term,
+        value: write.and_then(|write| write.value.clone()),
+        commit: view.commit,
+        next: followers.find(|it| it.node == view.id).map(|it| it.next),
+        end,
+        start: view.log.first,
+        entries: indexes.map(entry).collect(),
+    }
+}
+
+async fn store(bench: &Bench) -> Result<Store, String> {
+    let keys = bench.look(Look::Keys(KeysOf::default())).await?;
+    let leases = bench.look(Look::Leases(NodeOf::default())).await?;
+    let (Seen::Keys(keys), Seen::Leases(leases)) = (keys, leases) else { panic!("wrong looks") };
+    let key = |key: &coracle_lab::looks::Key| {
+        let left_ms = leases.leases.iter().find(|it| it.id == key.lease).and_then(|it| it.left_ms);
+        Key {
+            key: String::from_utf8_lossy(&key.key).into_owned(),
+            value: String::from_utf8_lossy(&key.value).into_owned(),
+            create_revision: key.create_revision,
+            mod_revision: key.mod_revision,
+            version: key.version,
+            lease_seconds: left_ms.map(|millis| (millis / 1_000.0).round() as u64),
+        }
+    };
+    let (revision, compacted) = (keys.revision, keys.compact_revision);
+    Ok(Store { revision, compacted, keys: keys.keys.iter().map(key).collect() })
+}
+
+fn calls(bench: &Bench, lab: &Lab, task: &Task) -> Vec<Call> {
+    let client = |client: &ClientView| Call {
+        name: client.name.clone(),
+        note: match client.condition {
+            Condition::Up => "client".to_owned(),
+            ref other => format!("client, {}", other.name()),
+        },
+        output: client.lines.last().cloned().unwrap_or_default(),
+        has_failed: false,
+    };
+    let count = task.stop.as_ref().and_then(|stop| stop.outputs).unwrap_or(OUTPUTS_OF_QUESTION);
+    let runs = bench.runs();
+    let commands = runs[runs.len().saturating_sub(count)..].iter().map(|run| Call {
+        name: run.line().to_owned(),
+        note: run.node().map(|node| format!("sent to node {node}")).unwrap_or_default(),
+        output: run.printed(true).trim().to_owned(),
+        has_failed: run.code().is_some_and(|code| code != 0),
+    });
+    lab.clients.iter().map(client).chain(commands).collect()
+}
+
+async fn capture(bench: &Bench, task: &Task) -> Result<Still, String> {
+    // Only frames have the labels of entries.
+    bench.recorder.replace(Some(Recorder::default()));
+    bench.record().await;
+    let frame = bench.recorder.take().and_then(|mut recorder| recorder.clip.stills.pop());
+    let lab = frame.expect("a frame was requested").lab;
+    let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
+    let end = nodes().map(|node| node.log.next()).max().unwrap_or_default();
+    // Raft's variables take the room of two entries.
+    let columns = if task.show.contains(&Picture::Logs) { COLUMNS - 2 } else { COLUMNS };
+    let first = end.saturating_sub(columns).max(lab.set_up);
+    let cuts = lab.links.iter().filter(|link| link.cut);
+    let mut cuts: Vec<_> = cuts.map(|it| [it.from.min(it.to), it.from.max(it.to)]).collect();
+    cuts.sort_unstable();
+    cuts.dedup();
+    let shows_store = task.show.iter().any(|it| !matches!(it, Picture::Cluster | Picture::Logs));
+    Ok(Still {
+        nodes: nodes().map(|view| node(&lab, view, first..end)).collect(),
+        cuts,
+        first,
+        set_up: lab.set_up,
+        committed: lab.highest_commit,
+        store: if shows_store { Some(store(bench).await?) } else { None },
+        calls: calls(bench, &lab, task),
+    })
+}
+
+async fn play(name: &str, question: &Question) -> Result<(), String> {
+    let (bench, steps) = (Bench::with_pictures(), &question.story.steps);
+    let mut player = story::prepare(&bench, &steps[..1]).await?;
+    for (index, step) in steps.iter().enumerate() {
+        if index > 0 && step.task.stop.as_ref().is_some_and(|stop| stop.is_first) {
+            player = story::prepare(&bench, &steps[..=index]).await?;
+        }
+        let result = story::play_and_check(&bench, &mut player, &step.task).await;
+        bench.say(&format!("end of {name}/{}", step.id));
+        if env::var_os("DEBUG").is_some() {
+            for m in bench.look(Look::Messages).await?.to_json().as_array().unwrap() {
+                if m["kind"] != "heartbeat" {
+                    println!("      MSG {}>{} {} {}", m["from"], m["to"], m["kind"], m["fields"]);
+                }
+            }
+            let s = capture(&bench, &step.task).await?;
+            println!("      STILL {} {:?}", s.first, s.calls);
+            for n in s.nodes {
+                println!(
+                    "        {} next {:?} {:?} start {} {:?}",
+                    n.id,
+                    n.next,
+                    n.value,
+                    n.start,
+                    n.entries
+                        .iter()
+                        .map(|e| e
+                            .as_ref()
+                            .map(|e| format!("t{} {}", e.term, e.label))
+                            .unwrap_or_default())
+                        .collect::<Vec<_>>()
+                );
+            }
+            println!("        {:?}", s.store);
+            if result.is_err() {
+                println!("      FAILED");
+            }
+            continue;
+        } // DEBUG
+        result.map_err(|error| format!("{}: {error}", step.id))?;
+        if index == question.decisive {
+            let path = format!("{QUESTIONS}/stills/{name}.json");
+            let still = read::json(&capture(&bench, &step.task).await?) + "\n";
+            if env::var_os("CORACLE_BLESS").is_some() {
+                fs::write(&path, &still).unwrap();
+            }
+            if fs::read_to_string(&path).ok() != Some(still) {
+                return Err(format!("{path} is outdated: run this test with CORACLE_BLESS=1"));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn each_step_shows_what_its_caption_says_and_the_stills_are_current() {
+    let fault = |(name, question): (String, Question)| {
+        let result = play(&name, &question).now_or_never().expect("nothing here waits");
+        result.err().map(|error| format!("{name}: {error}"))
+    };
+    let faults: Vec<String> = questions().into_iter().filter_map(fault).collect();
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+#[test]
+fn each_page_is_short_cites_a_source_and_checks_all_its_steps() {
+    for (name, question) in questions() {
+        let sections = question.sections.iter().flat_map(|section| &section.text);
+        let texts: Vec<_> = question.lead.iter().chain(sections).collect();
+        let words = texts.iter().map(|it| plain(slice::from_ref(*it)).split_whitespace().count());
+        assert!(words.sum::<usize>() <= EXPLANATION_WORDS_MAX, "{name} is too long");
+        let letters = plain(&question.answer).chars().count();
+        assert!(letters <= ANSWER_LETTERS_MAX, "{name}: the answer has {letters} characters");
+        assert!(read::json(&texts).contains("blockquote"), "{name} cites no source");
+        for step in &question.story.steps {
+            let stop = step.task.stop.as_ref().expect("a story has only stops");
+            assert_ne!(stop.expected, condition::Condition::default(), "{name}/{}", step.id);
+        }
+    }
+}
+
+#[test]
+fn mistakes_in_a_question_are_reported() {
+    let markdown = fs::read_to_string(format!("{QUESTIONS}/en/13-split-brain.md")).unwrap();
+    let problems = |text: &str| read::question(text).unwrap_err();
+    let unknown = problems(&markdown.replace("still: two-leaders", "still: other"));
+    assert_eq!(unknown[0].text, "`still` takes the name of a step with `play`");
+    assert!(problems("## A\n\nB").iter().any(|it| it.text == "`title` is missing"));
+}
