@@ -7,6 +7,7 @@ use yew::platform::spawn_local;
 use crate::api;
 use crate::control::Controller;
 use crate::dom::{self, address};
+use crate::laboratory::figure::{self, QUESTION};
 use crate::laboratory::scenarios::{self, SCENARIO};
 use crate::state::Msg;
 use crate::words::moments;
@@ -26,6 +27,9 @@ pub(super) fn open_link(control: &Controller, is_first: bool) {
     }
     if let Some(id) = fragment.strip_prefix(SCENARIO) {
         return spawn_local(scenarios::open(control.clone(), id.to_owned()));
+    }
+    if fragment.starts_with(QUESTION) && dom::is_embedded() {
+        return spawn_local(figure::open(control.clone(), fragment));
     }
     let is_shown = control.store.read().is_linked;
     if !moment::is_run(&fragment) {

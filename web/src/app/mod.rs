@@ -24,6 +24,7 @@ use crate::control::{Controller, use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::laboratory::NeedsCluster;
 use crate::laboratory::client::{ActionBar, ClientBar};
+use crate::laboratory::figure::FigureCalls;
 use crate::laboratory::guide::GuidePanel;
 use crate::laboratory::side_panel::SidePanel;
 use crate::laboratory::time_bar::TimeBar;
@@ -114,7 +115,7 @@ fn Page() -> Html {
                     aria-label={labels::stage::ACTIONS}>
                     <SelectionPopover />
                 </section>
-                if is_laboratory { <Views /><GuidePanel /> }
+                if is_laboratory { <Views /><GuidePanel /><FigureCalls /> }
                 <section key={attempt} class="panel panel-terminal"
                     aria-label={labels::terminal::TITLE}>
                     <NeedsCluster>

@@ -1,4 +1,4 @@
-//! The choices in the head of the page: learn, experiment, teach, run a server, the console.
+//! The choices in the head of the page: the site's views, the questions and the console.
 
 use yew::prelude::*;
 
@@ -23,6 +23,7 @@ pub fn ways(site: &str, current: Option<Way>) -> Html {
     html! {
         <nav class="ways" aria-label={words::WAYS}>
             { way(Way::Learn, "#course", words::LEARN) }
+            <a href="questions/index.html" title={words::QUESTIONS.1}>{ words::QUESTIONS.0 }</a>
             { way(Way::Experiment, "#laboratory", words::EXPERIMENT) }
             { way(Way::Teach, "#teach", words::TEACH) }
             { way(Way::Serve, "#server", words::SERVE) }

@@ -28,7 +28,10 @@ struct Shown {
 }
 
 fn shown(state: &State, (): &()) -> Option<Shown> {
-    let guide = Guide { is_folded: !state.shows_guide(), ..state.guide.clone()? };
+    let guide = Guide {
+        is_folded: !state.shows_guide(),
+        ..state.guide.clone().filter(|it| !it.is_figure)?
+    };
     let is_past_it = guide.phase == Phase::Stopped;
     let stop = state.stop().unwrap_or(guide.told.len() - usize::from(is_past_it));
     let mut outputs = state.shown_runs();
@@ -42,17 +45,12 @@ pub(crate) fn GuidePanel() -> Html {
     let control = use_controller();
     let Some(shown) = use_slice((), shown) else { return html! {} };
     let (guide, stop, count) = (&shown.guide, shown.stop, shown.guide.story.steps.len());
-    let state = match shown.guide.phase {
-        Phase::Moving => "moving",
-        Phase::Stopped => "stopped",
-        Phase::Lost => "lost",
-    };
     let unfold = control.on(move |it| {
         revisit(it, stop);
         dom::after_rendering(|| dom::focus("guide-next"));
     });
     html! {
-        <section class="guide" data-testid="guide" data-state={state}
+        <section class="guide" data-testid="guide" data-state={guide.phase.name()}
             data-stop={guide.told.len().min(stop + 1).to_string()}
             aria-label={guide.story.title.clone()}>
             <div class="guide-head">

@@ -7,11 +7,13 @@
 //! | [`views`], [`stores`] | the tabs and their view; the keys of all nodes |
 //! | [`client`], [`forms`] | Write and Read; the other requests |
 //! | [`scenarios`], [`guide`] | plays a scenario; its text |
+//! | [`figure`] | plays the story of a question in a frame of its page |
 //! | [`side_panel`], [`feed`] | details of the selection; the events |
 //! | [`time_bar`], [`timeline`], [`messages`] | time; its slider; the messages in flight |
 
 pub(crate) mod client;
 mod feed;
+pub(crate) mod figure;
 pub(crate) mod forms;
 pub(crate) mod guide;
 pub(crate) mod menus;

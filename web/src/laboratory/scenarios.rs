@@ -36,7 +36,9 @@ pub(crate) async fn open(control: Controller, name: String) {
         _ if address::fragment().strip_prefix(SCENARIO) != Some(&name) => {}
         Ok(story) => {
             let (story, told, player) = (Rc::new(story), Vec::new(), Player::default());
-            let guide = Guide { name, story, told, player, phase: Phase::Moving, is_folded: false };
+            let phase = Phase::Moving;
+            let guide =
+                Guide { name, story, told, player, phase, is_folded: false, is_figure: false };
             play(&control, guide);
         }
         Err(reason) => control.notice(&reason),
@@ -47,6 +49,11 @@ pub(crate) async fn open(control: Controller, name: String) {
 pub(super) fn play(control: &Controller, guide: Guide) {
     // The next text describes what follows the stop, and not what the visitor has done since.
     let restarts = guide.told.is_empty() || guide.has_left_stop(control.store.read().present());
+    play_from(control, guide, restarts);
+}
+
+/// With `restarts`, a new cluster first repeats the earlier stops at full speed.
+pub(super) fn play_from(control: &Controller, guide: Guide, restarts: bool) {
     match restarts {
         true => control.store.dispatch_all([Msg::Restarted, Msg::ClearRuns, Msg::Linked]),
         false => control.dispatch(PlaybackMsg::LookBack(None)),

@@ -8,6 +8,7 @@ use coracle_lessons::symbol::{Focus, Symbol};
 use super::State;
 use super::classroom::View;
 use super::display::{needs_repair, solution_uses};
+use super::guide::Guide;
 use crate::cluster_view::layout::geometry;
 use crate::cluster_view::presentation::{Invitation, Presentation, Setting, Terminal};
 use crate::model::{Tab, Tour};
@@ -34,6 +35,7 @@ const LABORATORY: [Symbol; 10] = {
 pub(super) fn presentation(state: &State) -> Presentation {
     let (classroom, pictures) = (&state.classroom, state.pictures());
     let is_used = |id: &&str| classroom.lesson().is_some_and(|it| solution_uses(it.task(), id));
+    let asks_for_logs = |it: &Guide| it.story.steps[it.current()].task.show == [Picture::Logs];
     Presentation {
         setting: if state.is_focused() { Setting::Focused } else { Setting::Laboratory },
         symbols: Some(symbols(state).to_vec()),
@@ -55,7 +57,8 @@ pub(super) fn presentation(state: &State) -> Presentation {
         },
         is_narrated: classroom.is_story(),
         // The variables have the names of the Raft paper, which a story has not explained.
-        has_variables: pictures.contains(&Picture::Logs) && !classroom.is_story(),
+        has_variables: pictures.contains(&Picture::Logs) && !classroom.is_story()
+            || state.figure().is_some_and(asks_for_logs),
         offered: ["elect", "transfer"].into_iter().filter(is_used).collect(),
         terminal: terminal(state),
     }

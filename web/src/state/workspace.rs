@@ -122,6 +122,7 @@ pub(crate) fn layout_classes(state: &State) -> Vec<&'static str> {
         (if state.is_compact() { "is-compact" } else { "is-wide" }, true),
         ("is-low", state.window.height < LOW_MAX * state.window.rem),
         ("has-side-panel", state.has_side_panel()),
+        ("is-figure", state.figure().is_some()),
         ("has-guide", state.shows_guide()),
         ("has-terminal", tab == Tab::Client),
         ("has-folded-client", is_client_folded(state)),

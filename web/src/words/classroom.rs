@@ -16,6 +16,7 @@ pub(crate) const OTHER_BUILD: &str =
 pub(crate) const WAYS: &str = "What to do here";
 /// The choices: their names and descriptions.
 pub const LEARN: (&str, &str) = ("Learn", "Hands-on lessons on a real cluster");
+pub(crate) const QUESTIONS: (&str, &str) = ("Questions", "Short answers about Raft and etcd");
 pub const EXPERIMENT: (&str, &str) = ("Experiment", "The laboratory: a cluster of your own");
 pub(crate) const TEACH: (&str, &str) = ("Teach", "A lecture, homework and grading");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");

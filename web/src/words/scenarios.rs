@@ -23,3 +23,10 @@ pub(crate) fn heading(title: &str) -> String {
 pub(crate) fn stop(number: usize, all: usize) -> String {
     format!("{number} of {all}")
 }
+
+pub(crate) const NO_STEP: &str = "This question has no such step.";
+pub(crate) const WAITING: &str = "waiting";
+
+pub(crate) fn sent_to(node: u8) -> String {
+    format!("sent to node {node}")
+}

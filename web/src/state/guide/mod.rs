@@ -27,6 +27,8 @@ pub(crate) struct Guide {
     pub(crate) phase: Phase,
     /// Whether it has made room for the client.
     pub(crate) is_folded: bool,
+    /// Whether it is the story of a question, whose page shows the texts.
+    pub(crate) is_figure: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +40,17 @@ pub(crate) enum Phase {
     Lost,
 }
 
+impl Phase {
+    /// Its name in the document, for scripts.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Phase::Moving => "moving",
+            Phase::Stopped => "stopped",
+            Phase::Lost => "lost",
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GuideMsg {
     Listed(Vec<Entry>),
@@ -47,6 +60,11 @@ pub(crate) enum GuideMsg {
 }
 
 impl Guide {
+    /// The index of the stop that was reached last, or of the one that is being played.
+    pub(crate) fn current(&self) -> usize {
+        self.told.len() - usize::from(self.phase == Phase::Stopped)
+    }
+
     /// Whether the visitor has let time pass since the last stop.
     pub(crate) fn has_left_stop(&self, present: &Lab) -> bool {
         self.told.last().is_some_and(|told| present.time > told.time)
@@ -54,6 +72,11 @@ impl Guide {
 }
 
 impl State {
+    /// The story of a question, until the reader takes over its cluster.
+    pub(crate) fn figure(&self) -> Option<&Guide> {
+        self.guide.as_ref().filter(|guide| guide.is_figure)
+    }
+
     /// The index of the stop whose text describes the visible moment.
     pub(crate) fn stop(&self) -> Option<usize> {
         let guide = self.guide.as_ref().filter(|guide| guide.phase == Phase::Stopped)?;

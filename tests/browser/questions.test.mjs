@@ -1,0 +1,145 @@
+// The questions' static pages, their index, and their live figures. crates/lessons/tests/course
+// checks natively that each step shows what its caption says.
+import { readFile, readdir } from "node:fs/promises";
+import { test } from "node:test";
+import { LONG, assert, violations } from "./harness.mjs";
+import { blankTab, openSite } from "./tabs.mjs";
+import { id } from "./visitor.mjs";
+
+const SOURCES = new URL("../../www/questions/", import.meta.url);
+const NAMES = (await readdir(new URL("en/", SOURCES))).map((it) => it.replace(/^\d+-|\.md$/g, ""));
+const FIRST_PICTURE_BYTES_MAX = 150_000;
+const PHONE = { width: 360, height: 740 };
+
+const address = (name) => `${process.env.CORACLE_URL}questions/${name}.html`;
+const overflow = (page) => page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+const stopped = (page) => page.locator("figure[data-state=stopped]").waitFor();
+const cluster = (page) => page.evaluate(() => frames[0].coracle.state());
+
+/// Plays a step at full speed.
+async function play(page, number) {
+  await page.locator(".stepper button").nth(number - 1).click();
+  await page.locator("figure.is-live").waitFor();
+  await page.evaluate(async () => {
+    const { dataset } = document.querySelector("figure");
+    if (dataset.state === "moving") await frames[0].coracle.speed("full");
+  });
+  await page.locator("figure:not([data-state=moving])").waitFor();
+  assert.equal(await page.locator("figure").getAttribute("data-state"), "stopped");
+}
+
+test("every question reads without JavaScript on a phone, within its budget", async (t) => {
+  const page = await blankTab(t, { javaScriptEnabled: false, viewport: PHONE });
+  const sizes = new Map();
+  page.on("response", (it) => sizes.set(it.url(), Number(it.headers()["content-length"])));
+  const descriptions = new Set();
+  for (const name of NAMES) {
+    await page.goto(address(name), { waitUntil: name === NAMES[0] ? "networkidle" : "load" });
+    assert.equal(await page.title(), await page.locator("h1").innerText());
+    descriptions.add(await page.locator("meta[property='og:description']").getAttribute("content"));
+    const preview = await page.locator("meta[property='og:image']").getAttribute("content");
+    assert.match(preview, /^(\.\/\.\.|https?:.*)\/preview\.png$/);
+    assert.ok(await page.locator(".still svg").isVisible(), name);
+    assert.equal(await page.locator(".captions li:visible").count(), await page.locator(".stepper button").count());
+    assert.equal(await overflow(page), 0, name);
+    // Without JavaScript, the browser does not load the script.
+    const script = await readFile(new URL("../question.js", SOURCES));
+    const bytes = [...sizes.values()].reduce((sum, size) => sum + size, script.length);
+    assert.ok(bytes < FIRST_PICTURE_BYTES_MAX, `${name}: ${bytes} bytes`);
+    sizes.delete(address(name));
+  }
+  assert.equal(descriptions.size, NAMES.length);
+});
+
+test("the front page links to the index, which finds questions by a student's words", async (t) => {
+  const page = await openSite(t);
+  await page.getByRole("link", { name: "Questions" }).click();
+  await page.waitForURL(address("index"));
+  assert.equal(await page.locator(".topic li").count(), NAMES.length);
+  assert.deepEqual(await violations(page), []);
+  await page.keyboard.press("/");
+  const first = page.locator(".topic li:visible").first();
+  for (const [words, name] of Object.entries({
+    "can there be two leaders?": "split-brain",
+    "even number": "odd-number-of-nodes",
+    CAP: "paxos",
+    "mod revision": "revisions",
+    "lock expired": "fencing-tokens",
+    prevote: "pre-vote",
+    "why isn't commitIndex saved to disk": "committed-vs-applied",
+    "what if most of the servers die": "quorum-loss",
+    "my log keeps growing": "snapshots",
+    "two candidates tie": "split-vote",
+    "adding a new server": "membership-changes",
+  })) {
+    await page.getByRole("searchbox").fill(words);
+    assert.equal(await first.getAttribute("data-name"), name, words);
+  }
+  await page.getByRole("searchbox").fill("xylophone");
+  assert.equal(await page.locator(".topic:visible").count(), 0);
+  assert.ok(await page.getByText("No question matches").isVisible());
+  await page.getByRole("searchbox").fill("");
+  assert.equal(await page.locator(".topic li:visible").count(), NAMES.length);
+  assert.equal(await first.getAttribute("data-name"), NAMES[0]);
+});
+
+test("a reader steps through a live cluster under a path prefix, and takes it over", async (t) => {
+  const page = await blankTab(t, { realTime: true, serviceWorkers: "block" });
+  const site = `${process.env.CORACLE_URL}a/prefix/`;
+  await page.context().route(`${process.env.CORACLE_URL}**`, (route) => {
+    const url = route.request().url();
+    return url.startsWith(site) ? route.continue({ url: url.replace("a/prefix/", "") }) : route.abort();
+  });
+  await page.goto(`${site}questions/split-brain.html`);
+  assert.deepEqual(await violations(page), []);
+  const leaders = async () =>
+    (await cluster(page)).nodes.filter((it) => it.role === "leader").map((it) => it.id);
+  await play(page, 4);
+  assert.deepEqual(await leaders(), [1, 3]);
+  await page.getByRole("button", { name: "Next" }).press("Enter");
+  await stopped(page);
+  assert.deepEqual(await leaders(), [3]);
+  assert.match(await page.locator(".captions li:visible").innerText(), /has stepped down/);
+
+  await page.getByRole("button", { name: "Try it yourself" }).press("Enter");
+  const terminal = page.frameLocator("iframe").locator("#terminal-input");
+  await terminal.fill("get x");
+  await terminal.press("Enter");
+  await page.frameLocator("iframe").getByTestId("run").last().getByText(/^x\s+3/).waitFor();
+  await play(page, 1);
+  assert.deepEqual(await leaders(), [1]);
+
+  await page.emulateMedia({ media: "print" });
+  assert.equal(await page.locator(".captions li:visible").count(), 5);
+  assert.ok(await page.locator(".still svg").isVisible());
+});
+
+test("a lesson lists its steps", async (t) => {
+  const page = await openSite(t, "#lesson=reads");
+  await id(page, "lesson-steps").click();
+  assert.deepEqual(await violations(page, [".header"]), []);
+  const last = id(page, "lesson-steps-menu").getByRole("link").last();
+  const title = await last.textContent();
+  await last.click();
+  await page.getByRole("heading", { name: title }).waitFor();
+});
+
+test("every live figure plays all its steps, and agrees with its still", LONG, async (t) => {
+  const page = await blankTab(t, { realTime: true });
+  for (const name of NAMES) {
+    await page.goto(address(name));
+    for (const colorScheme of ["dark", "light"]) {
+      await page.emulateMedia({ colorScheme });
+      assert.deepEqual(await violations(page), [], `${name}, ${colorScheme}`);
+    }
+    const still = JSON.parse(await readFile(new URL(`stills/${name}.json`, SOURCES), "utf8"));
+    const decisive = Number.parseInt(await page.locator(".stepper [aria-current]").innerText(), 10);
+    const count = await page.locator(".stepper button").count();
+    for (let number = 1; number <= count; number += 1) {
+      await play(page, number);
+      if (number !== decisive) continue;
+      const live = (await cluster(page)).nodes.map((it) => [it.up ? it.role : "crashed", +it.term, +it.commit]);
+      assert.deepEqual(live, still.nodes.map((it) => [it.status, it.term, it.commit]), name);
+    }
+  }
+});
