@@ -129,7 +129,7 @@ fn explicit_flags_keep_etcds_retention_and_rate_of_compaction() {
     }
     for flag in ["--compaction-sleep-interval=10ms", "--experimental-compaction-batch-limit=1000"] {
         let interval = config(&[flag], &[]).node.compaction_sleep_interval;
-        assert_eq!(interval, Some(std::time::Duration::from_millis(10)), "{flag}");
+        assert_eq!(interval, Some(Duration::from_millis(10)), "{flag}");
     }
 }
 
