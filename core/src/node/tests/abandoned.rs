@@ -61,11 +61,24 @@ fn a_snapshot_whose_next_chunk_does_not_come_is_removed() {
 
 #[test]
 fn a_transfer_ends_if_its_connection_breaks_while_a_chunk_is_written() {
-    let cluster = Cluster::new(1);
+    let cluster = Cluster::with(1, |config| config.streams_catch_up = false);
     cluster.slow_down(1, "backend", Duration::from_millis(100));
     begin_transfer(&cluster, 1, Duration::from_millis(10));
     cluster.run(Duration::from_secs(1));
     assert_eq!(transfers(&cluster, 1), (false, 0));
+}
+
+#[test]
+fn a_streamed_transfer_outlives_a_broken_connection_until_it_times_out() {
+    let cluster = Cluster::with(1, |config| {
+        config.heartbeat_interval = Duration::from_millis(500);
+        config.election_timeout = Duration::from_secs(5);
+    });
+    cluster.slow_down(1, "backend", Duration::from_millis(100));
+    begin_transfer(&cluster, 1, Duration::from_millis(10));
+    cluster.run(Duration::from_secs(290));
+    assert_eq!(transfers(&cluster, 1), (true, 1));
+    cluster.until("the transfer ends", |_| transfers(&cluster, 1) == (false, 0));
 }
 
 #[test]

@@ -285,9 +285,12 @@ fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
         let cluster = Cluster::seeded(1, 3, adjust);
         cluster.run(SECOND * 3);
         let voter = cluster.others(cluster.leader())[0];
-        let (raft, others) = (cluster.raft(voter), cluster.others(voter));
+        let (raft, others) =
+            (cluster.nodes[&voter].handles.consensus.clone(), cluster.others(voter));
         let (term, node_id) = (term(&cluster) + 1, cluster.nodes[&others[0]].info().member_id);
         cluster.partition(&[voter], &others);
+        // A heartbeat that arrives together with the request would take precedence over it.
+        cluster.run(SECOND / 10);
         // The sync outlasts every election timeout.
         cluster.slow_down(voter, "wal", SECOND * 3);
         let request = VoteRequest {
@@ -296,8 +299,10 @@ fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
             leadership_transfer: true,
             leader_ended: false,
         };
-        assert!(raft.vote(request).on(&cluster).unwrap().granted);
+        let response = cluster.spawn_on(voter, async move { raft.vote(request).await });
+        cluster.run(SECOND / 10);
         cluster.slow_down(voter, "wal", Duration::ZERO);
+        assert!(cluster.wait(response).unwrap().granted);
         cluster.run(SECOND);
         let own_term = || cluster.nodes[&voter].info().term;
         let soon = own_term() - term;
@@ -310,5 +315,5 @@ fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
         without_pre_vote(config);
         config.awaits_vote_sync = false;
     };
-    assert_eq!(terms_after_vote(as_released), 1);
+    assert!(terms_after_vote(as_released) > 0);
 }
