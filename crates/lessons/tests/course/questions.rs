@@ -26,13 +26,14 @@ const ANSWER_LETTERS_MAX: usize = 102;
 
 fn questions() -> Vec<(String, Question)> {
     let only = env::var("LESSON").unwrap_or_default();
-    let files = fs::read_dir(format!("{QUESTIONS}/en")).unwrap().map(|file| file.unwrap().path());
+    let files = fs::read_dir(format!("{QUESTIONS}/en")).expect("the questions exist");
+    let files = files.map(|file| file.expect("the directory is readable").path());
     let mut files: Vec<_> = files.filter(|it| it.to_string_lossy().contains(&only)).collect();
     files.sort();
     let read = |path: &std::path::PathBuf| {
-        let question = read::question(&fs::read_to_string(path).unwrap());
+        let question = read::question(&fs::read_to_string(path).expect("it is UTF-8"));
         let question = question.unwrap_or_else(|it| panic!("{}: {it:#?}", path.display()));
-        (id(&path.file_stem().unwrap().to_string_lossy()).to_owned(), question)
+        (id(&path.file_stem().unwrap_or_default().to_string_lossy()).to_owned(), question)
     };
     files.iter().map(read).collect()
 }
@@ -141,42 +142,12 @@ async fn play(name: &str, question: &Question) -> Result<(), String> {
         }
         let result = story::play_and_check(&bench, &mut player, &step.task).await;
         bench.say(&format!("end of {name}/{}", step.id));
-        if env::var_os("DEBUG").is_some() {
-            for m in bench.look(Look::Messages).await?.to_json().as_array().unwrap() {
-                if m["kind"] != "heartbeat" {
-                    println!("      MSG {}>{} {} {}", m["from"], m["to"], m["kind"], m["fields"]);
-                }
-            }
-            let s = capture(&bench, &step.task).await?;
-            println!("      STILL {} {:?}", s.first, s.calls);
-            for n in s.nodes {
-                println!(
-                    "        {} next {:?} {:?} start {} {:?}",
-                    n.id,
-                    n.next,
-                    n.value,
-                    n.start,
-                    n.entries
-                        .iter()
-                        .map(|e| e
-                            .as_ref()
-                            .map(|e| format!("t{} {}", e.term, e.label))
-                            .unwrap_or_default())
-                        .collect::<Vec<_>>()
-                );
-            }
-            println!("        {:?}", s.store);
-            if result.is_err() {
-                println!("      FAILED");
-            }
-            continue;
-        } // DEBUG
         result.map_err(|error| format!("{}: {error}", step.id))?;
         if index == question.decisive {
             let path = format!("{QUESTIONS}/stills/{name}.json");
             let still = read::json(&capture(&bench, &step.task).await?) + "\n";
             if env::var_os("CORACLE_BLESS").is_some() {
-                fs::write(&path, &still).unwrap();
+                fs::write(&path, &still).map_err(|error| format!("{path}: {error}"))?;
             }
             if fs::read_to_string(&path).ok() != Some(still) {
                 return Err(format!("{path} is outdated: run this test with CORACLE_BLESS=1"));
