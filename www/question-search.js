@@ -7,7 +7,8 @@ const STOP_WORDS = new Set(
   did difference do does doesn don each ever exactly for from get gets got had happen happens
   has have how i if in into is isn it its just me mean means my need needed needs not of on or really
   s should so some still t than that the their them then there they this to use used uses vs was we
-  what when where whether which while who why will with work works would you your`.split(/\s+/),
+  what whats when where whether which while who why will with work works would you
+  your`.split(/\s+/),
 );
 /** @type {Map<string, string>} */
 const SYNONYMS = new Map(
@@ -25,6 +26,7 @@ const SYNONYMS = new Map(
 );
 /** @type {Record<keyof Question, number>} */
 const WEIGHTS = { title: 3.5, keywords: 3, answer: 2, text: 0.6 };
+const KEYWORD_FACTOR = 1.5;
 /** A question is listed if it has at least this part of the best score. */
 const PART_OF_BEST = 0.55;
 
@@ -44,6 +46,13 @@ const stems = (text) => {
   const words = text.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase().match(/[\p{L}\d]+/gu) ?? [];
   return words.filter((word) => !STOP_WORDS.has(word)).map(stem);
 };
+
+/**
+ * A text as a phrase, with its stop words and without a contraction of "what is".
+ * @type {(text: string) => string}
+ */
+const phrase = (text) =>
+  text.toLowerCase().replace(/\bwhat['’]?s\b/, "what is").replace(/[^\p{L}\d]+/gu, " ").trim();
 
 /**
  * How well a field's words match a term: 1 for a word or for two joined ones, as in "prevote".
@@ -81,6 +90,10 @@ export const search = (questions, query) => {
     const spread = found.reduce((sum, score) => sum + score, 0) / WEIGHTS.keywords;
     const rarity = Math.log(1 + questions.length / Math.max(spread, 1));
     for (const [at, score] of found.entries()) scores[at] += score * rarity;
+  }
+  // A query that is one of a question's keywords, such as "what is a term", favours that question.
+  for (const [at, { keywords }] of questions.entries()) {
+    if (keywords.split(",").map(phrase).includes(phrase(query))) scores[at] *= KEYWORD_FACTOR;
   }
   const least = Math.max(...scores) * PART_OF_BEST;
   const matching = [...scores.keys()].filter((at) => scores[at] > 0 && scores[at] >= least);

@@ -47,13 +47,16 @@ const observe = () => {
 
 /** @type {() => Promise<void>} */
 const start = async () => {
+  // The frame could only report a missing story in a notice, which is hidden until it is live.
+  if (!(await fetch(`${figure.dataset.question}.json`)).ok) throw new Error("there is no story");
   Object.assign(frame, { src: "../?embed", title: "The live cluster", inert: true });
   find(".screen").insertBefore(frame, status);
   await new Promise((loaded) => frame.addEventListener("load", loaded, { once: true }));
   const inner = frame.contentDocument;
-  inner.getElementById("begin").parentElement.click();
   while (!("coracle" in frame.contentWindow)) {
     if (!inner.getElementById("problem").hidden) throw new Error("the laboratory has failed");
+    // The button is disabled until frame.js has run, which can be after the frame's `load` event.
+    inner.getElementById("begin")?.click();
     await new Promise((later) => setTimeout(later, 50));
   }
   const { coracle } = /** @type {any} */ (frame.contentWindow);
@@ -67,6 +70,13 @@ const start = async () => {
 const isStarted = () => {
   started ??= start();
   return started.then(() => true, () => false);
+};
+
+// Without a cluster, the page lists all steps under the still, as it does without scripts.
+const fallBack = () => {
+  figure.dataset.state = "still";
+  status.textContent = status.dataset.failed;
+  document.documentElement.classList.remove("has-script");
 };
 
 const showStep = () => {
@@ -89,7 +99,7 @@ const play = async (wanted, thenTakeOver = false) => {
   if (!figure.classList.contains("is-live")) status.textContent = status.dataset.loading;
   // Time stands still while the frame is out of sight.
   figure.scrollIntoView({ block: "nearest" });
-  if (!(await isStarted())) status.textContent = status.dataset.failed;
+  if (!(await isStarted())) fallBack();
   else if (request === requests) tell(`&step=${step + 1}&request=${request}`);
 };
 

@@ -71,6 +71,8 @@ test("the front page links to the index, which finds questions by a student's wo
     "my log keeps growing": "snapshots",
     "two candidates tie": "split-vote",
     "adding a new server": "membership-changes",
+    "whats a term?": "leader-election",
+    "client sends same request twice": "leader-crash",
   })) {
     await page.getByRole("searchbox").fill(words);
     assert.equal(await first.getAttribute("data-name"), name, words);
@@ -110,6 +112,28 @@ test("a reader steps through a live cluster under a path prefix, and takes it ov
   assert.deepEqual(await leaders(), [1]);
 
   await page.emulateMedia({ media: "print" });
+  assert.equal(await page.locator(".captions li:visible").count(), 5);
+  assert.ok(await page.locator(".still svg").isVisible());
+});
+
+test("a figure starts although its frame's script is late, and fits a phone", async (t) => {
+  const page = await blankTab(t, { realTime: true, serviceWorkers: "block", viewport: PHONE });
+  await page.route("**/frame.js", async (route) => {
+    await page.waitForFunction(() => frames[0].document.readyState === "complete");
+    await route.continue();
+  });
+  await page.goto(address("split-brain"));
+  await play(page, 1);
+  const { y, height } = await page.locator("figure").boundingBox();
+  assert.ok(y > -1 && y + height < PHONE.height + 1, `${height} px from ${y}`);
+});
+
+test("a figure that cannot start says so, and lists all its steps", async (t) => {
+  const page = await blankTab(t, { realTime: true, serviceWorkers: "block" }, /ERR_FAILED/);
+  await page.route("**/split-brain.json", (route) => route.abort());
+  await page.goto(address("split-brain"));
+  await page.getByRole("button", { name: "Next" }).click();
+  await page.getByText("The live cluster could not start").waitFor();
   assert.equal(await page.locator(".captions li:visible").count(), 5);
   assert.ok(await page.locator(".still svg").isVisible());
 });
