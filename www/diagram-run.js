@@ -171,20 +171,22 @@ export function repeatsOf(run, rounds) {
   const seen = new Set();
   return rounds.filter((round) => {
     const { node, kind, term, from, requests, replies } = round;
-    let content = `${requests[0].fields} ${requests.map((it) => it.to)}`;
+    const period = changes.filter((time) => time <= from).length;
+    /** @type {(content: string) => boolean} */
+    const recurs = (content) => {
+      const key = `${period} ${node} ${kind} ${content}`;
+      return seen.has(key) || !seen.add(key);
+    };
     if (kind === "vote" || kind === "pre_vote") {
       const campaigns = latest.get(`${node} ${kind} ${term}`) === round && latest.has(`${node} vote ${term}`);
-      if (campaigns && victory(run, round)) return false;
-      content = String(campaigns);
-    } else if (kind === "propose" || replies.some((it) => !it.lost && !isRejection(it))) {
-      return false;
-    } else if (kind === "append" && !round.write && requests.every((it) => it.lost)) {
-      // A leader's retries to unreachable followers differ only in the entries that they carry.
-      content = "lost";
+      return !(campaigns && victory(run, round)) && recurs(String(campaigns));
     }
-    const period = changes.filter((time) => time <= from).length;
-    const key = `${period} ${node} ${kind} ${content}`;
-    return seen.has(key) || !seen.add(key);
+    // A leader's retries to an unreachable follower differ only in the entries that they carry.
+    const retries = requests.filter((it) => it.lost && recurs(`lost ${it.to}`));
+    if (kind === "propose" || round.write || replies.some((it) => !it.lost && !isRejection(it))) return false;
+    const isWriting = run.operations.some((it) => it.writes && it.begun_ms <= from && from <= it.ended_ms);
+    if (kind === "append" && retries.length === requests.length && !isWriting) return true;
+    return recurs(`${requests[0].fields} ${requests.map((it) => it.to)}`);
   });
 }
 

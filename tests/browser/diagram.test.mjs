@@ -149,6 +149,17 @@ test("the space-time diagram", async (t) => {
     }
   });
 
+  await t.test("folds a leader's retries to an isolated follower", async () => {
+    await coracle.start({ seed: "1", storage: "memory", tuning: { pre_vote: false } });
+    await coracle.run(3000);
+    await coracle.act({ isolate: leader(await coracle.state()).id });
+    await coracle.run(4000);
+    await coracle.exec("put x 1", { node: 3 });
+    await coracle.run(10_000);
+    await settled(page);
+    for (const text of ["put x 1", "10.0 s"]) await label(text).waitFor();
+  });
+
   await t.test("marks the isolated node and the wrong read in a lesson", async () => {
     await page.evaluate(() => (location.hash = "lesson=challenges&step=stale-read&moves=isolate-3,write-1,peek-3"));
     await page.locator(css.step("stale-read", "done")).waitFor();
