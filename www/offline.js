@@ -201,6 +201,7 @@ addEventListener("fetch", (event) => {
   // files come from the server too.
   const isConsole = mode === "navigate" && new URL(url).searchParams.has("console");
   if (isConsole || url.startsWith(`${SITE}console/`)) return;
-  const file = SITE + (new URL(url).pathname.slice(new URL(SITE).pathname.length) || FRONT);
+  const path = SITE + new URL(url).pathname.slice(new URL(SITE).pathname.length);
+  const file = path.endsWith("/") ? path + FRONT : path;
   event.respondWith(mode === "navigate" ? answerPage(event, file) : answerFile(event, file));
 });

@@ -253,3 +253,12 @@ test("an exercise that was opened once works without the host", async (t) => {
   await id(page, "exercise-run").click();
   await id(page, "exercise-verdict").getByText("An increment is lost").waitFor();
 });
+
+test("the address of a directory opens its index without the host", async (t) => {
+  const host = await serve(t);
+  const page = await tab(await browser(t, { serviceWorkers: "allow" }, FAILURES), host);
+  await stored(page);
+  host.close();
+  await page.goto(`${host.address}questions/`);
+  await page.getByRole("link", { name: /split brain/ }).first().waitFor();
+});
