@@ -2,6 +2,9 @@
 // address (web/src/laboratory/figure.rs). The engine loads after the page, and stays hidden until
 // the reader chooses a step.
 
+// Tells the type checker that this is a module, whose names do not clash with globals.
+export {};
+
 /** @type {(selector: string) => HTMLElement} */
 const find = (selector) => document.querySelector(selector);
 const [figure, status, back, next] = ["figure", ".status", "#back", "#next"].map(find);

@@ -124,7 +124,8 @@ pub struct Stop {
     pub script: Vec<Instruction>,
     /// What the text says about the cluster at the end. The check of a lesson tests it.
     pub expected: Condition,
-    /// In a scenario, the number of latest commands whose output is shown below the text.
+    /// In a scenario, the number of latest commands whose output is shown below the text. A
+    /// question also shows this number of lines from each client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<usize>,
 }

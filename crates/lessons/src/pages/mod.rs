@@ -151,9 +151,32 @@ mod tests {
         for path in ["", "questions/index.html", "questions/split-brain.html"] {
             assert!(sitemap.contains(&format!("<loc>https://example.org/a&amp;b/{path}</loc>")));
         }
-        assert!(index::page(&public).contains(r#"canonical" href="https://example.org/a&amp;b/q"#));
+        assert!(sitemap.starts_with("<?xml ") && sitemap.ends_with("</url>\n</urlset>\n"));
+        assert!(sitemap.contains(r#"xmlns="http://www.sitemaps.org/schemas/sitemap/0.9""#));
+        for attribute in [r#"rel="canonical" href"#, r#"property="og:url" content"#] {
+            let url = "https://example.org/a&amp;b/questions/index.html";
+            assert!(index::page(&public).contains(&format!(r#"{attribute}="{url}""#)));
+        }
         assert_eq!(private.sitemap(), None);
         assert!(!index::page(&private).contains("og:url"));
+        assert!(!index::page(&private).contains("canonical"));
+    }
+
+    #[test]
+    fn the_still_of_a_partition_shows_both_sides_and_the_lost_write() {
+        let site = site(None);
+        let html = still::draw(&site.pages[0].still, &site.pages[0].question);
+        for (part, count) in [
+            (">x = 1<", 2),
+            (">x = 3<", 3),
+            (r#"class="group""#, 2),
+            (r#"class="across""#, 1),
+            (r#"class="has""#, 2 + 3),
+            (r#"class="flag""#, 1),
+            ("can no longer <br>be committed", 2),
+        ] {
+            assert_eq!(html.matches(part).count(), count, "{part}");
+        }
     }
 
     #[test]

@@ -7,6 +7,8 @@ use coracle_lessons::question::still::{Call, Entry, Key, Node, Still, Store};
 use super::html::{escape, term_class};
 use super::ring;
 
+const LOST: &str = r#"<span class="remark">can no longer <br>be committed</span>"#;
+
 pub(super) fn draw(still: &Still, question: &Question) -> String {
     let has_variables = question.decisive_step().task.show.contains(&Picture::Logs);
     let view = still.store.as_ref().map_or_else(|| logs(still, has_variables), keys);
@@ -30,11 +32,14 @@ fn logs(still: &Still, has_variables: bool) -> String {
     let indexes = || still.first..still.first + count;
     let line = |index: u64| if index == still.committed { " class=\"commit\"" } else { "" };
     let variable = |cell: String| if has_variables { cell } else { String::new() };
-    let row = |node: &Node| {
+    let row = |(at, node): (usize, &Node)| {
+        let has_lost = |index: u64| is_lost(still, node, index);
         let cell = |(index, slot): (u64, &Option<Entry>)| {
             let content = match slot {
-                Some(slot) => entry(slot, index <= node.commit),
+                Some(slot) if has_lost(index) => entry(slot, " open is-lost"),
+                Some(slot) => entry(slot, if index <= node.commit { "" } else { " open" }),
                 None if index < node.start => r#"<span class="entry">snapshot</span>"#.to_owned(),
+                None if has_lost(index - 1) => LOST.to_owned(),
                 None => String::new(),
             };
             format!("<td{}>{content}", line(index))
@@ -43,35 +48,54 @@ fn logs(still: &Still, has_variables: bool) -> String {
             true => format!("<td colspan=\"{count}\">log ends at index {}", node.end - 1),
             false => indexes().zip(&node.entries).map(cell).collect(),
         };
+        let is_across = at > 0 && ring::separates(still, [at - 1, at]);
+        let across = if is_across { r#" class="across""# } else { "" };
         let earlier = match () {
-            () if node.start > 1 => "snapshot",
-            () if still.first <= still.set_up => "set-up",
-            () => "earlier",
+            () if node.end < still.first => "",
+            () if node.start > 1 => r#"<span class="entry">snapshot</span>"#,
+            () if still.first <= still.set_up => r#"<span class="entry">set-up</span>"#,
+            () => r#"<span class="entry">earlier</span>"#,
         };
         let (id, status, commit) = (node.id, node.status.name(), node.commit);
         let next = node.next.map(|next| next.to_string()).unwrap_or_default();
         format!(
-            "<tr><th scope=\"row\" class=\"{status}\"><i>{id}</i> <span>{status}</span>\
-             <td{}><span class=\"entry\">{earlier}</span>{cells}{}\n",
+            "<tr{across}><th scope=\"row\" class=\"{status}\"><i>{id}</i> <span>{status}</span>\
+             <td{}>{earlier}{cells}{}\n",
             line(still.first - 1),
             variable(format!(r#"<td class="variable">{commit}<td class="variable">{next}"#)),
         )
     };
+    // The flag ends at the commit line, after the columns of the nodes and the earlier entries.
+    let flag = (still.committed + 3).checked_sub(still.first).filter(|span| *span >= 2);
+    let flag = flag.map(|span| {
+        format!(r#"<tfoot><tr><td colspan="{span}"><span class="flag">committed</span>"#)
+    });
     let table = format!(
-        "<table class=\"logs\"><thead><tr><th>Index<th>0–{}{}{}<tbody>\n{}</table>",
+        "<table class=\"logs\"><thead><tr><th>Index<th>0–{}{}{}<tbody>\n{}{}</table>",
         still.first - 1,
         indexes().map(|index| format!("<th>{index}")).collect::<String>(),
         variable("<th>commitIndex<th>nextIndex".to_owned()),
-        still.nodes.iter().map(row).collect::<String>(),
+        still.nodes.iter().enumerate().map(row).collect::<String>(),
+        flag.unwrap_or_default(),
     );
     let legend = r#"<span class="key">committed</span><span class="key open">pending</span>"#;
     card("Logs", legend, &table)
 }
 
-fn entry(entry: &Entry, is_committed: bool) -> String {
+/// Whether another entry has been committed at the index of this node's entry.
+fn is_lost(still: &Still, node: &Node, index: u64) -> bool {
+    let term = |node: &Node| {
+        let column = index.checked_sub(still.first)? as usize;
+        Some(node.entries.get(column)?.as_ref()?.term)
+    };
+    let committed = still.nodes.iter().filter(|other| other.commit >= index).find_map(term);
+    term(node).zip(committed).is_some_and(|(own, committed)| own != committed)
+}
+
+fn entry(entry: &Entry, classes: &str) -> String {
     let (term, label) = (entry.term, escape(&entry.label));
-    let (class, open) = (term_class(term), if is_committed { "" } else { " open" });
-    format!(r#"<span class="entry {class}{open}"><b>t{term}</b> {label}</span>"#)
+    let label = if label.contains('=') { format!("<samp>{label}</samp>") } else { label };
+    format!(r#"<span class="entry {}{classes}"><b>t{term}</b> {label}</span>"#, term_class(term))
 }
 
 fn keys(store: &Store) -> String {

@@ -10,6 +10,7 @@ pub struct Still {
     pub nodes: Vec<Node>,
     /// The pairs of nodes whose link is cut in at least one direction, lower number first.
     pub cuts: Vec<[u8; 2]>,
+    pub messages: Vec<Message>,
     /// The index of the first element of each [`Node::entries`].
     pub first: u64,
     /// The entries before this index only bootstrap the cluster.
@@ -26,8 +27,8 @@ pub struct Node {
     pub id: u8,
     pub status: Status,
     pub term: u64,
-    /// The value that it has applied last.
-    pub value: Option<String>,
+    /// The key and the value of the last write that it has applied.
+    pub write: Option<[String; 2]>,
     pub commit: u64,
     /// The leader's `nextIndex` for it.
     pub next: Option<u64>,
@@ -60,6 +61,15 @@ impl Status {
             Status::Crashed => "crashed",
         }
     }
+}
+
+/// A message in flight.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    pub from: u8,
+    pub to: u8,
+    /// Routine messages have none.
+    pub label: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,13 +4,15 @@
 use std::{env, fs, slice};
 
 use coracle_lab::looks::{KeysOf, Look, NodeOf, Seen};
-use coracle_lab::protocol::{ClientView, Condition, Lab, NodeView};
+use coracle_lab::protocol::{
+    AppendResult, ClientView, Condition, Flight, Lab, NodeView, RaftMessage,
+};
 use coracle_lessons::lesson::{OUTPUTS_OF_QUESTION, Picture, Task, id, plain};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::Ran;
 use coracle_lessons::play::{Laboratory, story};
 use coracle_lessons::question::Question;
-use coracle_lessons::question::still::{Call, Entry, Key, Node, Status, Still, Store};
+use coracle_lessons::question::still::{Call, Entry, Key, Message, Node, Status, Still, Store};
 use coracle_lessons::{condition, read};
 use futures_util::FutureExt;
 
@@ -57,13 +59,23 @@ fn node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
         id: view.id,
         status,
         term: view.term,
-        value: write.and_then(|write| write.value.clone()),
+        write: write.and_then(|write| Some([write.key.clone(), write.value.clone()?])),
         commit: view.commit,
         next: followers.find(|it| it.node == view.id).map(|it| it.next),
         end,
         start: view.log.first,
         entries: indexes.map(entry).collect(),
     }
+}
+
+/// The labels are those of the live picture.
+fn message(flight: &Flight) -> Option<Message> {
+    let label = match flight.raft? {
+        RaftMessage::VoteResponse { is_granted: false } => Some("no"),
+        RaftMessage::AppendResponse(AppendResult::Conflict) => Some("rejected"),
+        _ => None,
+    };
+    Some(Message { from: flight.from, to: flight.to, label: label.map(str::to_owned) })
 }
 
 async fn store(bench: &Bench) -> Result<Store, String> {
@@ -78,7 +90,7 @@ async fn store(bench: &Bench) -> Result<Store, String> {
             create_revision: key.create_revision,
             mod_revision: key.mod_revision,
             version: key.version,
-            lease_seconds: left_ms.map(|millis| (millis / 1_000.0).round() as u64),
+            lease_seconds: left_ms.map(|millis| (millis / 1_000.0).ceil() as u64),
         }
     };
     let (revision, compacted) = (keys.revision, keys.compact_revision);
@@ -86,21 +98,21 @@ async fn store(bench: &Bench) -> Result<Store, String> {
 }
 
 fn calls(bench: &Bench, lab: &Lab, task: &Task) -> Vec<Call> {
+    let count = task.stop.as_ref().and_then(|stop| stop.outputs).unwrap_or(OUTPUTS_OF_QUESTION);
     let client = |client: &ClientView| Call {
         name: client.name.clone(),
         note: match client.condition {
             Condition::Up => "client".to_owned(),
             ref other => format!("client, {}", other.name()),
         },
-        output: client.lines.last().cloned().unwrap_or_default(),
+        output: client.lines[client.lines.len().saturating_sub(count)..].join("\n"),
         has_failed: false,
     };
-    let count = task.stop.as_ref().and_then(|stop| stop.outputs).unwrap_or(OUTPUTS_OF_QUESTION);
     let runs = bench.runs();
     let commands = runs[runs.len().saturating_sub(count)..].iter().map(|run| Call {
         name: run.line().to_owned(),
         note: run.node().map(|node| format!("sent to node {node}")).unwrap_or_default(),
-        output: run.printed(true).trim().to_owned(),
+        output: run.printed(true).trim().replace('\n', " "),
         has_failed: run.code().is_some_and(|code| code != 0),
     });
     lab.clients.iter().map(client).chain(commands).collect()
@@ -110,8 +122,9 @@ async fn capture(bench: &Bench, task: &Task) -> Result<Still, String> {
     // Only frames have the labels of entries.
     bench.recorder.replace(Some(Recorder::default()));
     bench.record().await;
-    let frame = bench.recorder.take().and_then(|mut recorder| recorder.clip.stills.pop());
-    let lab = frame.expect("a frame was requested").lab;
+    let mut clip = bench.recorder.take().expect("it was set").clip;
+    let lab = clip.stills.pop().expect("a frame was requested").lab;
+    let flights = clip.flights.iter().filter(|it| it.arrives > lab.time && !it.lost);
     let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
     let end = nodes().map(|node| node.log.next()).max().unwrap_or_default();
     // Raft's variables take the room of two entries.
@@ -125,6 +138,7 @@ async fn capture(bench: &Bench, task: &Task) -> Result<Still, String> {
     Ok(Still {
         nodes: nodes().map(|view| node(&lab, view, first..end)).collect(),
         cuts,
+        messages: flights.filter_map(message).collect(),
         first,
         set_up: lab.set_up,
         committed: lab.highest_commit,
