@@ -105,6 +105,12 @@ test("a reader steps through a live cluster under a path prefix, and takes it ov
 
   await page.getByRole("button", { name: "Try it yourself" }).press("Enter");
   const terminal = page.frameLocator("iframe").locator("#terminal-input");
+  await terminal.waitFor();
+  const { time_ms: time } = await cluster(page);
+  assert.ok(await page.getByText("Time resumes when you").isVisible());
+  assert.equal(await page.locator(".captions li:visible").count(), 0);
+  await page.waitForTimeout(300);
+  assert.equal((await cluster(page)).time_ms, time);
   await terminal.fill("get x");
   await terminal.press("Enter");
   await page.frameLocator("iframe").getByTestId("run").last().getByText(/^x\s+3/).waitFor();
@@ -114,6 +120,42 @@ test("a reader steps through a live cluster under a path prefix, and takes it ov
   await page.emulateMedia({ media: "print" });
   assert.equal(await page.locator(".captions li:visible").count(), 5);
   assert.ok(await page.locator(".still svg").isVisible());
+});
+
+test("a figure that breaks a rule on purpose reports no bug", async (t) => {
+  const page = await blankTab(t, { realTime: true, serviceWorkers: "block" });
+  await page.goto(address("persistent-state"));
+  await play(page, 3);
+  const banner = page.frameLocator("iframe").getByTestId("violations");
+  const expected = /^A guarantee was violated:\s*nodes . and . both led in term 3$/;
+  assert.match(await banner.innerText(), expected);
+  await page.getByRole("button", { name: "Try it yourself" }).click();
+  await page.frameLocator("iframe").locator("#terminal-input").waitFor();
+  assert.match(await banner.innerText(), expected);
+});
+
+test("a figure shows the output of its clients, and all of a snapshot's label", async (t) => {
+  const page = await blankTab(t, { realTime: true, serviceWorkers: "block" });
+  const frame = page.frameLocator("iframe");
+  await page.goto(address("fencing-tokens"));
+  await play(page, 4);
+  await frame.locator("#figure").getByText("rejected: its token is stale").waitFor();
+  await page.goto(address("snapshots"));
+  await play(page, 2);
+  const row = frame.locator(".logs tr", { hasText: "snapshot" }).first();
+  const head = await row.locator("th").boundingBox();
+  assert.ok((await row.getByText("snapshot").boundingBox()).x >= head.x + head.width);
+});
+
+test("the course's header has its links on one line on a phone", async (t) => {
+  const page = await openSite(t, "#course");
+  for (const width of [320, 360, 400]) {
+    await page.setViewportSize({ ...PHONE, width });
+    const lines = (links) => new Set(links.map((link) => link.offsetTop)).size;
+    await page.locator(".ways a").first().waitFor();
+    assert.equal(await page.locator(".ways a").evaluateAll(lines), 1, `${width} px`);
+    assert.equal(await overflow(page), 0);
+  }
 });
 
 test("a figure starts although its frame's script is late, and fits a phone", async (t) => {
@@ -161,6 +203,7 @@ test("every live figure plays all its steps, and agrees with its still", LONG, a
     const count = await page.locator(".stepper button").count();
     for (let number = 1; number <= count; number += 1) {
       await play(page, number);
+      assert.equal(await page.frameLocator("iframe").getByText("bug in Coracle").count(), 0, name);
       if (number !== decisive) continue;
       const live = (await cluster(page)).nodes.map((it) => [it.up ? it.role : "crashed", +it.term, +it.commit]);
       assert.deepEqual(live, still.nodes.map((it) => [it.status, it.term, it.commit]), name);

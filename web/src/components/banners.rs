@@ -35,22 +35,22 @@ pub(crate) struct ViolationsProps {
 }
 
 /// The violated guarantees. Some lessons break the rules that they depend on, and show them as a
-/// part of the picture.
+/// part of the picture. A violation is a bug only while all those rules hold.
 #[component]
 pub(crate) fn Violations(props: &ViolationsProps) -> Html {
-    let (violations, is_lesson, is_in_picture) = use_slice((), |state, ()| {
+    let (violations, is_expected, is_in_picture) = use_slice((), |state, ()| {
         let is_lesson = state.classroom.lesson().is_some();
         let has_room = is_lesson && state.is_focused() && !state.view.geometry.plan.is_row;
-        (state.view.lab.violations.clone(), is_lesson, has_room)
+        (state.view.lab.violations.clone(), is_lesson || state.has_broken_rule, has_room)
     });
     html! {
         if !violations.is_empty() && is_in_picture == props.is_in_picture {
             <div class="banner is-bad" role="alert" data-testid="violations" tabindex="0">
                 <strong>
-                    { if is_lesson { classroom::VIOLATIONS } else { text::VIOLATIONS } }
+                    { if is_expected { classroom::VIOLATIONS } else { text::VIOLATIONS } }
                 </strong>
                 <ul>{ for violations.iter().map(|text| html! { <li>{ text }</li> }) }</ul>
-                if !is_lesson { <p>{ text::PLEASE_REPORT }</p> }
+                if !is_expected { <p>{ text::PLEASE_REPORT }</p> }
             </div>
         }
     }

@@ -29,8 +29,7 @@ pub(crate) async fn open(control: Controller, fragment: String) {
     let mut parts = fragment.trim_start_matches(QUESTION).split('&');
     let name = parts.next().unwrap_or_default();
     let Some(number) = parts.find_map(|part| part.strip_prefix("step=")) else {
-        control.dispatch(Msg::Guide(GuideMsg::Set(None)));
-        return control.playback.speed(Speed::Rate(1.0));
+        return hand_over(&control, &fragment).await;
     };
     let present = control.store.get(|it| it.figure().filter(|it| it.name == name).cloned());
     let story = match &present {
@@ -65,27 +64,50 @@ pub(crate) async fn open(control: Controller, fragment: String) {
     control.arrange(workspace::Change::Tab(tab));
 }
 
+/// Time stays paused until the reader acts, because many steps end in a brief state.
+async fn hand_over(control: &Controller, fragment: &str) {
+    control.dispatch(Msg::Guide(GuideMsg::Set(None)));
+    control.playback.speed(Speed::Paused);
+    let actions = control.store.read().actions;
+    while address::fragment() == fragment && control.store.read().playback.speed == Speed::Paused {
+        if control.store.read().actions != actions {
+            return control.playback.speed(Speed::Rate(1.0));
+        }
+        _ = control.store.next_change().await;
+    }
+}
+
 #[derive(Clone, PartialEq)]
 struct Shown {
     phase: Phase,
     /// The index of the step that is shown or being played.
     stop: usize,
     runs: Vec<Rc<Run>>,
+    /// The name and the latest lines of each client.
+    clients: Vec<(String, String)>,
 }
 
 fn shown(state: &State, (): &()) -> Option<Shown> {
     let guide = state.figure()?;
     let stop = guide.current();
-    let count = guide.story.steps[stop].task.stop.as_ref()?.outputs;
+    let count = guide.story.steps[stop].task.stop.as_ref()?.outputs.unwrap_or(OUTPUTS_OF_QUESTION);
     let mut runs = state.shown_runs();
-    runs.drain(..runs.len().saturating_sub(count.unwrap_or(OUTPUTS_OF_QUESTION)));
-    Some(Shown { phase: guide.phase, stop, runs })
+    runs.drain(..runs.len().saturating_sub(count));
+    let clients = state.view.lab.clients.iter().filter_map(|client| {
+        let lines = &client.lines[client.lines.len().saturating_sub(count)..];
+        (!lines.is_empty()).then(|| (client.name.clone(), lines.join("\n")))
+    });
+    Some(Shown { phase: guide.phase, stop, runs, clients: clients.collect() })
 }
 
-/// The story's latest commands. The question's page reads the progress from the attributes.
+/// The latest output of the story's clients and commands. The question's page reads the progress
+/// from the attributes.
 #[component]
 pub(crate) fn FigureCalls() -> Html {
-    let Some(Shown { phase, stop, runs }) = use_slice((), shown) else { return html! {} };
+    let Some(Shown { phase, stop, runs, clients }) = use_slice((), shown) else { return html! {} };
+    let client = |(name, lines): &(String, String)| {
+        html! { <li><code>{ name }</code><samp class="lines out">{ lines }</samp></li> }
+    };
     let call = |run: &Rc<Run>| {
         html! {
             <li>
@@ -101,6 +123,8 @@ pub(crate) fn FigureCalls() -> Html {
     };
     html! {
         <ul id="figure" class="card figure-calls" data-state={phase.name()}
-            data-step={(stop + 1).to_string()}>{ for runs.iter().map(call) }</ul>
+            data-step={(stop + 1).to_string()}>
+            { for clients.iter().map(client).chain(runs.iter().map(call)) }
+        </ul>
     }
 }

@@ -59,7 +59,7 @@ impl State {
         (self.playback.marks, self.playback.sought) = Default::default();
         self.runs.begin_anew();
         self.contents = Rc::default();
-        self.actions = 0;
+        (self.actions, self.has_broken_rule) = (0, false);
         self.classroom.tour = Tour::default();
     }
 }

@@ -1,6 +1,8 @@
 //! Applies the engine's reports to the state.
 
-use coracle_lab::protocol::{Answer, Frame, Outcome, Record, Report, Speed, StorageReason, What};
+use coracle_lab::protocol::{
+    Action, Answer, Fault, Frame, Outcome, Record, Report, Speed, StorageReason, What,
+};
 
 use super::classroom::Phase;
 use super::runs::Source;
@@ -61,6 +63,8 @@ impl State {
         let is_event = frame.records.iter().any(feed::is_event);
         for Record { node, what, .. } in &frame.records {
             self.actions += usize::from(matches!(what, What::Acted(_)));
+            self.has_broken_rule |=
+                matches!(what, What::Acted(Action::RuleOff(_) | Action::Fault(_, Fault::PutBack)));
             if matches!(what, What::Failed(_))
                 && self.view.node(*node).is_some_and(|it| it.is_joining)
             {
