@@ -238,8 +238,8 @@ fn node(node: &Node, place: Point) -> String {
     format!(
         "\n<g class=\"{name}\" transform=\"translate({place})\"><circle r=\"34\"/>{crown}\
          <text class=\"number\" x=\"{number_x}\" y=\"{number_y}\">{id}</text>{}\
-         <text class=\"role\" text-anchor=\"{anchor}\" transform=\"translate({role})\">{name}</text>\
-         <g class=\"badge {}\" transform=\"translate({badge})\">\
+         <text class=\"role\" text-anchor=\"{anchor}\" transform=\"translate({role})\">{name}\
+         </text><g class=\"badge {}\" transform=\"translate({badge})\">\
          <rect x=\"-14\" y=\"-10\" width=\"28\" height=\"20\" rx=\"10\"/>\
          <text>t{term}</text></g></g>",
         value.unwrap_or_default(),
