@@ -135,7 +135,7 @@ test("the space-time diagram", async (t) => {
   });
 
   await t.test("folds the repeated campaigns of a minority", async () => {
-    for (const [pre_vote, name, millis] of [[true, "PreVote", 60_000], [false, "RequestVote", 10_000]]) {
+    for (const [pre_vote, name, millis] of [[true, "PreVote", 60_000], [false, "RequestVote", 120_000]]) {
       await coracle.start({ seed: "1", nodes: 5, storage: "memory", tuning: { pre_vote } });
       await coracle.run(3000);
       const old = leader(await coracle.state()).id;

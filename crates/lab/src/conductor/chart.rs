@@ -63,9 +63,9 @@ fn is_success(flight: &Flight) -> bool {
 }
 
 /// Makes room in a full diagram, so that the retries during a long partition do not displace the
-/// election before them. Drops the oldest pre-votes and lost requests, except for the first and the
-/// last of identical ones.
-fn drop_repeats(exchanges: &mut Vec<&Exchange>) {
+/// election before them. Drops the oldest pre-votes, lost requests and failed campaigns, except for
+/// the first and the last of each series. `has_won` tells whether a node has led a term.
+fn drop_repeats(exchanges: &mut Vec<&Exchange>, has_won: impl Fn(NodeNumber, u64) -> bool) {
     let excess = exchanges.len().saturating_sub(SHOWN);
     if excess == 0 {
         return;
@@ -73,9 +73,17 @@ fn drop_repeats(exchanges: &mut Vec<&Exchange>) {
     let mut series: BTreeMap<String, Vec<&Flight>> = BTreeMap::new();
     for Exchange { request, .. } in exchanges.iter() {
         let Flight { from, to, lost, message, .. } = request;
-        if *lost || message.kind == MessageKind::PreVote {
-            series.entry(format!("{from} {to} {lost} {message:?}")).or_default().push(request);
-        }
+        let content = match request.raft {
+            // Each campaign has another term.
+            Some(RaftMessage::RequestVote { term, .. })
+                if message.kind == MessageKind::Vote && !has_won(*from, term) =>
+            {
+                "campaign".to_owned()
+            }
+            _ if *lost || message.kind == MessageKind::PreVote => format!("{message:?}"),
+            _ => continue,
+        };
+        series.entry(format!("{from} {to} {lost} {content}")).or_default().push(request);
     }
     let inner = series.values().filter_map(|all| all.get(1..all.len() - 1));
     let mut repeats: Vec<&Flight> = inner.flatten().copied().collect();
@@ -293,7 +301,9 @@ impl Conductor {
         let [from, to] = [stretch.from_ms, stretch.to_ms].map(|it| it.saturating_mul(MILLISECOND));
         let is_inside = |it: &&Exchange| it.flights().any(|it| it.arrives >= from && it.sent <= to);
         let mut inside: Vec<_> = chart.exchanges.iter().filter(is_inside).collect();
-        drop_repeats(&mut inside);
+        let leaders = chart.states.iter().filter(|(_, _, state, _)| state == Role::Leader.name());
+        let won: BTreeSet<_> = leaders.map(|(_, node, _, term)| (*node, *term)).collect();
+        drop_repeats(&mut inside, |node, term| won.contains(&(node, term)));
         let omitted = inside.len().saturating_sub(SHOWN);
         let beats = chart.beats.iter().filter(|(at, _)| (from..=to).contains(at));
         let state = |(at, id, state, term): &(Nanos, NodeNumber, String, u64)| {
