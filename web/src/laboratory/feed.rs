@@ -15,7 +15,7 @@ use crate::words::labels::feed as text;
 use crate::words::timeline;
 
 const LIST: &str = "feed-lines";
-/// How many lines are shown. Older ones are kept for a narrower filter.
+/// How many lines are shown, apart from faults. Older ones are kept for a narrower filter.
 const SHOWN_MAX: usize = 250;
 
 #[derive(Properties, PartialEq)]
@@ -70,9 +70,11 @@ fn Lines(props: &LinesProps) -> Html {
             let is_due = |line: &Rc<Line>| {
                 !state.playback.is_looking_back() || line.at <= state.view.lab.time
             };
-            let lines =
-                || state.feed.lines(filter).into_iter().rev().filter(is_due).take(SHOWN_MAX);
-            (!is_reading).then(|| lines().collect::<Vec<_>>())
+            let shown = |(number, line): (usize, Rc<Line>)| {
+                (number < SHOWN_MAX || line.topic == Topic::Fault).then_some(line)
+            };
+            let lines = || state.feed.lines(filter).into_iter().rev().filter(is_due).enumerate();
+            (!is_reading).then(|| lines().filter_map(shown).collect::<Vec<_>>())
         });
     if let Some(lines) = fresh {
         kept.replace(lines);

@@ -1,8 +1,8 @@
 //! The event feed: the latest lines of the trace in plain words.
 //!
-//! Frequent lines (messages, log, disk) are stored separately from the others (elections, faults,
-//! clients), so that they cannot replace them. Consecutive heartbeats are combined into one line
-//! with their number.
+//! Frequent lines (messages, log, disk), faults and the others (elections, clients) are stored
+//! separately, so that one kind cannot displace another. Consecutive heartbeats are combined into
+//! one line with their number.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -17,6 +17,7 @@ use crate::words::{Names, trace};
 
 const STORY_MAX: usize = 600;
 const NOISE_MAX: usize = 400;
+const FAULTS_MAX: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Topic {
@@ -201,6 +202,7 @@ pub(crate) struct Feed {
     pub(crate) version: u64,
     story: VecDeque<Rc<Line>>,
     noise: VecDeque<Rc<Line>>,
+    faults: VecDeque<Rc<Line>>,
     causes: Causes,
     names: Names,
     routes: Routes,
@@ -263,6 +265,7 @@ impl Feed {
         self.version += 1;
         let (lines, max) = match is_noise {
             true => (&mut self.noise, NOISE_MAX),
+            false if line.topic == Topic::Fault => (&mut self.faults, FAULTS_MAX),
             false => (&mut self.story, STORY_MAX),
         };
         lines.push_back(Rc::new(Line { number: self.version, ..line }));
@@ -277,8 +280,8 @@ impl Feed {
             let is_about = |node| line.node == node || line.affected.contains(node);
             filter.topics.contains(&line.topic) && filter.node.is_none_or(is_about)
         };
-        let mut lines: Vec<_> =
-            self.story.iter().chain(&self.noise).filter(wanted).cloned().collect();
+        let all = self.story.iter().chain(&self.noise).chain(&self.faults);
+        let mut lines: Vec<_> = all.filter(wanted).cloned().collect();
         lines.sort_unstable_by_key(|line| line.number);
         lines
     }
@@ -390,6 +393,14 @@ mod tests {
         absorb(&mut feed, actions.map(|action| record(0, What::Acted(action))).into());
         let count = |node| feed.lines(&Filter { node: Some(node), ..Filter::default() }).len();
         assert_eq!([1, 2, 3].map(count), [4, 2, 2]);
+    }
+
+    #[test]
+    fn elections_do_not_displace_the_fault_that_causes_them() {
+        let mut feed = Feed::default();
+        absorb(&mut feed, vec![record(0, What::Acted(Action::Crash(1)))]);
+        absorb(&mut feed, (0..2 * STORY_MAX).map(|_| elected(2)).collect());
+        assert_eq!(feed.lines(&Filter::default())[0].topic, Topic::Fault);
     }
 
     #[test]
