@@ -385,6 +385,9 @@ test("failed attempts reach the teacher, and a shown solution earns no credit", 
     await until("the attempt is stored", async () => isStored(await stored()));
     await id(page, "to-homework").press("Enter");
   };
+  // A lone prediction is stored without a run, which would count as a failure.
+  await attempt(PREDICTED, () => id(page, "choice").nth(0).check(),
+    ({ prediction, answer }) => prediction === 0 && answer === null);
   await attempt(PREDICTED, async (step) => {
     await id(page, "choice").nth(1).check();
     await err(page, step);

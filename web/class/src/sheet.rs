@@ -190,6 +190,7 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
         Mark::Checked => words::SOLVED,
         Mark::Claimed => words::CHECKING,
         Mark::NotDone => words::OPEN,
+        Mark::Failed if cell.work.is_failed_attempt() => words::UNFINISHED,
         Mark::Failed | Mark::NotCheckable => words::AGAIN,
     };
     html! {

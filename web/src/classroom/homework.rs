@@ -14,7 +14,7 @@ use super::actions::ClassroomControl;
 use crate::control::use_slice;
 use crate::dom;
 use crate::state::State;
-use crate::state::classroom::{Cluster, Open};
+use crate::state::classroom::Open;
 use crate::words::homework as words;
 
 /// The page for homework and for "You are the node".
@@ -187,9 +187,8 @@ pub(super) fn answer(open: &Open, link: &str) -> Option<Evidence> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Stage {
     attempt: u32,
-    /// The commands and faults of the preparation, and those including the student's.
-    prepared_actions: usize,
     actions: usize,
+    has_moves: bool,
     moves: usize,
     open_goals: usize,
     choice: Option<usize>,
@@ -197,27 +196,17 @@ struct Stage {
 
 impl Stage {
     /// `None` unless the student is working on a step with goals.
-    fn of(state: &State, before: Option<Stage>) -> Option<Stage> {
+    fn of(state: &State) -> Option<Stage> {
         let open = state.classroom.lesson().filter(|it| it.has_goals() && !it.is_done())?;
-        let is_ready =
-            open.cluster == Cluster::Ready && state.present().time >= open.player.ready_at;
-        let (attempt, actions) = (state.classroom.attempt, state.actions);
-        let before = before.filter(|it| it.attempt == attempt);
-        is_ready.then(|| Stage {
-            attempt,
-            prepared_actions: before.map_or(actions, |it| it.prepared_actions),
-            actions,
-            moves: open.direction.played,
+        let moves = open.direction.played;
+        state.is_step_prepared().then(|| Stage {
+            attempt: state.classroom.attempt,
+            actions: state.actions,
+            has_moves: if open.task().challenge.is_some() { moves > 0 } else { state.has_acted() },
+            moves,
             open_goals: open.progress.open(open.task()).len(),
             choice: open.choice,
         })
-    }
-
-    fn has_moves(self, open: &Open) -> bool {
-        match open.task().challenge {
-            Some(_) => self.moves > 0,
-            None => self.actions > self.prepared_actions,
-        }
     }
 }
 
@@ -237,16 +226,16 @@ impl ClassroomControl {
     /// run when the student leaves the page. It is called before each repaint.
     pub(super) fn note_attempt(&self) {
         let is_recorded = ORIGIN.with(|origin| matches!(origin, Origin::Named { .. }));
-        let before = STAGE.get();
-        let stage = is_recorded.then(|| Stage::of(&self.store.read(), before)).flatten();
-        let Some(stage) = stage.filter(|it| Some(*it) != before) else { return };
+        let stage = is_recorded.then(|| Stage::of(&self.store.read())).flatten();
+        let Some(stage) = stage.filter(|it| Some(*it) != STAGE.get()) else { return };
         STAGE.set(Some(stage));
         let Some(open) = self.store.read().classroom.lesson().cloned() else { return };
-        let has_moves = stage.has_moves(&open);
-        if !has_moves && open.choice.is_none() {
+        if open.choice.is_some() {
+            self.change_work(&open, |work| work.predict(open.choice, false));
+        }
+        if !stage.has_moves {
             return;
         }
-        self.change_work(&open, |work| work.predict(open.choice, false));
         let control = self.clone();
         spawn_local(async move {
             let Ok(link) = control.engine.link(None).await else { return };
@@ -256,12 +245,7 @@ impl ClassroomControl {
                     && state.classroom.lesson().is_some_and(Open::earns_credit)
             });
             let Some(answer) = answer(&open, &link).filter(|_| is_own) else { return };
-            control.change_work(&open, |work| {
-                // A new prediction alone does not replace the moves of an earlier attempt.
-                if has_moves || work.answer.is_none() {
-                    work.attempt(answer, dom::release());
-                }
-            });
+            control.change_work(&open, |work| work.attempt(answer, dom::release()));
         });
     }
 

@@ -222,7 +222,7 @@ pub(super) struct EndProps {
 pub(super) fn End(props: &EndProps) -> Html {
     let control = use_classroom();
     let EndProps { ref open, is_done, ref children } = *props;
-    let has_acted = use_slice((), |state, ()| state.actions > 0);
+    let has_acted = use_slice((), |state, ()| state.has_acted());
     let go = |step: usize| {
         let address = link(&open.name, open.lesson.steps.get(step).map_or(END, |step| &step.id));
         Callback::from(move |_| dom::address::go(&address))
@@ -247,7 +247,7 @@ pub(super) fn End(props: &EndProps) -> Html {
                     <span>{ if open.hints < hints { words::HINT } else { words::SOLUTION } }</span>
                 </button>
             }
-            if (open.step > 0 || has_acted) && has_cluster {
+            if (open.step > 0 || has_acted || is_done) && has_cluster {
                 <button class="quiet again" onclick={again} data-testid="again"
                     title={words::AGAIN}>
                     { icon(Icon::Again) }<span>{ words::RESET }</span>

@@ -87,6 +87,8 @@ pub(crate) struct State {
     pub(crate) attempt: u32,
     /// The number of commands and faults of the visitor or a script in this experiment.
     pub(crate) actions: usize,
+    /// How many of them have prepared the open step.
+    prepared_actions: usize,
     /// Whether one of them has disabled a rule of Raft, or made a node forget what it had synced.
     pub(crate) has_broken_rule: bool,
     /// Whether the run is from a link, and not from the visitor's own disks.

@@ -4,7 +4,7 @@ use coracle_lab::protocol::{
     Action, Answer, Fault, Frame, Outcome, Record, Report, Speed, StorageReason, What,
 };
 
-use super::classroom::Phase;
+use super::classroom::{Cluster, Phase};
 use super::runs::Source;
 use super::{State, feed};
 use crate::cluster_view::Selection;
@@ -50,6 +50,18 @@ impl State {
         }
     }
 
+    /// Whether the frames of the open step's preparation have all arrived.
+    pub(crate) fn is_step_prepared(&self) -> bool {
+        self.classroom.lesson().is_some_and(|open| {
+            open.cluster == Cluster::Ready && self.present().time >= open.player.ready_at
+        })
+    }
+
+    /// Whether the learner has run a command or injected a fault in the open step.
+    pub(crate) fn has_acted(&self) -> bool {
+        self.actions > self.prepared_actions
+    }
+
     fn frame(&mut self, frame: Frame, real: f64) {
         let before = self.present();
         let is_another = frame.lab.time < before.time || frame.lab.seed != before.seed;
@@ -61,6 +73,7 @@ impl State {
         let is_fast = frame.is_hurried || frame.lab.speed == Speed::Full;
         self.playback.is_racing = is_fast && self.playback.clip().is_none();
         let is_event = frame.records.iter().any(feed::is_event);
+        let is_prepared = self.is_step_prepared();
         for Record { node, what, .. } in &frame.records {
             self.actions += usize::from(matches!(what, What::Acted(_)));
             self.has_broken_rule |=
@@ -70,6 +83,9 @@ impl State {
             {
                 self.view.notice(raft::not_joined(*node), false);
             }
+        }
+        if !is_prepared {
+            self.prepared_actions = self.actions;
         }
         self.feed.absorb(&frame);
         self.playback.marks.absorb(&frame);

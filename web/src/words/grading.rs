@@ -29,7 +29,7 @@ pub const NEEDS_LINK: &str = "Homework files are not graded until you enter the 
 pub const OTHER_LINK: &str =
     "Some files were made with another link. Is this the one you gave out?";
 pub const ANSWER: &str = "The answer";
-pub const WATCH: &str = "Watch it in a new tab";
+pub const WATCH: &str = "Open the result in a new tab";
 pub const MARKS: &str = "What the marks mean";
 pub const MEANINGS: [&str; 4] = [
     "Solved: the answer was replayed on your set-up and solves the task. The CSV file calls this \

@@ -40,6 +40,7 @@ pub const FOR_TEACHER: &str = "For the teacher: grade this homework";
 pub const SOLVED: &str = "✓ solved";
 pub const CHECKING: &str = "checking…";
 pub const OPEN: &str = "to do";
+pub const UNFINISHED: &str = "unfinished";
 pub const AGAIN: &str = "do it again";
 pub const TEST_AGAIN: &str = "test it again";
 pub const OTHER_RELEASE: &str = "Your code passed on another version of this site, and your \
