@@ -2,7 +2,8 @@
 // and each row of labels. Scrolling does not change a layout.
 
 import {
-  coincide, describe, isClient, milestonesOf, nameOf, phasesOf, repeatsOf, roundsOf, stretchesOf, withoutRetries,
+  coincide, describe, futileStates, isClient, milestonesOf, nameOf, phasesOf, repeatsOf, roundsOf, stretchesOf,
+  withoutRetries,
 } from "./diagram-run.js";
 
 /**
@@ -53,6 +54,7 @@ export class Layout {
     this.operations = run.operations.map((it, at) => ({ ...it, at, key: `operation-${at}` }))
       .filter((it) => overlaps(it.begun_ms, it.ended_ms ?? Infinity));
     this.rounds = roundsOf(run, new Set(this.messages));
+    this.foldedStates = futileStates(run, this.rounds);
     this.phases = phasesOf(this.rounds);
     this.milestones = this.rounds.flatMap((it) => milestonesOf(run, it)).filter((it) => overlaps(it.time));
     this.items = new Map(this.selectable().sort((a, b) => a.time - b.time).map((it) => [it.key, it]));
@@ -89,8 +91,7 @@ export class Layout {
     const { from, to, zoom } = this.view;
     const flights = this.messages.map((it) => it.arrives_ms - it.sent_ms).sort((a, b) => a - b);
     const hop = Math.max(flights[flights.length >> 1] ?? 10, 0.1);
-    const foldedTerms = new Set(this.repeats.filter((it) => it.kind === "vote").map((it) => it.term));
-    const states = this.run.states.filter((it) => !foldedTerms.has(it.term) || !/^(candidate|follower)$/.test(it.state));
+    const states = this.run.states.filter((it) => !this.foldedStates.has(it));
     const events = [
       ...this.messages.flatMap((it) => [it.sent_ms, it.arrives_ms]),
       ...this.operations.flatMap((it) => [it.begun_ms, it.ended_ms]),
@@ -148,13 +149,13 @@ export class Layout {
     this.top = y;
     for (const [at, id] of clients.entries()) {
       row(clientHeights[at]);
-      this.lanes.set(id, { y: y - 10, stretches: stretchesOf(this.run, id) });
+      this.lanes.set(id, { y: y - 10, stretches: stretchesOf(this.run, id, this.foldedStates) });
     }
     row(6 * air);
     this.noteRow = row(notes, 11 * air);
     this.nodesTop = y;
     for (const [at, id] of nodes.entries()) {
-      this.lanes.set(id, { y: row(20, at < gaps ? this.step - 20 : 8 * air), stretches: stretchesOf(this.run, id) });
+      this.lanes.set(id, { y: row(20, at < gaps ? this.step - 20 : 8 * air), stretches: stretchesOf(this.run, id, this.foldedStates) });
     }
     this.bottom = y;
     row(3 + 4 * air);

@@ -86,10 +86,16 @@ function cutOf(links, id) {
   return others.some((other) => cutFrom(other).length <= others.length) ? others.join(", ") : "";
 }
 
-/** Divides a lane wherever its state or its cut links change. @type {(run: Run, id: number) => Stretch[]} */
-export function stretchesOf(run, id) {
+/**
+ * Divides a lane wherever its state or its cut links change. Of consecutive `folded` states, only the
+ * first and the last remain.
+ * @type {(run: Run, id: number, folded: Set<Run["states"][number]>) => Stretch[]}
+ */
+export function stretchesOf(run, id, folded) {
+  const states = run.states.filter((it) => it.id === id)
+    .filter((it, at, all) => ![all[at - 1], it, all[at + 1]].every((one) => folded.has(one)));
   const changes = [
-    ...run.states.filter((it) => it.id === id).map(({ time_ms, state, term }) => ({ from: time_ms, state, term })),
+    ...states.map(({ time_ms, state, term }) => ({ from: time_ms, state, term })),
     ...run.cuts.map(({ time_ms, links }) => ({ from: time_ms, cut: cutOf(links, id) })),
   ];
   /** @type {Stretch[]} */
@@ -188,6 +194,17 @@ export function repeatsOf(run, rounds) {
     if (kind === "append" && retries.length === requests.length && !isWriting) return true;
     return recurs(`${requests[0].fields} ${requests.map((it) => it.to)}`);
   });
+}
+
+/**
+ * The candidates and voters of the terms that have no leader, and no campaign among the `shown` rounds.
+ * @type {(run: Run, shown: Round[]) => Set<Run["states"][number]>}
+ */
+export function futileStates(run, shown) {
+  const futile = new Set(run.states.filter((it) => it.state === "candidate").map((it) => it.term));
+  for (const it of run.states) if (it.state === "leader") futile.delete(it.term);
+  for (const it of shown) if (it.kind === "vote") futile.delete(it.term);
+  return new Set(run.states.filter((it) => futile.has(it.term) && /^(candidate|follower)$/.test(it.state)));
 }
 
 /** Says what rounds of one kind carry, if they share a caption. @type {(run: Run, rounds: Round[]) => string} */
