@@ -187,7 +187,7 @@ test("typed text, the focus and the scroll position survive the console's polls"
   assert.equal(await focusedText(), "half");
 
   await click("to-clients");
-  await page.getByRole("searchbox", { name: "Prefix" }).pressSequentially("/\\x61/");
+  await page.getByRole("searchbox", { name: "Prefix", exact: true }).pressSequentially("/\\x61/");
   await put("/a/b/c", "x");
   await shows("prefixes", "/a/b/");
   assert.equal(await focusedText(), "/\\x61/");
