@@ -54,44 +54,11 @@ impl Defragmenter {
         options: BackendOptions,
         held: HeldHistory,
     ) -> Result<(), Error> {
-        let Defragmenter {
-            runtime,
-            backend,
-            store,
-            worker,
-            healing,
-            stop,
-            meters,
-            clock,
-            retention,
-            requests,
-        } = self.clone();
+        let Defragmenter { runtime, worker, healing, meters, clock, requests, .. } = self.clone();
         let request =
             requests.fetch_add((held == HeldHistory::Await).into(), Ordering::Relaxed) + 1;
-        let measured = backend.clone();
-        let compact_revision = store.compact_revision();
-        let step = move || -> Result<Option<Stepped>, Fatal> {
-            // The next start removes an unfinished copy.
-            if stop.reason().is_some() {
-                return Ok(Some(Stepped::Done(Err(Error::Stopped))));
-            }
-            // Compacted revisions are removed first: the copy would only take their space again.
-            if store.is_removing(compact_revision) {
-                match (retention.compact_step(limits::COMPACTION_BATCH)?, held) {
-                    (CompactionStep::Held, HeldHistory::Await) => return Ok(Some(Stepped::Held)),
-                    (CompactionStep::Held, HeldHistory::Copy) => {}
-                    _ => return Ok(None),
-                }
-            }
-            match backend.defragment_step_with(options) {
-                Ok(continues) => Ok((!continues).then_some(Stepped::Done(Ok(())))),
-                Err(DefragmentError::Fatal(fatal)) => Err(fatal),
-                Err(error) => {
-                    crate::log!(warn, %error, "failed to defragment");
-                    Ok(Some(Stepped::Done(Err(Error::Other(Code::Unknown, error.to_string())))))
-                }
-            }
-        };
+        let measured = self.backend.clone();
+        let step = self.step(options, held);
         let (sender, done) = oneshot::channel();
         // A task of its own completes the work even if the caller stops waiting.
         runtime.spawn(async move {
@@ -140,5 +107,37 @@ impl Defragmenter {
             let _ = sender.send(done);
         });
         done.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// The job that the worker repeats until it returns `Some`.
+    fn step(
+        &self,
+        options: BackendOptions,
+        held: HeldHistory,
+    ) -> impl Fn() -> Result<Option<Stepped>, Fatal> + Clone + use<> {
+        let Defragmenter { backend, store, stop, retention, .. } = self.clone();
+        let compact_revision = store.compact_revision();
+        move || -> Result<Option<Stepped>, Fatal> {
+            // The next start removes an unfinished copy.
+            if stop.reason().is_some() {
+                return Ok(Some(Stepped::Done(Err(Error::Stopped))));
+            }
+            // Compacted revisions are removed first: the copy would only take their space again.
+            if store.is_removing(compact_revision) {
+                match (retention.compact_step(limits::COMPACTION_BATCH)?, held) {
+                    (CompactionStep::Held, HeldHistory::Await) => return Ok(Some(Stepped::Held)),
+                    (CompactionStep::Held, HeldHistory::Copy) => {}
+                    _ => return Ok(None),
+                }
+            }
+            match backend.defragment_step_with(options) {
+                Ok(continues) => Ok((!continues).then_some(Stepped::Done(Ok(())))),
+                Err(DefragmentError::Fatal(fatal)) => Err(fatal),
+                Err(error) => {
+                    crate::log!(warn, %error, "failed to defragment");
+                    Ok(Some(Stepped::Done(Err(Error::Other(Code::Unknown, error.to_string())))))
+                }
+            }
+        }
     }
 }
