@@ -42,9 +42,7 @@ impl Requirement {
     }
 }
 
-#[test]
-fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
-    let requirements = requirements()?;
+fn check_coverage(requirements: &[Requirement]) -> Result<()> {
     let bare: Vec<&str> = requirements
         .iter()
         .filter(|one| one.proofs.is_empty() && one.differs.is_empty() && one.not_done.is_empty())
@@ -52,6 +50,26 @@ fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
         .collect();
     ensure!(bare.is_empty(), "neither a test with its label nor a reason: {}", bare.join(", "));
     Ok(())
+}
+
+#[test]
+fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
+    check_coverage(&requirements()?)
+}
+
+#[test]
+fn a_bad_list_of_requirements_is_rejected() {
+    let check = |list: &str| check_coverage(&parse(list)?);
+    check("KV-01 Put\n    not done: a reason").unwrap();
+    for (list, expected) in [
+        ("KV-01 Put", "neither a test"),
+        ("KV-01 Put\nKV-01 Get", "twice"),
+        ("KV-01 Put\n    + missing.rs", "proof missing.rs"),
+        ("KV-01 Put\n    + Cargo.toml: kv_01_missing", "has no test"),
+    ] {
+        let error = check(list).unwrap_err().to_string();
+        assert!(error.contains(expected), "{list}: {error}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::packages;
 
@@ -22,4 +22,16 @@ fn the_linted_copy_has_the_same_dependencies_and_targets() -> Result<()> {
     let original = &packages("crates/concurrency")?[0];
     assert_eq!(outline(copy.context("the workspace has no such member")?), outline(original));
     Ok(())
+}
+
+#[test]
+fn a_copy_with_another_client_version_or_target_differs() {
+    let package = |version: &str, target: &str| {
+        outline(&json!({
+            "dependencies": [{ "name": "etcd-client", "req": version }],
+            "targets": [{ "name": target }],
+        }))
+    };
+    assert_ne!(package("^1", "lock"), package("^2", "lock"));
+    assert_ne!(package("^1", "lock"), package("^1", "election"));
 }

@@ -14,6 +14,9 @@ use std::fmt::Write;
 use self::gate_table::{GATES, Gate, GateEffect};
 use self::row::{Effect, Flag, SECTIONS};
 use self::table::FLAGS;
+use crate::text::{SOURCES, Source};
+
+const CONFIG: &str = "server/src/config";
 
 /// The text of `docs/flags.md`.
 fn markdown() -> String {
@@ -75,8 +78,7 @@ fn the_page_of_flags_is_the_table() {
 
 /// A misspelt name would read as an empty value. `Values::get` asserts the name too, but only on
 /// the paths that a test takes.
-#[test]
-fn the_configuration_names_only_flags_that_exist() {
+fn unknown_flags(sources: &[Source]) -> Vec<String> {
     // Options of `--auth-token`, and keys that only the configuration file has.
     let others = "priv-key pub-key sign-method config-file allowed-cn allowed-hostname crl-file \
                   client-transport-security peer-transport-security discovery-config \
@@ -86,21 +88,35 @@ fn the_configuration_names_only_flags_that_exist() {
     };
     let is_in_name = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
     let is_word = |word: &str| !word.is_empty() && word.chars().all(is_in_name);
-    for entry in std::fs::read_dir(crate::root().join("server/src/config")).unwrap() {
-        let path = entry.unwrap().path();
-        if ["tests.rs", "table.rs"].iter().any(|end| path.to_string_lossy().ends_with(end)) {
+    let mut violations = Vec::new();
+    for Source { path, text } in sources.iter().filter(|it| it.is_in(CONFIG)) {
+        if path.ends_with("tests.rs") || path.ends_with("table.rs") {
             continue;
         }
-        let text = std::fs::read_to_string(&path).unwrap();
-        let pieces = Vec::from_iter(text.split("\nmod tests {").next().unwrap().split('"'));
+        let code = text.split("\nmod tests {").next().unwrap_or_default();
+        let pieces = Vec::from_iter(code.split('"'));
         for pair in pieces.windows(2) {
             let (before, name) = (pair[0], pair[1]);
             let getter = before.strip_suffix('(').and_then(|it| it.rsplit_once("values."));
             let is_read = getter.is_some_and(|(_, method)| method.split('_').all(is_word));
             let looks_like_flag = name.contains('-') && name.split('-').all(is_word);
-            if is_read || looks_like_flag {
-                assert!(is_known(name), "{}: there is no flag --{name}", path.display());
+            if (is_read || looks_like_flag) && !is_known(name) {
+                violations.push(format!("{path}: there is no flag --{name}"));
             }
         }
     }
+    violations
+}
+
+#[test]
+fn the_configuration_names_only_flags_that_exist() {
+    assert!(SOURCES.iter().any(|source| source.is_in(CONFIG)), "{CONFIG} has moved");
+    assert_eq!(unknown_flags(&SOURCES), [""; 0]);
+}
+
+#[test]
+fn a_misspelt_flag_is_rejected() {
+    let count = |text| unknown_flags(&[Source::new(&format!("{CONFIG}/build.rs"), text)]).len();
+    assert_eq!(count("values.text(\"name\"); require(\"data-dir\");"), 0);
+    assert_eq!(count("values.text(\"nmae\"); require(\"data-dri\");"), 2);
 }

@@ -2,10 +2,8 @@
 //! import cycle, and that the types of `web` stay small and within their layer.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
 
-use crate::root;
+use crate::text::{SOURCES, is_function};
 
 /// The highest layer first. A module imports only from later rows; its crate's `lib.rs` describes
 /// them.
@@ -40,8 +38,8 @@ const WEB: &Layers = &[
     &["words"],
     &["model", "icon", "shapes"],
 ];
-/// The crate's root, the server's binary's files, and what its `proto` includes.
-const NO_LAYER: [&str; 5] = ["lib", "main", "allocator", "memory_functions", "generated"];
+/// The crate's root, and the files of the server's binary.
+const NO_LAYER: [&str; 4] = ["lib", "main", "allocator", "memory_functions"];
 /// Of one type, in all its `impl` blocks, with those of traits.
 const METHODS_MAX: usize = 40;
 
@@ -59,27 +57,17 @@ impl Source {
 }
 
 fn sources(directory: &str) -> Vec<Source> {
-    let directory = root().join(directory);
-    let source = |file: PathBuf| {
-        let path = file.strip_prefix(&directory).expect("below the directory").with_extension("");
-        let text = fs::read_to_string(&file).expect("a readable file");
-        Source { path: path.display().to_string(), text }
-    };
-    let sources: Vec<_> = rust_files(&directory).into_iter().map(source).collect();
-    assert!(!sources.is_empty(), "{} has no sources", directory.display());
+    let below = SOURCES.iter().filter_map(|source| {
+        let path = source.path.strip_prefix(directory)?.strip_prefix('/')?.strip_suffix(".rs")?;
+        Some(Source { path: path.to_owned(), text: source.text.clone() })
+    });
+    let sources: Vec<_> = below.collect();
+    assert!(!sources.is_empty(), "{directory} has no sources");
     sources
 }
 
 fn layer_of(layers: &Layers, module: &str) -> Option<usize> {
     layers.iter().position(|layer| layer.contains(&module))
-}
-
-fn rust_files(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flat_map(|it| rust_files(&it.expect("an entry").path())).collect(),
-        Err(_) if path.extension().is_some_and(|it| it == "rs") => vec![path.to_owned()],
-        Err(_) => Vec::new(),
-    }
 }
 
 /// The names that `text` takes from the crate's root, in a module `depth` levels below it. A glob,
@@ -128,10 +116,7 @@ fn wrong_imports(layers: &Layers, sources: &[Source]) -> Vec<String> {
 
 /// The type and the number of functions of each `impl` block, as rustfmt lays it out.
 fn impl_blocks(text: &str) -> Vec<(&str, usize)> {
-    let is_function = |line: &&str| {
-        let code = line.strip_prefix("    ").filter(|it| it.starts_with(char::is_alphabetic));
-        code.is_some_and(|code| code.split(' ').take(4).any(|word| word == "fn"))
-    };
+    let is_method = |line: &&str| line.strip_prefix("    ").is_some_and(is_function);
     let blocks = text.split("\nimpl").skip(1).filter_map(|rest| {
         let (head, body) = rest.split_once('{')?;
         let mut depth = 0;
@@ -142,7 +127,7 @@ fn impl_blocks(text: &str) -> Vec<(&str, usize)> {
         let start = head.rfind(" for ").map(|at| at + 4).or(head.find(outside_generics))?;
         let path = head[start..].trim_start().split(['<', ' ', '\n']).next()?;
         let lines = body.lines().take_while(|line| *line != "}");
-        Some((path.rsplit("::").next()?, lines.filter(is_function).count()))
+        Some((path.rsplit("::").next()?, lines.filter(is_method).count()))
     });
     blocks.collect()
 }
@@ -210,11 +195,13 @@ fn each_rule_fails_on_a_bad_example() {
         file("new", ""),
     ];
     assert_eq!(wrong_imports(WEB, &upward).len(), 3);
+    let sideways = wrong_imports(SERVER, &[file("rpc/kv", "use crate::console::Page;")]);
+    assert_eq!(sideways, ["rpc/kv: `crate::console` is no module of a lower layer"]);
     let console = file("app", "use coracle_web::control::A;\nuse coracle_web::cluster_view::B;");
     assert_eq!(wrong_console_imports(&[console]).len(), 1);
 
     let block = |head: &str, count| {
-        let method = "    pub(crate) async fn a() {\n        fn inner() {}\n    }\n";
+        let method = "    pub(in crate::a) async unsafe fn a() {\n        fn inner() {}\n    }\n";
         format!("\n{head} {{\n{}}}\n", method.repeat(count))
     };
     let state = |path: &str, count| {

@@ -10,6 +10,7 @@ mod flags_page;
 mod layers;
 mod licenses;
 mod provoked;
+mod text;
 mod tidy;
 
 use std::path::PathBuf;

@@ -24,8 +24,7 @@ triggered by a test named in `tests/data/errors.txt`.
 
 /// The name, code and text of each error. They are read from the source text, because compiling
 /// the core takes minutes.
-fn errors() -> Result<Vec<[String; 3]>> {
-    let source = fs::read_to_string(root().join("crates/api/src/error.rs"))?;
+fn errors(source: &str) -> Result<Vec<[String; 3]>> {
     let (_, table) = source.split_once("\nerrors! {\n").context("the table of errors has moved")?;
     let row = Regex::new(r#"^(\w+) (\w+) "(.*)";$"#)?;
     let lines = table.lines().take_while(|line| *line != "}").map(str::trim);
@@ -48,13 +47,13 @@ fn check_test(test: &str, name: &str, message: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn every_error_has_a_test_or_a_reason() -> Result<()> {
-    let list = fs::read_to_string(root().join(TESTS))?;
+/// Generates the page. Fails unless `list` has a test or a reason for exactly the errors in
+/// `source`.
+fn page(source: &str, list: &str) -> Result<String> {
     let lines = list.lines().filter(|line| !line.starts_with('#'));
     let mut tests: BTreeMap<&str, &str> = lines.filter_map(|line| line.split_once(' ')).collect();
     let mut by_code: BTreeMap<String, String> = BTreeMap::new();
-    for [name, code, message] in errors()? {
+    for [name, code, message] in errors(source)? {
         let test = tests.remove(name.as_str());
         let test = test.with_context(|| format!("{TESTS} needs a line `{name} FILE: TEST`"))?;
         let line = match test.strip_prefix("none: ") {
@@ -71,10 +70,32 @@ fn every_error_has_a_test_or_a_reason() -> Result<()> {
     for (code, lines) in &by_code {
         page += &format!("\n## {code}\n\n{lines}");
     }
+    Ok(page)
+}
+
+#[test]
+fn every_error_has_a_test_or_a_reason() -> Result<()> {
+    let source = fs::read_to_string(root().join("crates/api/src/error.rs"))?;
+    let page = page(&source, &fs::read_to_string(root().join(TESTS))?)?;
     if std::env::var_os("CORACLE_BLESS").is_some() {
         fs::write(root().join(PAGE), &page)?;
     }
     let is_current = fs::read_to_string(root().join(PAGE))? == page;
     ensure!(is_current, "{PAGE} is old: run this test with CORACLE_BLESS=1");
     Ok(())
+}
+
+#[test]
+fn a_bad_list_of_tests_is_rejected() {
+    let source = "\nerrors! {\n    Lost NotFound \"it is lost\";\n}";
+    page(source, "Lost none: a reason").unwrap();
+    for (list, expected) in [
+        ("", "needs a line"),
+        ("Lost none: a reason\nGone none: a reason", "do not exist"),
+        ("Lost Cargo.toml: a_missing_test", "has no test"),
+        ("Lost Cargo.toml", "does not expect"),
+    ] {
+        let error = page(source, list).unwrap_err().to_string();
+        assert!(error.contains(expected), "{list}: {error}");
+    }
 }

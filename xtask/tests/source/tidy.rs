@@ -1,170 +1,156 @@
 //! Checks the source text against rules that no compiler checks: the length of lines and functions,
 //! the documentation of modules, the wording of comments, and the dependencies between the parts.
 //!
-//! Each rule is one test, which lists every place that breaks it. Generated code is exempt.
+//! A rule is a function from sources to violations. Its test shows that it rejects bad examples,
+//! and then lists its violations in the repository. Generated code is exempt.
 //!
-//! The tests read the text line by line without a parser, so strings count as code. Some forbidden
-//! words are therefore joined from two parts here; otherwise this file would break its own rules.
+//! Strings count as code. Some forbidden words are therefore joined from two parts here; otherwise
+//! this file would break its own rules.
 
-use std::fs;
-use std::path::PathBuf;
-
-use crate::root;
+use crate::text::{SOURCES, Source, is_function, without_comment};
 
 const LINE_COLUMNS_MAX: usize = 100;
 /// The length of the longest function (`Node::start`). This limit may only be reduced; the aim is
 /// 70.
 const FUNCTION_LINES_MAX: usize = 78;
-/// All folders with Rust code.
-const PACKAGES: [&str; 8] = ["core", "crates", "edge", "server", "tests", "web", "worker", "xtask"];
 
-/// A source file with its path relative to the repository's root.
-struct Source {
-    path: String,
-    text: String,
-}
-
-impl Source {
-    /// Whether the file is in this folder.
-    fn is_in(&self, folder: &str) -> bool {
-        self.path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
-    }
-
-    /// Whether the file contains only tests, according to its path.
-    fn is_test(&self) -> bool {
-        self.is_in("tests") || self.path.contains("/tests/") || self.path.ends_with("/tests.rs")
-    }
-
-    /// The lines with their numbers, beginning with 1.
-    fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
-    }
-
-    /// The lines before the unit tests, without comments. `mod tests;` does not end the code.
-    fn code(&self) -> impl Iterator<Item = (usize, &str)> {
-        let next_lines = self.text.lines().skip(1).chain([""]);
-        self.lines()
-            .zip(next_lines)
-            .take_while(|((_, line), next)| *line != "#[cfg(test)]" || next.ends_with(';'))
-            .map(|((number, line), _)| (number, line.split("//").next().unwrap_or_default()))
-    }
-
-    fn place(&self, number: usize, what: &str) -> String {
-        format!("{}:{number}: {what}", self.path)
-    }
-}
-
-/// All Rust files that are not generated.
-fn sources() -> Vec<Source> {
-    let mut sources = Vec::new();
-    let mut folders: Vec<PathBuf> = PACKAGES.iter().map(|package| root().join(package)).collect();
-    while let Some(folder) = folders.pop() {
-        // Not every package must exist.
-        let Ok(entries) = fs::read_dir(&folder) else { continue };
-        for entry in entries {
-            let path = entry.expect("a readable folder").path();
-            if path.is_dir() && !path.ends_with("generated") && !path.ends_with("target") {
-                folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let shown =
-                    path.strip_prefix(root()).expect("below the root").display().to_string();
-                let text = fs::read_to_string(&path).expect("UTF-8");
-                sources.push(Source { path: shown, text });
-            }
-        }
-    }
-    assert!(sources.len() > 20, "the source files have moved: {} found", sources.len());
-    sources.sort_by(|one, other| one.path.cmp(&other.path));
-    sources
-}
-
-/// Fails with a list of all places that break a rule.
+/// Fails unless `rule` rejects each bad example and accepts the repository. An example is a
+/// directory and the text of a file in it.
 #[track_caller]
-fn expect_none(rule: &str, places: &[String]) {
-    assert!(places.is_empty(), "{rule}; broken {} times:\n{}", places.len(), places.join("\n"));
-}
-
-/// The lines with one of the words in the code of the wanted files, without comments and tests.
-fn uses(wanted: impl Fn(&Source) -> bool, words: &[&str]) -> Vec<String> {
-    let mut places = Vec::new();
-    for source in sources().iter().filter(|source| wanted(source)) {
-        for (number, line) in source.code() {
-            for word in words.iter().filter(|word| line.contains(**word)) {
-                places.push(source.place(number, word));
-            }
-        }
+fn enforce(reason: &str, rule: impl Fn(&[Source]) -> Vec<String>, bad_examples: &[(&str, &str)]) {
+    assert!(!bad_examples.is_empty(), "a rule needs a bad example");
+    for (directory, text) in bad_examples {
+        // A rule for a directory that has been renamed would check nothing.
+        assert!(SOURCES.iter().any(|source| source.is_in(directory)), "{directory} has moved");
+        let example = Source::new(&format!("{directory}/example.rs"), text);
+        assert!(!rule(&[example]).is_empty(), "the rule accepts this in {directory}:\n{text}");
     }
-    places
+    let found = rule(&SOURCES);
+    assert!(found.is_empty(), "{reason}; broken {} times:\n{}", found.len(), found.join("\n"));
 }
 
-/// The lines with one of the words in all sources, including comments and tests.
-fn lines_with(words: &[&str]) -> Vec<String> {
-    let mut places = Vec::new();
-    for source in sources() {
-        for (number, line) in source.lines() {
-            for word in words.iter().filter(|word| line.contains(**word)) {
-                places.push(source.place(number, word));
-            }
-        }
+/// The rule that the selected files use none of the words, except in comments and unit tests.
+fn forbid_in_code(
+    is_selected: impl Fn(&Source) -> bool,
+    words: &[&str],
+) -> impl Fn(&[Source]) -> Vec<String> {
+    move |sources| {
+        let selected = sources.iter().filter(|source| is_selected(source));
+        selected.flat_map(|source| occurrences(source, source.code(), words)).collect()
     }
-    places
 }
 
-#[test]
-fn lines_are_at_most_100_columns_wide() {
-    let mut places = Vec::new();
-    for source in sources() {
+/// The rule that no file contains one of the words, even in comments and tests.
+fn forbid_everywhere(words: &[&str]) -> impl Fn(&[Source]) -> Vec<String> {
+    move |sources| sources.iter().flat_map(|it| occurrences(it, it.lines(), words)).collect()
+}
+
+fn occurrences(
+    source: &Source,
+    lines: impl Iterator<Item = (usize, impl AsRef<str>)>,
+    words: &[&str],
+) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (number, line) in lines {
+        let found = words.iter().filter(|word| line.as_ref().contains(**word));
+        violations.extend(found.map(|word| source.violation(number, word)));
+    }
+    violations
+}
+
+fn wide_lines(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for source in sources {
         for (number, line) in source.lines() {
             let columns = line.chars().count();
             // The table of errors contains etcd's texts unbroken, so that they can be found by a
             // search.
             let is_error_text = source.path == "crates/api/src/error.rs" && line.ends_with("\";");
             if columns > LINE_COLUMNS_MAX && !is_error_text {
-                places.push(source.place(number, &format!("{columns} columns")));
+                violations.push(source.violation(number, &format!("{columns} columns")));
             }
         }
     }
-    expect_none("lines have at most 100 columns", &places);
+    violations
+}
+
+#[test]
+fn lines_are_at_most_100_columns_wide() {
+    let line = "a".repeat(LINE_COLUMNS_MAX + 1);
+    enforce("lines have at most 100 columns", wide_lines, &[("core/src", &line)]);
+}
+
+/// The first line and the length of each function with a body, except nested ones.
+fn function_lengths(source: &Source) -> Vec<(usize, usize)> {
+    let mut lengths = Vec::new();
+    let mut lines = source.lines().map(|(number, line)| {
+        let code = without_comment(line);
+        (number, code.len() - code.trim_start().len(), code.trim())
+    });
+    while let Some(start @ (first, column, _)) = lines.find(|(.., code)| is_function(code)) {
+        let mut signature = std::iter::once(start).chain(lines.by_ref());
+        let end = signature.find(|(.., code)| code.ends_with(['{', '}', ';']));
+        if end.is_some_and(|(.., code)| code.ends_with('{')) {
+            // rustfmt puts the closing brace into the column in which the function begins.
+            let last = lines.find(|(_, indent, code)| *indent == column && *code == "}");
+            lengths.extend(last.map(|(last, ..)| (first, last - first + 1)));
+        }
+    }
+    lengths
+}
+
+fn long_functions(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for source in sources {
+        for (first, length) in function_lengths(source) {
+            if length > FUNCTION_LINES_MAX {
+                violations.push(source.violation(first, &format!("{length} lines")));
+            }
+        }
+    }
+    violations
 }
 
 #[test]
 fn functions_are_not_too_long() {
-    let mut places = Vec::new();
-    for source in sources() {
-        // The first line and the column of the current function. rustfmt puts its closing brace
-        // into the same column.
-        let mut open: Option<(usize, usize)> = None;
-        for (number, line) in source.lines() {
-            let text = line.trim_start();
-            let column = line.len() - text.len();
-            let ends_here = text.ends_with(';') || text.ends_with('}');
-            match open {
-                None if is_function(text) && !ends_here => open = Some((number, column)),
-                // The end of a signature without a body, over several lines.
-                Some((_, start)) if column == start && text.ends_with(';') => open = None,
-                Some((first, start)) if column == start && text == "}" => {
-                    let length = number - first + 1;
-                    if length > FUNCTION_LINES_MAX {
-                        places.push(source.place(first, &format!("{length} lines")));
-                    }
-                    open = None;
-                }
-                _ => {}
+    let body = "    a();\n".repeat(FUNCTION_LINES_MAX - 1);
+    let functions = [
+        "fn a() {",
+        "pub const fn a() {",
+        "pub(crate) fn a() {",
+        "pub(in crate::node) async fn a() {",
+        "pub unsafe extern \"C\" fn a() {",
+        "fn a() { // A comment;",
+    ]
+    .map(|signature| format!("{signature}\n{body}}}"));
+    let examples = functions.each_ref().map(|text| ("core/src", text.as_str()));
+    enforce("functions are too long to read at once", long_functions, &examples);
+}
+
+#[test]
+fn a_function_is_measured_from_its_signature_to_its_closing_brace() {
+    let lengths = |text: &str| function_lengths(&Source::new("a.rs", text));
+    assert_eq!(lengths("fn a() {}\nfn b(\n    c: C,\n) {\n    {\n    }\n}"), [(2, 6)]);
+    // A declaration has no body, however it is wrapped.
+    assert_eq!(lengths("fn a()\n    -> A;\nfn b(\n) -> B;\nfn c() {\n}"), [(5, 2)]);
+    // A string may continue in any column.
+    assert_eq!(lengths("fn a() {\n    let b = \"\n\";\n}"), [(1, 4)]);
+}
+
+/// `cargo xtask test` runs the ignored tests of `tests/tests`, and provides what they need.
+fn disabled_tests(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for source in sources {
+        for (number, line) in source.lines().filter(|(_, line)| line.contains(IGNORE)) {
+            if !source.is_in("tests/tests") || !line.contains(" = \"needs ") {
+                violations.push(source.violation(number, line));
             }
         }
     }
-    expect_none("functions are too long to read at once", &places);
+    violations
 }
 
-/// Whether a function begins in this line.
-fn is_function(line: &str) -> bool {
-    let mut rest = line;
-    let before = ["pub(crate) ", "pub(super) ", "pub ", "const ", "async ", "unsafe "];
-    while let Some(next) = before.iter().find_map(|word| rest.strip_prefix(word)) {
-        rest = next;
-    }
-    rest.starts_with("fn ")
-}
+const IGNORE: &str = concat!("#[", "ignore");
 
 #[test]
 fn no_code_is_unfinished_and_no_test_disabled() {
@@ -176,39 +162,39 @@ fn no_code_is_unfinished_and_no_test_disabled() {
         concat!("to", "do!("),
         concat!("unimplemented", "!("),
     ];
-    expect_none("nothing is left for later", &lines_with(&forbidden));
-    // `cargo xtask test` runs the ignored tests of `tests/tests`, and provides what they need.
-    let attribute = concat!("#[", "ignore");
-    let mut places = Vec::new();
-    for source in sources() {
-        for (number, line) in source.lines().filter(|(_, line)| line.contains(attribute)) {
-            if !source.is_in("tests/tests") || !line.contains(" = \"needs ") {
-                places.push(source.place(number, line));
-            }
-        }
-    }
-    expect_none("a test is ignored only if it names a program that it needs", &places);
+    enforce(
+        "nothing is left for later",
+        forbid_everywhere(&forbidden),
+        &[("core/src", concat!("// TO", "DO")), ("tests/tests", concat!("dbg", "!(a);"))],
+    );
+    enforce(
+        "a test is ignored only if it names a program that it needs",
+        disabled_tests,
+        &[
+            ("tests/tests", &format!("{IGNORE} = \"slow\"]")),
+            ("core/src", &format!("{IGNORE} = \"needs etcd\"]")),
+        ],
+    );
 }
 
 /// Comments must say what acts: "the caller", "a client", "the member".
-#[test]
-fn comments_avoid_vague_words() {
+fn vague_comments(sources: &[Source]) -> Vec<String> {
     let vague = [
         concat!("who", "ever"),
         concat!("no", "body"),
         concat!("some", "body"),
         concat!("any", "body"),
     ];
-    let mut places = Vec::new();
-    for source in sources() {
-        for (number, line) in source.lines() {
-            let comment = line.split_once("//").map_or("", |(_, text)| text).to_lowercase();
-            for word in vague.iter().filter(|word| comment.contains(**word)) {
-                places.push(source.place(number, word));
-            }
-        }
-    }
-    expect_none("comments name who acts", &places);
+    let comment = |(number, line): (usize, &str)| {
+        (number, line.split_once("//").map_or("", |(_, text)| text).to_lowercase())
+    };
+    sources.iter().flat_map(|it| occurrences(it, it.lines().map(comment), &vague)).collect()
+}
+
+#[test]
+fn comments_avoid_vague_words() {
+    let comment = concat!("a(); // No", "body waits.");
+    enforce("comments name who acts", vague_comments, &[("core/src", comment)]);
 }
 
 /// With such a path in the code, Cargo would compile everything again after the checkout was moved
@@ -217,24 +203,29 @@ fn comments_avoid_vague_words() {
 fn no_code_contains_the_path_where_it_was_compiled() {
     let forbidden =
         [concat!("env!(\"CARGO_", "MANIFEST_DIR"), concat!("env!(\"CARGO_", "TARGET_TMPDIR")];
-    expect_none(
-        "folders are asked for at run time: tests run in that of their package",
-        &lines_with(&forbidden),
+    enforce(
+        "directories are looked up at run time: tests run in that of their package",
+        forbid_everywhere(&forbidden),
+        &[("tests/tests", concat!("Path::new(env!(\"CARGO_", "MANIFEST_DIR\"))"))],
     );
+}
+
+fn undocumented_files(sources: &[Source]) -> Vec<String> {
+    let is_undocumented = |source: &&Source| {
+        // Attributes for the whole file may come first.
+        let mut lines = source.text.lines().filter(|line| !line.starts_with("#!["));
+        !lines.next().is_some_and(|line| line.starts_with("//! "))
+    };
+    sources.iter().filter(is_undocumented).map(|source| source.path.clone()).collect()
 }
 
 #[test]
 fn every_file_has_a_description() {
-    let places: Vec<String> = sources()
-        .iter()
-        .filter(|source| {
-            // Attributes for the whole file may come first.
-            let mut lines = source.text.lines().filter(|line| !line.starts_with("#!["));
-            !lines.next().is_some_and(|line| line.starts_with("//! "))
-        })
-        .map(|source| source.path.clone())
-        .collect();
-    expect_none("every file begins with a module doc", &places);
+    enforce(
+        "every file begins with a module doc",
+        undocumented_files,
+        &[("core/src", ""), ("core/src", "#![no_std]\n/// An item.\nstruct A;")],
+    );
 }
 
 #[test]
@@ -268,31 +259,42 @@ fn core_does_not_depend_on_a_platform() {
             && !source.is_test()
             && !exceptions.contains(&source.path.as_str())
     };
-    let places = uses(core, &forbidden);
-    expect_none("core has no clock, file, socket, thread, randomness or platform in it", &places);
+    enforce(
+        "core has no clock, file, socket, thread, randomness or platform in it",
+        forbid_in_code(core, &forbidden),
+        &[("core/src/raft", "use std::fs;"), ("crates/api/src", "let now = Instant::now();")],
+    );
+}
+
+/// The step executor counts because it implements openraft's trait for a runtime.
+fn is_openraft_adapter(source: &Source) -> bool {
+    source.is_in("core/src/raft") || source.is_in("core/src/platform/step")
 }
 
 #[test]
 fn only_the_raft_module_uses_openraft() {
     let outside = |source: &Source| {
-        // The step executor implements openraft's trait for a runtime.
-        let adapter = source.is_in("core/src/raft") || source.is_in("core/src/platform/step");
-        source.is_in("core/src") && !adapter && !source.is_test()
+        source.is_in("core/src") && !is_openraft_adapter(source) && !source.is_test()
     };
-    let places = uses(outside, &["openraft"]);
-    expect_none("openraft's API changes often: one adapter knows it", &places);
+    enforce(
+        "openraft's API changes often: one adapter knows it",
+        forbid_in_code(outside, &["openraft"]),
+        &[("core/src/node", "use openraft::Raft;")],
+    );
 }
 
 #[test]
 fn only_raft_and_the_start_of_a_node_name_the_runtime_type() {
     let allowed = ["core/src/node/start.rs", "core/src/node/healing/repair.rs"];
     let outside = |source: &Source| {
-        let adapter = source.is_in("core/src/raft") || source.is_in("core/src/platform/step");
-        let is_allowed = adapter || source.is_test() || allowed.contains(&source.path.as_str());
-        source.is_in("core/src") && !is_allowed
+        let is_allowed = is_openraft_adapter(source) || allowed.contains(&source.path.as_str());
+        source.is_in("core/src") && !is_allowed && !source.is_test()
     };
-    let places = uses(outside, &["AsyncRuntime", "StepRuntime"]);
-    expect_none("the node sleeps and spawns through platform::Runtime", &places);
+    enforce(
+        "the node sleeps and spawns through platform::Runtime",
+        forbid_in_code(outside, &["AsyncRuntime", "StepRuntime"]),
+        &[("core/src/node", "struct Task<R: AsyncRuntime>(R);")],
+    );
 }
 
 #[test]
@@ -301,8 +303,11 @@ fn the_node_only_starts_stops_and_hands_out_its_parts() {
     let part = |source: &Source| {
         source.is_in("core/src/node") && !source.is_test() && !allowed.contains(&source.path)
     };
-    let places = uses(part, &["impl Node ", " for Node ", "<Node>", ": Node,", "&'a Node,"]);
-    expect_none("a job belongs in a struct of its own, which does not hold the node", &places);
+    enforce(
+        "a job belongs in a struct of its own, which does not hold the node",
+        forbid_in_code(part, &["impl Node ", " for Node ", "<Node>", ": Node,", "&'a Node,"]),
+        &[("core/src/node", "impl Node {}"), ("core/src/node", "struct Task(Arc<Node>);")],
+    );
 }
 
 #[test]
@@ -312,26 +317,39 @@ fn only_servers_and_tests_use_grpc() {
             .iter()
             .any(|package| source.is_in(package))
     };
-    let places = uses(may_not, &["tonic::", "tonic_prost::"]);
-    expect_none("gRPC ends at the server's door", &places);
+    enforce(
+        "gRPC ends at the server's door",
+        forbid_in_code(may_not, &["tonic::", "tonic_prost::"]),
+        &[("core/src", "use tonic::Status;"), ("crates/tools/src", "use tonic_prost::Codec;")],
+    );
 }
 
 #[test]
 fn mvcc_does_not_depend_on_raft_or_watch() {
     let mvcc = |source: &Source| source.is_in("core/src/mvcc") && !source.is_test();
-    let above = ["crate::raft", "crate::node", "crate::watch", "crate::lease"];
-    expect_none("mvcc is below raft, leases and watchers", &uses(mvcc, &above));
+    enforce(
+        "mvcc is below raft, leases and watchers",
+        forbid_in_code(mvcc, &["crate::raft", "crate::node", "crate::watch", "crate::lease"]),
+        &[("core/src/mvcc", "use crate::watch::Watcher;")],
+    );
 }
 
 #[test]
 fn the_timeline_does_not_depend_on_raft() {
     let timeline = |source: &Source| source.is_in("core/src/timeline");
-    expect_none("a restore uses the timeline without Raft", &uses(timeline, &["raft::"]));
+    enforce(
+        "a restore uses the timeline without Raft",
+        forbid_in_code(timeline, &["raft::"]),
+        &[("core/src/timeline", "use crate::raft::LogStore;")],
+    );
 }
 
 #[test]
 fn the_node_has_one_clock() {
     let node = |source: &Source| source.is_in("core/src") && !source.is_in("core/src/platform");
-    let places = uses(node, &[".monotonic()", "Fn() -> Duration"]);
-    expect_none("the node reads the time from platform::Clock", &places);
+    enforce(
+        "the node reads the time from platform::Clock",
+        forbid_in_code(node, &[".monotonic()", "Fn() -> Duration"]),
+        &[("core/src/node", "let now = platform.monotonic();")],
+    );
 }
