@@ -159,7 +159,25 @@ pub enum Note {
     /// milliseconds.
     LeasesPassedOn { leases: Vec<(i64, u64)> },
     /// What this member has found or done by itself, as in its [journal](crate::journal).
+    /// The text is only for display; checkers match the notes below.
     SelfHealing { text: String },
+    /// A scrub has read all files and found no corruption.
+    Scrubbed,
+    /// A repair has replaced this member's database with a peer's state at entry `index`, and
+    /// also its log unless `keeps_log`.
+    StateReplaced { index: u64, keeps_log: bool },
+    /// The member has failed to start, for a reason that an operator can act on.
+    StartFailed { why: StartFailure },
+}
+
+/// The reason why a member with intact files does not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StartFailure {
+    /// It would bootstrap a cluster, but has run before. Its flags must change.
+    AlreadyBootstrapped,
+    /// The cluster that it joins is unreachable or has not applied its addition. A retry may
+    /// succeed.
+    JoinUnconfirmed,
 }
 
 /// The reason why a member refuses its vote.
@@ -235,7 +253,8 @@ fn change_of_request(request: Option<Request>) -> Change {
         Some(Request::DowngradeInfoSet(set)) => {
             Change::Downgrade { target: Some(set.target_version).filter(|_| set.enabled) }
         }
-        Some(Request::ProtocolSet(_)) | None => Change::Other,
+        // `ProtocolSet`, and any command that the laboratory does not describe.
+        _ => Change::Other,
     }
 }
 

@@ -91,7 +91,10 @@ pub enum StartError {
     /// The configuration contradicts itself or the stored state; the sentence says what to do.
     #[error("{0}")]
     Config(String),
-    /// A joining member could not reach the cluster it should join.
+    /// A joining member could not reach the cluster, or the cluster does not list it yet.
+    #[error("{0}")]
+    JoinUnconfirmed(String),
+    /// The cluster lists a joining member, but its name or version does not fit.
     #[error("{0}")]
     Join(String),
     /// The member would form a cluster, but the one with these `members` knows that it has run.

@@ -81,7 +81,7 @@ pub(super) fn listed_urls(config: &NodeConfig) -> Vec<String> {
 }
 
 fn unconfirmed(own: &Member) -> StartError {
-    StartError::Join(format!(
+    StartError::JoinUnconfirmed(format!(
         "cannot fetch cluster info from peer urls: only a minority of the members responds, and it \
          lists these peer URLs for member {:x}, which has run before and may have been removed. \
          Start this member again when it can reach a majority",
@@ -143,7 +143,7 @@ impl Answers {
         }
         // One member's refusal explains more than another one's silence.
         Err(unknown.unwrap_or_else(|| {
-            StartError::Join(format!(
+            StartError::JoinUnconfirmed(format!(
                 "cannot fetch cluster info from peer urls: could not retrieve cluster information \
                  from the given URLs ({})",
                 self.failures.join("; ")
@@ -226,7 +226,7 @@ fn own_record<'a>(
         urls == advertised
     });
     let Some(own) = own else {
-        return Err(StartError::Join(format!(
+        return Err(StartError::JoinUnconfirmed(format!(
             "the cluster has no member with the peer URLs {}: run `coracle ctl member add {} \
              --peer-urls={}` first",
             advertised.join(","),

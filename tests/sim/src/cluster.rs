@@ -7,19 +7,21 @@ mod actions;
 mod changes;
 mod losses;
 mod majority;
+mod start_failures;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use coracle_core::platform::SplitMix64;
-use coracle_core::trace::Role;
+use coracle_core::trace::{Role, StartFailure};
 use coracle_lab::protocol::{
     Action, Condition, Fault as DiskFault, HungFiles, Lab, MILLISECOND, Nanos, NetworkChange,
     NodeNumber, NodeView, Settings,
 };
 
 use self::changes::Trigger;
+use self::start_failures::StartFailures;
 use crate::durability::Durability;
 use crate::fault::{Fault, Kind, Victim};
 use crate::histories::Histories;
@@ -52,6 +54,7 @@ pub struct Cluster {
     /// While the faults of all other nodes last: the nodes that were healed.
     healed: Option<BTreeSet<NodeNumber>>,
     self_healing: bool,
+    start_failures: Rc<RefCell<StartFailures>>,
     pub(crate) histories: Rc<RefCell<Histories>>,
     /// Whether members may have lost data without being able to know it.
     pub is_deceived: bool,
@@ -82,14 +85,6 @@ struct Member {
     next_attempt: Nanos,
 }
 
-/// Why a new member stops if it can reach no member of the cluster that it joins, or only members
-/// that have not applied its addition yet. It is then started again.
-const CANNOT_JOIN: [&str; 2] =
-    ["cannot fetch cluster info from peer urls", "the cluster has no member with the peer URLs"];
-
-/// Why a wiped member with the flags of a new cluster stops. The operator then changes the flags.
-const HAS_RUN: &str = "has already been bootstrapped";
-
 /// The index of the newest entry in any log. A node reports `last_index` only from time to time.
 fn newest_entry(state: &Lab) -> Option<u64> {
     state.nodes.iter().map(|view| view.last_index.max(view.log.next().saturating_sub(1))).max()
@@ -104,7 +99,10 @@ impl Cluster {
         let mut durability = Durability::default();
         let histories = Rc::new(RefCell::new(Histories::default()));
         let followed = histories.clone();
+        let start_failures = Rc::new(RefCell::new(StartFailures::default()));
+        let failures = start_failures.clone();
         let observe = move |node, seen: Seen<'_>| {
+            failures.borrow_mut().look(node, &seen);
             let lost = followed.borrow_mut().look(node, &seen);
             let mut checks = told.borrow_mut();
             checks.violations.extend(lost);
@@ -149,6 +147,7 @@ impl Cluster {
             revocation_fault: None,
             healed: None,
             self_healing: false,
+            start_failures,
             histories,
             is_deceived: false,
         }
@@ -495,11 +494,12 @@ impl Cluster {
 
     fn tend_stopped(&mut self, node: NodeNumber, why: Option<&String>, now: Nanos) {
         let stays_down = self.healed.as_ref().is_some_and(|healed| !healed.contains(&node));
+        let failure = why.and(self.start_failures.borrow().of(node));
         let member = self.member(node);
         if let Some(why) = why
             && member.lacks.is_none()
             && !member.may_stop
-            && !CANNOT_JOIN.iter().any(|reason| why.starts_with(reason))
+            && failure != Some(StartFailure::JoinUnconfirmed)
         {
             member.may_stop = true;
             let detail = format!("node {node} stopped: {why}");
@@ -511,7 +511,7 @@ impl Cluster {
         }
         member.next_attempt = now + ATTEMPT_PAUSE;
         member.futile_starts += 1;
-        if why.is_some_and(|why| why.contains(HAS_RUN)) {
+        if failure == Some(StartFailure::AlreadyBootstrapped) {
             self.act([Action::Fault(node, DiskFault::Wipe(true)), Action::Restart(node)]);
         } else if member.lacks.is_some()
             && member.futile_starts > FUTILE_STARTS

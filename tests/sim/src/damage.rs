@@ -21,10 +21,25 @@ impl Damage {
     pub fn look(&mut self, node: NodeNumber, event: &Event) {
         match event {
             Event::Started { .. } => _ = self.0.remove(&node),
-            Event::Note(Note::SelfHealing { text }) if text.ends_with("no corruption") => {
+            Event::Note(Note::Scrubbed) => {
                 self.0.entry(node).and_modify(|scrubs| *scrubs += 1);
             }
             _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn corruption_may_remain_until_the_second_scrub() {
+        let mut damage = Damage::default();
+        damage.note(1);
+        for may_remain in [true, false] {
+            damage.look(1, &Event::Note(Note::Scrubbed));
+            assert_eq!(damage.may_remain(1), may_remain);
         }
     }
 }

@@ -118,9 +118,9 @@ impl Node {
                 let continues = self.take_offer(*index as usize, self.history.len());
                 return (!continues).then(|| format!("a snapshot at entry {index}"));
             }
-            Event::Note(Note::SelfHealing { text }) if text.starts_with("replaced its") => {
-                let index = text.split_once(" at entry ")?.1.split(' ').next()?.parse().ok()?;
-                return (!self.take_offer(index, self.flushed)).then(|| text.clone());
+            Event::Note(Note::StateReplaced { index, .. }) => {
+                let continues = self.take_offer(*index as usize, self.flushed);
+                return (!continues).then(|| format!("a peer's state at entry {index}"));
             }
             _ => {}
         }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_must_continue_the_applied_entries() {
+    fn a_snapshot_or_a_repair_must_continue_the_applied_entries() {
         let node = |terms: &[u64]| {
             let mut node = Node::default();
             for (index, term) in (0..).zip(terms.iter().copied()) {
@@ -188,8 +188,12 @@ mod tests {
             node
         };
         for (sent, is_lost) in [([0, 1, 1, 2], false), ([0, 1, 2, 2], true)] {
-            let mut receiver = Node { offers: vec![(2, node(&sent).history)], ..node(&[0, 1, 1]) };
-            assert_eq!(receiver.look(&Event::SnapshotInstalled { index: 3 }).is_some(), is_lost);
+            let repair = Event::Note(Note::StateReplaced { index: 3, keeps_log: true });
+            for event in [Event::SnapshotInstalled { index: 3 }, repair] {
+                let offers = vec![(2, node(&sent).history)];
+                let mut receiver = Node { offers, flushed: 3, ..node(&[0, 1, 1]) };
+                assert_eq!(receiver.look(&event).is_some(), is_lost);
+            }
         }
     }
 }

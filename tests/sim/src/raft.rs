@@ -101,12 +101,9 @@ impl RaftChecks {
     /// Checks one event of `node`.
     pub fn look(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
         self.damage.look(node, event);
-        if let Event::Note(Note::SelfHealing { text }) = event {
+        if let Event::Note(Note::StateReplaced { keeps_log: false, .. }) = event {
             // It may now repeat a vote in a term in which its first candidate cannot win.
-            if text.starts_with("replaced its log") {
-                self.tampered(node);
-            }
-            return;
+            return self.tampered(node);
         }
         let broken = self.replaced(node, event);
         self.note(at, broken);
@@ -378,6 +375,16 @@ mod tests {
         let lost = [Property::LeaderCompleteness];
         assert_eq!(then(&[(3, votes(5)), (3, wrote(5, 3))]), lost);
         assert_eq!(then(&[(1, votes(5)), (1, Event::Truncated { after: 4 }), (1, votes(5))]), lost);
+    }
+
+    #[test]
+    fn a_member_is_forgotten_only_if_a_repair_replaces_its_log() {
+        for keeps_log in [true, false] {
+            let repair = Event::Note(Note::StateReplaced { index: 6, keeps_log });
+            let mut checks = RaftChecks::default();
+            [applied(5, 2), repair].iter().for_each(|event| checks.look(1, 0, event));
+            assert_eq!(checks.nodes.contains_key(&1), keeps_log);
+        }
     }
 
     #[test]

@@ -22,14 +22,17 @@ pub(super) fn sentence(who: &str, note: &Note, names: &Names) -> String {
         ),
         Note::SelfHealing { text } => format!("{who} {text}."),
         Note::AskedToLead => format!("{who} is told to take over as leader."),
-        // These notes are used only for the logs and the steps of requests.
+        // These notes are used only for the logs, the steps of requests and the simulator.
         Note::LogOpened { .. }
         | Note::Logged { .. }
         | Note::LogDurable { .. }
         | Note::Entry { .. }
         | Note::Proposed { .. }
         | Note::Acknowledged { .. }
-        | Note::Confirmed { .. } => String::new(),
+        | Note::Confirmed { .. }
+        | Note::Scrubbed
+        | Note::StateReplaced { .. }
+        | Note::StartFailed { .. } => String::new(),
     }
 }
 

@@ -425,6 +425,8 @@ impl Repair {
         let peer = named.map_or_else(|| format!("member {peer:x}"), |it| it.name.clone());
         let text = format!("replaced its {what} by the state of {peer} at entry {}", applied.index);
         journal::record_repair(&*self.peers.platform, action, text, self.cause_text.clone());
+        let note = Note::StateReplaced { index: applied.index, keeps_log };
+        self.peers.platform.trace().emit(|| Event::Note(note));
         Ok(())
     }
 

@@ -15,6 +15,7 @@ use crate::node::NodeConfig;
 use crate::platform::Runtime;
 use crate::platform::{Worker, on_worker};
 use crate::raft::LogStore;
+use crate::trace::{Event, Note};
 
 /// Checks some bytes, and returns their number; 0 at the end.
 type Step = Box<dyn FnMut() -> Result<usize, Fatal> + Send>;
@@ -50,6 +51,7 @@ impl Scrubber {
                         humanize_bytes(bytes)
                     );
                     journal::record(platform, Action::Scrub, text);
+                    platform.trace().emit(|| Event::Note(Note::Scrubbed));
                     interval.saturating_sub(self.healing.clock.since(begun))
                 }
                 Err(fatal) => {

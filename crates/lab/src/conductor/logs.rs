@@ -97,8 +97,8 @@ impl Logs {
     }
 }
 
-/// Whether the trace contains an event. Other notes are used only for [`Logs`] and the steps of
-/// requests.
+/// Whether the trace contains an event. Other notes are used only for [`Logs`], the steps of
+/// requests and the simulator.
 pub(super) fn is_line(event: &Event) -> bool {
     match event {
         Event::Note(note) => {

@@ -34,7 +34,7 @@ use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartE
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use coracle_core::sync::Mutex;
-use coracle_core::trace::{Event, Note};
+use coracle_core::trace::{Event, Listener, Note, StartFailure};
 use coracle_core::wal::WalOptions;
 use futures_channel::oneshot;
 use prost::Message;
@@ -175,7 +175,7 @@ impl Shared {
     }
 }
 
-impl coracle_core::trace::Listener for Shared {
+impl Listener for Shared {
     fn event(&self, event: Event) {
         let mut state = self.lock();
         let now = state.now;
@@ -362,7 +362,12 @@ impl NodeProcess {
                         StopReason::Shutdown => Stopped::Failed("it was shut down".to_owned()),
                     }
                 }
-                Err(error) => Stopped::Failed(error.to_string()),
+                Err(error) => {
+                    if let Some(why) = start_failure(&error) {
+                        shared.event(Event::Note(Note::StartFailed { why }));
+                    }
+                    Stopped::Failed(error.to_string())
+                }
             };
             shared.lock().stopped = Some(reason);
         });
@@ -399,7 +404,7 @@ impl NodeProcess {
                 // If this fails, the next start fails too, and reports the error.
                 let _ = self.shared.lock().unsynced.lose_all(&*self.disk.below);
             }
-            coracle_core::trace::Listener::event(&*self.shared, Event::Stopped { reason });
+            self.shared.event(Event::Stopped { reason });
         }
     }
 
@@ -535,6 +540,14 @@ async fn start_or_repair(
         if !is_repaired {
             return started;
         }
+    }
+}
+
+fn start_failure(error: &StartError) -> Option<StartFailure> {
+    match error {
+        StartError::AlreadyBootstrapped { .. } => Some(StartFailure::AlreadyBootstrapped),
+        StartError::JoinUnconfirmed(_) => Some(StartFailure::JoinUnconfirmed),
+        _ => None,
     }
 }
 
