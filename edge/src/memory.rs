@@ -26,6 +26,7 @@ use coracle_core::error::{Code, Error};
 use coracle_core::lease::key_weight;
 use coracle_core::limits::MAX_TXN_OPS;
 use coracle_core::node::NodeConfig;
+use coracle_core::rpcs::{self, Effect};
 use prost::Message;
 
 use crate::budget::{Budget, Hold, SMALL_BYTES};
@@ -59,10 +60,6 @@ const SMALL_DELETION_BYTES: usize = 2 * MIB;
 const CROWDED_REQUESTS_BYTES: usize = 256 * KIB;
 /// Values of a read are measured up to this size. A larger read is sent in pieces.
 const MEASURED_BYTES: usize = 64 * KIB;
-
-/// RPCs besides those of the KV service that make the store larger.
-const GROWING: [&str; 6] =
-    ["LeaseGrant", "Lock", "Campaign", "Proclaim", "UserAdd", "RoleGrantPermission"];
 
 /// The host's measurements of the module's memory, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -297,7 +294,8 @@ impl Memory {
     }
 
     fn measure(&self, node: &EdgeNode, name: &str, request: Bytes) -> Result<Need, Error> {
-        let mut need = Need { grows: GROWING.contains(&name), ..Need::default() };
+        let grows = rpcs::find(name).is_some_and(|rpc| rpc.properties.effect == Effect::Grow);
+        let mut need = Need { grows, ..Need::default() };
         let op = match name {
             "Range" => Op::RequestRange(decode(request)?),
             "Put" => Op::RequestPut(decode(request)?),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
+use coracle_core::rpcs::{self, Effect};
 use prost::Message;
 
 use crate::member::EdgeNode;
@@ -16,16 +17,15 @@ pub(crate) async fn unary(
     rpc: &str,
     request: Bytes,
 ) -> Result<Vec<u8>, Error> {
-    check_membership(rpc)?;
-    coracle_step_node::call(node, by, rpc.rsplit('/').next().unwrap_or(rpc), request).await
+    let name = rpc.rsplit('/').next().unwrap_or(rpc);
+    check_membership(name)?;
+    coracle_step_node::call(node, by, name, request).await
 }
 
 /// Rejects changes of the membership. The host starts one object for each number up to
 /// `CORACLE_MEMBERS`: it would not start an added member, nor stop a removed one.
-fn check_membership(rpc: &str) -> Result<(), Error> {
-    let changes = ["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"];
-    let name = rpc.strip_prefix("/etcdserverpb.Cluster/").unwrap_or_default();
-    match changes.contains(&name) {
+fn check_membership(name: &str) -> Result<(), Error> {
+    match rpcs::find(name).is_some_and(|rpc| rpc.properties.effect == Effect::Membership) {
         true => {
             let text = "the members of a store at the edge cannot be changed one by one; \
                         CORACLE_MEMBERS is their number, 1 or 3: to change it, save a snapshot, \

@@ -36,6 +36,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
+use coracle_api::rpc_properties;
 use coracle_core::api::coraclepb::Hello;
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
@@ -791,16 +792,22 @@ impl Handler for Services {
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
         // These are not in the router, whose methods are etcd's in the metrics and in reflection.
         let (reporter, member) = (|| self.reporter.clone(), || self.member.clone());
-        let audited = |call: Call, path| call.audited(&self.reporter.audit, path);
+        let audit = &self.reporter.audit;
+        let query = |call: Call, path| {
+            let properties = rpc_properties!(effect: Read, audit: Read, cost: Monitoring);
+            call.classified(audit, path, properties)
+        };
         match path {
-            CLUSTER_RPC => Ok(reporter().answer_call(member(), audited(call, CLUSTER_RPC)).boxed()),
+            CLUSTER_RPC => Ok(reporter().answer_call(member(), query(call, CLUSTER_RPC)).boxed()),
             CALLERS_RPC => {
-                Ok(reporter().answer_callers(member(), audited(call, CALLERS_RPC)).boxed())
+                Ok(reporter().answer_callers(member(), query(call, CALLERS_RPC)).boxed())
             }
             DISCONNECT_RPC => {
-                Ok(reporter().answer_disconnect(member(), audited(call, DISCONNECT_RPC)).boxed())
+                let properties = rpc_properties!(effect: Unlogged, audit: Action, cost: Monitoring);
+                let call = call.classified(audit, DISCONNECT_RPC, properties);
+                Ok(reporter().answer_disconnect(member(), call).boxed())
             }
-            LOCKS_RPC => Ok(reporter().answer_locks(member(), audited(call, LOCKS_RPC)).boxed()),
+            LOCKS_RPC => Ok(reporter().answer_locks(member(), query(call, LOCKS_RPC)).boxed()),
             _ => self.router.route(path, call),
         }
     }

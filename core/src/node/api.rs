@@ -7,7 +7,7 @@ use coracle_api::moment::{Moment, MomentRequest};
 use prost::Message;
 
 use super::{MaintenanceSnapshot, Node, NodeKeepAlive, NodeObserver, NodeRangeStream, NodeWatch};
-use crate::api::{etcdserverpb as pb, v3electionpb, v3lockpb};
+use crate::api::{etcdserverpb as pb, v3electionpb};
 use crate::auth::Caller;
 use crate::error::{Code, Error};
 
@@ -26,75 +26,32 @@ macro_rules! delegate {
     };
 }
 
+macro_rules! delegate_unary {
+    ($($service:literal $field:ident $package:ident {$(
+        $name:literal $kind:ident $function:ident $(($request:ident) -> $response:ident)?
+        $($json:literal)* { $($columns:tt)* }
+    )*})*) => {
+        delegate! {$($field {$($(
+            $function(crate::api::$package::$request) -> crate::api::$package::$response;
+        )?)*})*}
+    };
+}
+
+crate::rpcs!(delegate_unary);
+
+// Streams, and the RPCs that etcd lacks.
 delegate! {
     kv {
-        range(pb::RangeRequest) -> pb::RangeResponse;
-        put(pb::PutRequest) -> pb::PutResponse;
-        delete_range(pb::DeleteRangeRequest) -> pb::DeleteRangeResponse;
-        txn(pb::TxnRequest) -> pb::TxnResponse;
-        compact(pb::CompactionRequest) -> pb::CompactionResponse;
         range_stream(pb::RangeRequest) -> NodeRangeStream;
     }
     lease {
-        lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse;
-        lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse;
         lease_keep_alive(pb::LeaseKeepAliveRequest) -> pb::LeaseKeepAliveResponse;
-        lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse;
-        lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse;
-    }
-    cluster {
-        member_add(pb::MemberAddRequest) -> pb::MemberAddResponse;
-        member_remove(pb::MemberRemoveRequest) -> pb::MemberRemoveResponse;
-        member_update(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse;
-        member_list(pb::MemberListRequest) -> pb::MemberListResponse;
-        member_promote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse;
-    }
-    maintenance {
-        alarm(pb::AlarmRequest) -> pb::AlarmResponse;
-        status(pb::StatusRequest) -> pb::StatusResponse;
-        defragment(pb::DefragmentRequest) -> pb::DefragmentResponse;
-        hash(pb::HashRequest) -> pb::HashResponse;
-        hash_kv(pb::HashKvRequest) -> pb::HashKvResponse;
-        move_leader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse;
-        downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse;
-    }
-    auth {
-        auth_enable(pb::AuthEnableRequest) -> pb::AuthEnableResponse;
-        auth_disable(pb::AuthDisableRequest) -> pb::AuthDisableResponse;
-        auth_status(pb::AuthStatusRequest) -> pb::AuthStatusResponse;
-        authenticate(pb::AuthenticateRequest) -> pb::AuthenticateResponse;
-        user_add(pb::AuthUserAddRequest) -> pb::AuthUserAddResponse;
-        user_get(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse;
-        user_list(pb::AuthUserListRequest) -> pb::AuthUserListResponse;
-        user_delete(pb::AuthUserDeleteRequest) -> pb::AuthUserDeleteResponse;
-        user_change_password(pb::AuthUserChangePasswordRequest)
-            -> pb::AuthUserChangePasswordResponse;
-        user_grant_role(pb::AuthUserGrantRoleRequest) -> pb::AuthUserGrantRoleResponse;
-        user_revoke_role(pb::AuthUserRevokeRoleRequest) -> pb::AuthUserRevokeRoleResponse;
-        role_add(pb::AuthRoleAddRequest) -> pb::AuthRoleAddResponse;
-        role_get(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse;
-        role_list(pb::AuthRoleListRequest) -> pb::AuthRoleListResponse;
-        role_delete(pb::AuthRoleDeleteRequest) -> pb::AuthRoleDeleteResponse;
-        role_grant_permission(pb::AuthRoleGrantPermissionRequest)
-            -> pb::AuthRoleGrantPermissionResponse;
-        role_revoke_permission(pb::AuthRoleRevokePermissionRequest)
-            -> pb::AuthRoleRevokePermissionResponse;
     }
     inspector {
         moment(MomentRequest) -> Moment;
     }
     backup {
         end_backup(EndBackupRequest) -> EndBackupResponse;
-    }
-    lock {
-        lock(v3lockpb::LockRequest) -> v3lockpb::LockResponse;
-        unlock(v3lockpb::UnlockRequest) -> v3lockpb::UnlockResponse;
-    }
-    election {
-        campaign_in(v3electionpb::CampaignRequest) -> v3electionpb::CampaignResponse;
-        proclaim(v3electionpb::ProclaimRequest) -> v3electionpb::ProclaimResponse;
-        leader(v3electionpb::LeaderRequest) -> v3electionpb::LeaderResponse;
-        resign(v3electionpb::ResignRequest) -> v3electionpb::ResignResponse;
     }
 }
 
@@ -134,7 +91,10 @@ impl Node {
             ($name:literal $stream:ident $function:ident) => {};
         }
         macro_rules! calls {
-            ($($_:literal { $($name:literal $kind:ident $method:ident $($path:literal)*;)* })*) => {
+            ($($service:literal $field:ident $package:ident {$(
+                $name:literal $kind:ident $method:ident $(($request:ident) -> $response:ident)?
+                $($json:literal)* { $($columns:tt)* }
+            )*})*) => {
                 $($(call!($name $kind $method);)*)*
             };
         }

@@ -15,7 +15,7 @@ pub mod hidden;
 pub mod humanize;
 pub mod moment;
 pub mod raft;
-mod rpcs;
+pub mod rpcs;
 pub mod sync;
 pub mod text;
 pub mod undo;

@@ -9,7 +9,10 @@ pub(crate) struct Route {
 }
 
 macro_rules! routes {
-    ($($service:literal { $($rpc:literal $kind:ident $function:ident $($path:literal)*;)* })*) => {
+    ($($service:literal $field:ident $package:ident {$(
+        $rpc:literal $kind:ident $function:ident $(($request:ident) -> $response:ident)?
+        $($path:literal)* { $($columns:tt)* }
+    )*})*) => {
         &[$($($(Route { path: $path, service: $service, rpc: $rpc },)*)*)*]
     };
 }

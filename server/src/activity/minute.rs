@@ -7,6 +7,7 @@ use coracle_api::console::{FailedCalls, Minute, Share};
 use coracle_core::error::Code;
 use coracle_core::meters::Histogram;
 use coracle_core::node::{Node, NodeInfo};
+use coracle_core::rpcs;
 use coracle_gateway::metrics::Rpc;
 
 /// There is one reading a second.
@@ -108,11 +109,11 @@ fn calls(rpc: &Rpc<'_>) -> Calls {
 
 /// Whether correct clients of a healthy cluster get this code.
 fn is_ordinary(rpc: &Rpc<'_>, code: Code) -> bool {
-    let waits = rpc.kind != "unary" || matches!(rpc.name, "Lock" | "Campaign");
+    let blocks = || rpcs::find(rpc.name).is_some_and(|it| it.properties.blocks);
     match code {
-        Code::DeadlineExceeded => waits,
+        Code::DeadlineExceeded => rpc.kind != "unary" || blocks(),
         // An election has no leader, or a contender has given up.
-        Code::Unknown => matches!(rpc.name, "Leader" | "Lock" | "Campaign"),
+        Code::Unknown => rpc.name == "Leader" || blocks(),
         // Authentication is off, a learner has not caught up yet, or a client probes a learner.
         Code::FailedPrecondition => matches!(rpc.name, "Authenticate" | "MemberPromote" | "Check"),
         // A stream also ends so when its client goes away.

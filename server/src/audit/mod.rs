@@ -2,12 +2,11 @@
 //!
 //! A write is reported by the node when it proposes it ([`CallAuditor`]). Everything that never
 //! reaches the log is reported where its call ends ([`Audit::call_ended`]), according to the
-//! method's [`Rule`]. Anyone can cause failures, so these are [aggregated](failures).
+//! method's [`AuditRule`]. Anyone can cause failures, so these are [aggregated](failures).
 
 mod failures;
 mod line;
 mod operations;
-mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +23,7 @@ use coracle_core::audit::{Auditor, Verdict};
 use coracle_core::auth::{Caller, Identity};
 use coracle_core::error::{Error, denial};
 use coracle_core::node::Node;
+use coracle_core::rpcs::AuditRule;
 use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::Page;
 use coracle_native::logging::lossy::{LossyLog, STOP_EVENT, Target};
@@ -33,7 +33,6 @@ use prost::Message;
 use self::failures::{Failure, Failures, WINDOW};
 use self::line::{Line, Outcome};
 pub(crate) use self::operations::Operations;
-pub(crate) use self::rules::{Rule, method_name};
 
 /// How long a stop waits for a log disk that hangs.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
@@ -56,7 +55,7 @@ pub(crate) struct Audit {
 /// A call that has ended, or a stream's step that is worth a line.
 pub(crate) struct EndedCall<'a> {
     pub(crate) method: &'a str,
-    pub(crate) rule: Rule,
+    pub(crate) rule: AuditRule,
     pub(crate) remote: &'a Remote,
     /// These two are called only if there is something to report.
     pub(crate) user: &'a dyn Fn() -> Option<String>,
@@ -123,10 +122,10 @@ impl Audit {
     pub(crate) fn call_auditor(
         self: &Arc<Self>,
         method: impl FnOnce() -> &'static str,
-        rule: impl FnOnce() -> Rule,
+        rule: AuditRule,
         remote: &Remote,
     ) -> Option<Arc<CallAuditor>> {
-        (self.log.is_some() && rule() == Rule::Write).then(|| {
+        (self.log.is_some() && rule == AuditRule::Write).then(|| {
             let (audit, remote) = (self.clone(), remote.clone());
             Arc::new(CallAuditor {
                 audit,
@@ -152,11 +151,11 @@ impl Audit {
 
     pub(crate) fn call_ended(&self, call: &EndedCall<'_>) {
         let Some(error) = call.error else {
-            if matches!(call.rule, Rule::Read | Rule::Write) {
+            if matches!(call.rule, AuditRule::Read | AuditRule::Write) {
                 return;
             }
             let user = (call.user)();
-            if call.rule == Rule::Login {
+            if call.rule == AuditRule::Login {
                 self.failures.lock().note_login(call.remote, user.as_deref());
             }
             return self.write(|line| {
@@ -164,7 +163,7 @@ impl Audit {
             });
         };
         let is_denial = denial(error).is_some();
-        if is_denial || (call.rule != Rule::Read && self.log.is_some()) {
+        if is_denial || (call.rule != AuditRule::Read && self.log.is_some()) {
             let operations = (call.operations)();
             // A transaction that only reads is no write.
             if is_denial || !operations.only_reads() {

@@ -4,10 +4,9 @@ use std::any::Any;
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::request_op::Request;
-use coracle_core::api::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
+use coracle_core::api::{etcdserverpb as pb, v3electionpb as election};
 use coracle_core::apply::is_read_only;
-
-use crate::proto::health::{HealthCheckRequest, HealthListRequest};
+use coracle_core::rpcs::Cost;
 
 /// A request takes about as long as this many bytes of a large one.
 const REQUEST_COST: u64 = 2_048;
@@ -61,11 +60,11 @@ pub(super) enum Kind {
 impl Demand {
     /// `bytes` is the size of the encoded `request`. A grant gets its lease's ID here, so that the
     /// lease counts for its caller even if the client leaves before the answer.
-    pub(crate) fn of(request: &mut dyn Any, bytes: usize) -> Demand {
+    pub(crate) fn of(cost: Cost, request: &mut dyn Any, bytes: usize) -> Demand {
         if let Some(pb::LeaseGrantRequest { id: id @ 0, .. }) = request.downcast_mut() {
             *id = rand::random_range(1..=i64::MAX);
         }
-        let kind = match kind_of(request) {
+        let kind = match kind_of(cost, request) {
             Kind::Deletion { .. } if bytes > LARGEST_UNLOCK => Kind::Write,
             Kind::HealthKey { .. } if bytes > LARGEST_HEALTH_CHECK => Kind::Read,
             kind => kind,
@@ -79,10 +78,21 @@ impl Demand {
     }
 }
 
-fn kind_of(request: &dyn Any) -> Kind {
-    if request.is::<pb::PutRequest>() {
-        Kind::Write
-    } else if let Some(election::ProclaimRequest { leader, .. }) = request.downcast_ref() {
+fn kind_of(cost: Cost, request: &dyn Any) -> Kind {
+    match cost {
+        Cost::Monitoring => Kind::Monitoring,
+        Cost::Login => Kind::Login,
+        Cost::Password => Kind::Password,
+        Cost::Write => Kind::Write,
+        Cost::Lock => Kind::Lock,
+        Cost::Unlock => Kind::Unlock,
+        Cost::ByRequest => kind_of_request(request),
+        Cost::Other => Kind::Other,
+    }
+}
+
+fn kind_of_request(request: &dyn Any) -> Kind {
+    if let Some(election::ProclaimRequest { leader, .. }) = request.downcast_ref() {
         // Without a lease it must not keep its turn, because its grant waits for one too.
         if leader.as_ref().is_some_and(|it| it.lease == 0) { Kind::Lock } else { Kind::Write }
     } else if let Some(range) = request.downcast_ref::<pb::RangeRequest>() {
@@ -108,31 +118,13 @@ fn kind_of(request: &dyn Any) -> Kind {
         Kind::Grant { lease: *id }
     } else if let Some(pb::LeaseRevokeRequest { id }) = request.downcast_ref() {
         Kind::Revoke { lease: *id }
-    } else if request.is::<pb::AuthenticateRequest>() {
-        Kind::Login
-    } else if request.is::<pb::AuthUserAddRequest>()
-        || request.is::<pb::AuthUserChangePasswordRequest>()
+    } else if let Some(alarm) = request.downcast_ref::<pb::AlarmRequest>()
+        && alarm.action() == pb::alarm_request::AlarmAction::Get
     {
-        Kind::Password
-    } else if request.is::<lock::LockRequest>() || request.is::<election::CampaignRequest>() {
-        Kind::Lock
-    } else if request.is::<lock::UnlockRequest>() || request.is::<election::ResignRequest>() {
-        Kind::Unlock
-    } else if is_monitoring(request) {
         Kind::Monitoring
     } else {
         Kind::Other
     }
-}
-
-fn is_monitoring(request: &dyn Any) -> bool {
-    let is_for_console = request.is::<()>() || request.is::<Bytes>();
-    let alarm = request.downcast_ref::<pb::AlarmRequest>();
-    is_for_console
-        || request.is::<HealthCheckRequest>()
-        || request.is::<HealthListRequest>()
-        || request.is::<pb::StatusRequest>()
-        || alarm.is_some_and(|it| it.action() == pb::alarm_request::AlarmAction::Get)
 }
 
 fn kind_of_deletion(deletion: &pb::DeleteRangeRequest) -> Kind {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coracle_api::console::{CallerState, Disconnected, Who};
 use coracle_core::api::v3electionpb::{LeaderKey, ProclaimRequest};
 use coracle_core::error::Error;
+use coracle_core::rpcs::Cost;
 use coracle_net::socket::Remote;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, try_join_all};
@@ -344,6 +345,7 @@ async fn a_call_that_needs_a_lease_keeps_no_turn_for_which_its_grant_would_wait(
     let callers = with_rules("");
     let link = connect(&callers, 1);
     let mut request = ProclaimRequest { leader: Some(LeaderKey::default()), ..Default::default() };
-    let _proclaiming = call(&link, Demand::of(&mut request, 0).kind, 1 << 30).await.unwrap();
+    let _proclaiming =
+        call(&link, Demand::of(Cost::ByRequest, &mut request, 0).kind, 1 << 30).await.unwrap();
     call(&link, GRANT, 0).await.unwrap();
 }

@@ -33,6 +33,7 @@ use coracle_core::audit::Auditor;
 use coracle_core::auth::{Caller, Credentials, Identity};
 use coracle_core::error::{Code, Error};
 use coracle_core::node::Node;
+use coracle_core::rpcs::AuditRule;
 use coracle_net::socket::Remote;
 use coracle_net::urls::Url;
 use futures_util::TryFutureExt;
@@ -43,7 +44,7 @@ use tokio::sync::Mutex;
 pub(crate) use self::cluster::Reporter;
 use self::page::Page;
 use self::site::{Call, Refusal, Site};
-use crate::audit::{EndedCall, Operations, Rule};
+use crate::audit::{EndedCall, Operations};
 use crate::config::Config;
 use crate::front::body::{Answer, RequestBody, whole};
 
@@ -113,12 +114,12 @@ impl Console {
         let audit = &self.reporter.audit;
         let remote = call.head.extensions.get::<Remote>().cloned().unwrap_or_default();
         let rule = match call.name.as_str() {
-            name if WRITES.contains(&name) => Rule::Write,
-            Disconnect::NAME | Export::NAME => Rule::Action,
-            LogIn::NAME => Rule::Login,
-            _ => Rule::Read,
+            name if WRITES.contains(&name) => AuditRule::Write,
+            Disconnect::NAME | Export::NAME => AuditRule::Action,
+            LogIn::NAME => AuditRule::Login,
+            _ => AuditRule::Read,
         };
-        let auditor = audit.call_auditor(|| METHOD, || rule, &remote);
+        let auditor = audit.call_auditor(|| METHOD, rule, &remote);
         let by = caller(&call, auditor.clone().map(|it| it as _));
         let result = self.route(&call, &by).await;
         let error = result.as_ref().err().map(|Refusal(failure)| failure.message.as_str());
@@ -127,7 +128,7 @@ impl Console {
         });
         if error.is_none() || !auditor.is_some_and(|it| it.has_reported_failure()) {
             let user = || match rule {
-                Rule::Login => {
+                AuditRule::Login => {
                     audit.known_user(serde_json::from_slice::<LogIn>(&call.body).ok()?.name)
                 }
                 _ => audit.user_of(&by),

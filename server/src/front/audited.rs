@@ -5,15 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::Caller;
+use coracle_core::rpcs::AuditRule;
 use coracle_net::socket::Remote;
 use prost::Message;
 
-use crate::audit::{Audit, CANCELED, CallAuditor, EndedCall, Operations, Rule, method_name};
+use crate::audit::{Audit, CANCELED, CallAuditor, EndedCall, Operations};
 
 #[derive(Clone)]
 pub(super) struct Audited {
     audit: Arc<Audit>,
     path: &'static str,
+    rule: AuditRule,
     /// Only for a write, and with `--audit-log`.
     pub(super) auditor: Option<Arc<CallAuditor>>,
     /// The encoded request of a unary call.
@@ -21,10 +23,14 @@ pub(super) struct Audited {
 }
 
 impl Audited {
-    pub(super) fn new(audit: &Arc<Audit>, path: &'static str, remote: &Remote) -> Audited {
-        let method = || method_name(path);
-        let auditor = audit.call_auditor(method, || Rule::of(method()), remote);
-        Audited { audit: audit.clone(), path, auditor, request: Bytes::new() }
+    pub(super) fn new(
+        audit: &Arc<Audit>,
+        path: &'static str,
+        rule: AuditRule,
+        remote: &Remote,
+    ) -> Audited {
+        let auditor = audit.call_auditor(|| method_name(path), rule, remote);
+        Audited { audit: audit.clone(), path, rule, auditor, request: Bytes::new() }
     }
 
     /// `by` is called only if the call gets a line.
@@ -39,7 +45,7 @@ impl Audited {
     pub(super) fn guard(&self, remote: &Remote, by: &dyn Fn() -> Caller) -> CancelGuard {
         let is_wanted = self.audit.has_log()
             && self.auditor.is_none()
-            && matches!(Rule::of(method_name(self.path)), Rule::Action | Rule::Login);
+            && matches!(self.rule, AuditRule::Action | AuditRule::Login);
         let call = || AuditedStream { call: self.clone(), remote: remote.clone(), by: by() };
         CancelGuard(is_wanted.then(|| Box::new(call())))
     }
@@ -51,10 +57,9 @@ impl Audited {
         operations: &dyn Fn() -> Operations,
         error: Option<&str>,
     ) {
-        let method = method_name(self.path);
-        let rule = Rule::of(method);
+        let (method, rule) = (method_name(self.path), self.rule);
         let user = || match rule {
-            Rule::Login => {
+            AuditRule::Login => {
                 self.audit.known_user(AuthenticateRequest::decode(self.request.clone()).ok()?.name)
             }
             _ => self.audit.user_of(&by()),
@@ -63,7 +68,12 @@ impl Audited {
     }
 }
 
-/// The same for a stream, which outlives its [`Call`](super::call::Call).
+/// The method's name in a gRPC path. etcd's are unique across its services.
+fn method_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// [`Audited`] for a stream, which outlives its [`Call`](super::call::Call).
 pub(crate) struct AuditedStream {
     pub(super) call: Audited,
     pub(super) remote: Remote,

@@ -25,6 +25,7 @@ use coracle_core::audit::Auditor;
 use coracle_core::error::{Code, Error};
 use coracle_core::node::{LongResponse, Response};
 use coracle_core::platform::yield_now;
+use coracle_core::rpcs::{Cost, Properties};
 use coracle_gateway::metrics::Counters;
 use coracle_http2::Head;
 use coracle_net::socket::Remote;
@@ -82,6 +83,7 @@ pub(crate) struct Call {
     counters: Started,
     watched: Option<Watched>,
     audited: Option<Audited>,
+    cost: Cost,
 }
 
 impl Call {
@@ -103,6 +105,7 @@ impl Call {
             counters: Started::default(),
             watched: None,
             audited: None,
+            cost: Cost::Other,
         }
     }
 
@@ -124,6 +127,7 @@ impl Call {
             counters: Started::default(),
             watched: None,
             audited: None,
+            cost: Cost::Other,
         }
     }
 
@@ -173,9 +177,15 @@ impl Call {
         self
     }
 
-    /// Reports this call of the method `path` to `audit`.
-    pub(crate) fn audited(mut self, audit: &Arc<Audit>, path: &'static str) -> Call {
-        self.audited = Some(Audited::new(audit, path, &self.remote));
+    /// Audits and rate-limits the call as `properties` say.
+    pub(crate) fn classified(
+        mut self,
+        audit: &Arc<Audit>,
+        path: &'static str,
+        properties: Properties,
+    ) -> Call {
+        self.audited = Some(Audited::new(audit, path, properties.audit, &self.remote));
+        self.cost = properties.cost;
         self
     }
 
@@ -250,7 +260,7 @@ impl Call {
         let result = {
             // Not passed to another function, because that would store the work twice.
             let mut work = pin!(async {
-                let demand = Demand::of(&mut request, size);
+                let demand = Demand::of(self.cost, &mut request, size);
                 pass.enter(session.await, demand).await?;
                 pass.run(pin!(handle(request))).await
             });

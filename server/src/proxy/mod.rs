@@ -38,24 +38,6 @@ use crate::system::{descriptors, sd_notify};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const FORWARDED_METADATA: [&str; 4] = ["token", "authorization", "hasleader", "client-api-version"];
-/// The calls that can be repeated at another member.
-const READS: [&str; 15] = [
-    "AuthStatus",
-    "UserGet",
-    "UserList",
-    "RoleGet",
-    "RoleList",
-    "HashKV",
-    "Check",
-    "Range",
-    "RangeStream",
-    "LeaseTimeToLive",
-    "LeaseLeases",
-    "MemberList",
-    "Status",
-    "Authenticate",
-    "Leader",
-];
 
 struct Proxy {
     flags: Parsed,
@@ -198,10 +180,10 @@ impl Proxy {
             "Range" if self.flags.is_on("experimental-serializable-ordering") => {
                 self.ordered_range(metadata, decode(request)?).await?.encode_to_vec()
             }
-            name => {
+            _ => {
                 return Ok(self
                     .upstream
-                    .call(method.path, metadata, request, READS.contains(&name))
+                    .call(method.path, metadata, request, method.properties.retry)
                     .await?);
             }
         };

@@ -13,9 +13,12 @@ use crate::proto::health::{
 };
 
 pub(super) const METHODS: [Method; 3] = [
-    method!("grpc.health.v1.Health" "Check" by_host check),
-    method!("grpc.health.v1.Health" "List" by_host list),
-    method!("grpc.health.v1.Health" "Watch" server_stream watch),
+    method!("grpc.health.v1.Health" "Check" by_host check
+        { effect: Read, audit: Read, cost: Monitoring, retry: true }),
+    method!("grpc.health.v1.Health" "List" by_host list
+        { effect: Read, audit: Read, cost: Monitoring }),
+    method!("grpc.health.v1.Health" "Watch" server_stream watch
+        { effect: Read, audit: Read, cost: Monitoring }),
 ];
 
 /// The only service with a status: the empty name, which means the whole server.

@@ -19,6 +19,7 @@ use std::time::Duration;
 use coracle_core::auth::{Caller, Credentials};
 use coracle_core::error::Error;
 use coracle_core::node::{LeaderLoss, Node};
+use coracle_core::rpcs::{Cost, Properties};
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
@@ -49,6 +50,7 @@ pub(crate) struct Method {
     pub(crate) path: &'static str,
     /// The label `grpc_type` in metrics.
     pub(crate) kind: &'static str,
+    pub(crate) properties: Properties,
     run: fn(Context, Call) -> BoxFuture<'static, ()>,
 }
 
@@ -61,6 +63,7 @@ pub(crate) struct Context {
     watch_sends: Arc<WatchSends>,
     /// Whether the client wants an error from a member without a leader (W-06).
     requires_leader: bool,
+    cost: Cost,
     /// The caller of a stream.
     session: Option<Arc<Session>>,
     /// A planned stop waits for the calls that have this.
@@ -69,21 +72,21 @@ pub(crate) struct Context {
 
 /// A method of a kind in the table of RPCs. If a client resets a call, its future is dropped.
 macro_rules! method {
-    ($service:literal $name:literal unary $method:ident) => {
-        $crate::rpc::method!(@ $service $name "unary", |context, call| {
+    ($service:literal $name:literal unary $method:ident $columns:tt) => {
+        $crate::rpc::method!(@ $service $name $columns "unary", |context, call| {
             Box::pin(async move {
                 let by = context.caller(&call);
                 call.unary(|request| context.member.$method(&by, request)).await;
             })
         })
     };
-    ($service:literal $name:literal by_host $function:ident) => {
-        $crate::rpc::method!(@ $service $name "unary", |context, call| {
+    ($service:literal $name:literal by_host $function:ident $columns:tt) => {
+        $crate::rpc::method!(@ $service $name $columns "unary", |context, call| {
             Box::pin($function(context, call))
         })
     };
-    ($service:literal $name:literal server_stream $function:ident) => {
-        $crate::rpc::method!(@ $service $name "server_stream", |mut context, call| {
+    ($service:literal $name:literal server_stream $function:ident $columns:tt) => {
+        $crate::rpc::method!(@ $service $name $columns "server_stream", |mut context, call| {
             Box::pin(async move {
                 let by = context.caller(&call);
                 let session = call.session();
@@ -99,8 +102,8 @@ macro_rules! method {
             })
         })
     };
-    ($service:literal $name:literal bidi_stream $function:ident) => {
-        $crate::rpc::method!(@ $service $name "bidi_stream", |mut context, call| {
+    ($service:literal $name:literal bidi_stream $function:ident $columns:tt) => {
+        $crate::rpc::method!(@ $service $name $columns "bidi_stream", |mut context, call| {
             Box::pin(async move {
                 // Authentication may be enabled while the stream is open.
                 let by = $crate::front::credentials(&call);
@@ -113,16 +116,25 @@ macro_rules! method {
             })
         })
     };
-    (@ $service:literal $name:literal $kind:expr, $run:expr) => {{
-        let path = concat!("/", $service, "/", $name);
-        $crate::rpc::Method { service: $service, name: $name, path, kind: $kind, run: $run }
-    }};
+    (@ $service:literal $name:literal { $($columns:tt)* } $kind:expr, $run:expr) => {
+        $crate::rpc::Method {
+            service: $service,
+            name: $name,
+            path: concat!("/", $service, "/", $name),
+            kind: $kind,
+            properties: coracle_api::rpc_properties!($($columns)*),
+            run: $run,
+        }
+    };
 }
 use method;
 
 macro_rules! methods {
-    ($($service:literal { $($name:literal $kind:ident $function:ident $($path:literal)*;)* })*) => {
-        &[$($(method!($service $name $kind $function),)*)*]
+    ($($service:literal $field:ident $package:ident {$(
+        $name:literal $kind:ident $function:ident $(($request:ident) -> $response:ident)?
+        $($json:literal)* { $($columns:tt)* }
+    )*})*) => {
+        &[$($(method!($service $name $kind $function { $($columns)* }),)*)*]
     };
 }
 
@@ -131,17 +143,10 @@ pub(crate) const SERVICES: [&[Method]; 4] =
 
 /// The methods that etcd lacks. Reflection and the metrics of calls leave them out.
 pub(crate) const OWN: &[Method] = &[
-    method!("coraclepb.History" "Moment" unary moment),
-    method!("coraclepb.History" "EndBackup" unary end_backup),
-];
-
-/// The methods that a learner answers (W-07); of `Range`, only serializable requests.
-const LEARNERS_SERVE: [&str; 5] = [
-    "/etcdserverpb.KV/Range",
-    "/etcdserverpb.Maintenance/Status",
-    "/etcdserverpb.Maintenance/Snapshot",
-    "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-    "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+    method!("coraclepb.History" "Moment" unary moment
+        { effect: Read, audit: Read, cost: Other }),
+    method!("coraclepb.History" "EndBackup" unary end_backup
+        { effect: Write, audit: Action, cost: Other }),
 ];
 
 /// All methods by path, with their counters.
@@ -219,14 +224,13 @@ impl Router {
         counters: &Arc<Counters>,
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
-        let call = call.audited(&self.audit, method.path).counted(counters.clone(), |headers| {
+        let properties = method.properties;
+        let call = call.classified(&self.audit, method.path, properties);
+        let call = call.counted(counters.clone(), |headers| {
             Some(self.traces.as_ref()?.call(method.service, method.name, headers))
         });
         let outlook = *self.outlook.borrow();
-        if outlook.is_learner
-            && self.member.reporter().is_learner()
-            && !LEARNERS_SERVE.contains(&method.path)
-        {
+        if outlook.is_learner && self.member.reporter().is_learner() && !properties.learners {
             return Err((call, Error::NotSupportedForLearner.into()));
         }
         match call.metadata_bytes("client-api-version").map(std::str::from_utf8).transpose() {
@@ -240,13 +244,14 @@ impl Router {
         if requires_leader && !has_leader() {
             return Err((call, Error::NoLeader.into()));
         }
-        let is_short = method.kind == "unary" && !matches!(method.name, "Lock" | "Campaign");
+        let is_short = method.kind == "unary" && !properties.blocks;
         let context = Context {
             member: self.member.clone(),
             outlook: self.outlook.clone(),
             serving: self.serving.clone(),
             watch_sends: self.watch_sends.clone(),
             requires_leader,
+            cost: properties.cost,
             session: None,
             _short_call: is_short.then(|| self.short_calls.token()),
         };
@@ -288,7 +293,7 @@ impl Context {
     async fn admit(&self, request: &mut (impl prost::Message + 'static)) -> Result<(), Error> {
         let mut pass = Pass::default();
         let size = request.encoded_len();
-        let demand = Demand::of(request, size);
+        let demand = Demand::of(self.cost, request, size);
         pass.enter(self.session.clone(), demand).await?;
         pass.answered(&|| 0);
         Ok(())
@@ -356,21 +361,5 @@ pub(crate) async fn keep_looking(
         let (leader_lost, is_learner) = (loss.look(has_leader), member.reporter().is_learner());
         let seen = Outlook { has_leader, leader_lost, is_learner };
         outlook.send_if_modified(|former| std::mem::replace(former, seen) != seen);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
-
-    use super::*;
-    use crate::audit::{Rule, method_name};
-
-    #[test]
-    fn every_rpc_has_an_audit_rule() {
-        let paths = SERVICES.into_iter().flatten().chain(OWN).map(|method| method.path);
-        for path in paths.chain([CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC]) {
-            assert!(Rule::listed(method_name(path)).is_some(), "add {path} to audit/rules.rs");
-        }
     }
 }

@@ -25,10 +25,12 @@ use crate::proto::reflection::{
 pub(super) const V1: [Method; 1] = [method!(
     "grpc.reflection.v1.ServerReflection"
     "ServerReflectionInfo" bidi_stream reflect
+    { effect: Read, audit: Read, cost: Other, learners: true }
 )];
 pub(super) const V1_ALPHA: [Method; 1] = [method!(
     "grpc.reflection.v1alpha.ServerReflection"
     "ServerReflectionInfo" bidi_stream reflect
+    { effect: Read, audit: Read, cost: Other, learners: true }
 )];
 
 /// The descriptors of gRPC's own services, a `FileDescriptorSet`.

@@ -7,6 +7,7 @@ use coracle_core::api::v3electionpb::{CampaignRequest, ProclaimRequest};
 use coracle_core::api::v3lockpb::LockRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
+use coracle_core::rpcs::Cost;
 use futures_util::FutureExt;
 
 use super::Context;
@@ -53,7 +54,7 @@ async fn ensure_lease(
         return Ok(());
     }
     let (mut grant, mut pass) = (LeaseGrantRequest::default(), Pass::default());
-    let demand = Demand::of(&mut grant, 0);
+    let demand = Demand::of(Cost::ByRequest, &mut grant, 0);
     pass.enter(session, demand).await?;
     let granted = context.member.grant_session(by, grant.id).await;
     match &granted {

@@ -15,6 +15,7 @@ use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use coracle_core::node::KeepAliveStep;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
+use coracle_core::rpcs;
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, Abortable, Either, select};
@@ -194,11 +195,14 @@ async fn serve(
     Ok(())
 }
 
-/// Rejects calls to a learner, except serializable ranges, its status and its snapshot (W-07).
+/// Rejects the calls that a learner does not serve (W-07).
 fn check_learner(node: &LabNode, method: Method) -> Result<(), Failure> {
-    let served =
-        matches!(method, Method::Range | Method::Status | Method::Snapshot | Method::Metrics);
-    match !served && node.reporter().is_learner() {
+    // `Metrics` stands in for an HTTP page, so the table of RPCs lacks it.
+    let is_served = || {
+        method == Method::Metrics
+            || rpcs::find(method.name()).is_some_and(|rpc| rpc.properties.learners)
+    };
+    match node.reporter().is_learner() && !is_served() {
         true => Err(failure(Error::NotSupportedForLearner)),
         false => Ok(()),
     }

@@ -17,6 +17,7 @@ use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
+use coracle_api::rpcs;
 use coracle_core::node::REFUSAL;
 use coracle_core::sync::Mutex;
 use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, RpcError};
@@ -255,21 +256,12 @@ pub(super) fn status_error(status: Status) -> RpcError {
 
 /// The path of the RPC called `rpc`, which may differ in case: `HashKv` for `HashKV`.
 fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
-    macro_rules! paths {
-        ($($service:literal { $($name:literal $kind:ident $method:ident $($_:literal)*;)* })*) => {
-            &[$($(($name, concat!("/", $service, "/", $name)),)*)*]
-        };
-    }
-    const PATHS: &[(&str, &str)] = coracle_api::rpcs!(paths);
-    match PATHS
-        .iter()
-        .chain(&[("Moment", moment::PATH), ("EndBackup", backup::END_PATH)])
-        .chain(
-            &[CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC, HEALTH_RPC]
-                .map(|path| (path, path)),
-        )
-        .find(|(name, _)| name.eq_ignore_ascii_case(rpc))
-    {
+    let own = [("Moment", moment::PATH), ("EndBackup", backup::END_PATH)];
+    let by_path = [CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC, HEALTH_RPC];
+    let mut paths = (rpcs::ALL.iter().map(|it| (it.name, it.path)))
+        .chain(own)
+        .chain(by_path.map(|path| (path, path)));
+    match paths.find(|(name, _)| name.eq_ignore_ascii_case(rpc)) {
         Some((_, path)) => Ok(PathAndQuery::from_static(path)),
         None => Err(Status::unimplemented(format!("unknown method {rpc}"))),
     }

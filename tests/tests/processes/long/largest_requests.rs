@@ -143,14 +143,10 @@ fn writes() -> Vec<Case> {
 
 /// Each RPC that `covered` lacks. Its first field, a name if it has one, is as long as possible.
 fn others(covered: &[Case]) -> Vec<Case> {
-    macro_rules! methods {
-        ($($service:literal { $($name:literal $kind:ident $call:ident $($path:literal)*;)* })*) => {
-            [$($(concat!($service, "/", $name),)*)*]
-        };
-}
     let long_name = AuthRoleAddRequest { name: "x".repeat(LARGEST) }.encode_to_vec();
-    let rest = coracle_core::rpcs!(methods)
-        .into_iter()
+    let rest = coracle_core::rpcs::ALL
+        .iter()
+        .map(|rpc| rpc.path.trim_start_matches('/'))
         .filter(|it| covered.iter().all(|case| case.0 != *it));
     // An observer is a watch of single keys, and does not end.
     rest.filter(|it| !it.ends_with("/Observe"))
