@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::handles::Handles;
-use super::healing::Healing;
 use super::leader_link::LeaderLink;
 use super::leadership::Leadership;
+use super::request_path::RequestPath;
+use super::storage_failure::Healing;
 use super::task::commit_stall::CommitMonitor;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
@@ -32,7 +33,11 @@ pub(super) struct AppendReceiver {
 }
 
 impl AppendReceiver {
-    pub(super) fn new(handles: &Handles, commit_monitor: &Arc<CommitMonitor>) -> Arc<Self> {
+    pub(super) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        commit_monitor: &Arc<CommitMonitor>,
+    ) -> Arc<Self> {
         Arc::new(AppendReceiver {
             commit_monitor: commit_monitor.clone(),
             clock: handles.clock.clone(),
@@ -40,7 +45,7 @@ impl AppendReceiver {
             log: handles.log.clone(),
             shared: handles.shared.clone(),
             leadership: handles.leadership.clone(),
-            leader_link: handles.leader_link.clone(),
+            leader_link: path.leader_link.clone(),
             healing: handles.healing.clone(),
         })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::join::{adopt, ask_for_members, join, listed_urls};
-use super::task::version::OWN_VERSION;
+use super::version::OWN_VERSION;
 use super::{InitialClusterState, NodeConfig, StartError, lease_promise};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{Member, MemberUpdateRequest};

@@ -13,7 +13,7 @@ use prost::Message;
 
 use super::NodeConfig;
 use super::handles::Handles;
-use super::healing::Healing;
+use super::storage_failure::Healing;
 use crate::api::coraclepb::Command;
 use crate::apply::Applier;
 use crate::error::Error;

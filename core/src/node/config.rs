@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::AutoCompaction;
 use crate::api::coraclepb::MembersResponse;
 use crate::backend::BackendOptions;
 use crate::limits;
@@ -15,6 +14,15 @@ use crate::wal::WalOptions;
 pub enum InitialClusterState {
     New,
     Existing,
+}
+
+/// What `--auto-compaction-mode` and `--auto-compaction-retention` ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AutoCompaction {
+    Periodic(Duration),
+    Revision(i64),
+    /// Keeps as much history as fits, and at least this much (`space/compaction.rs`).
+    Space(Duration),
 }
 
 /// Configuration of one member. Names and defaults are those of etcd's flags.

@@ -69,7 +69,11 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(super) fn new(handles: &Handles, peers: &Arc<PeerClient>) -> Arc<Self> {
+    pub(super) fn new(
+        handles: &Handles,
+        peers: &Arc<PeerClient>,
+        leader_link: &Arc<LeaderLink>,
+    ) -> Arc<Self> {
         Arc::new(Forwarder {
             peers: peers.clone(),
             config: handles.config.clone(),
@@ -77,7 +81,7 @@ impl Forwarder {
             consensus: handles.consensus.clone(),
             shared: handles.shared.clone(),
             leadership: handles.leadership.clone(),
-            leader_link: handles.leader_link.clone(),
+            leader_link: leader_link.clone(),
             stop: handles.stop.clone(),
             waiting: Mutex::default(),
             arrived: Notify::default(),

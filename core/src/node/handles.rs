@@ -6,12 +6,12 @@ use std::sync::atomic::AtomicBool;
 use super::NodeConfig;
 use super::comparison::Comparison;
 use super::hand_over::HandOver;
-use super::healing::{Healing, Source};
-use super::leader_link::LeaderLink;
+use super::healing::Source;
 use super::leadership::Leadership;
 use super::response_budget::ResponseBudget;
 use super::space::SpaceKeeper;
 use super::stop::{Spawner, StopSignal};
+use super::storage_failure::Healing;
 use crate::api::etcdserverpb::Member;
 use crate::apply::Applier;
 use crate::cluster::MemberIdentity;
@@ -39,7 +39,6 @@ pub(super) struct Handles {
     pub log: LogStore,
     pub shared: Arc<StateMachineShared>,
     pub leadership: Arc<Leadership>,
-    pub leader_link: Arc<LeaderLink>,
     pub hand_over: Arc<HandOver>,
     pub lost_cluster: Arc<LostCluster>,
 

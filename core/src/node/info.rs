@@ -1,12 +1,8 @@
 //! What a node knows about itself without asking another member: for `/health`, `/metrics` and
 //! logs.
 
-use super::MissingState;
-use crate::api::etcdserverpb::{AlarmMember, Member};
-use crate::cluster::MemberIdentity;
-use crate::error::Damage;
+use crate::api::etcdserverpb::AlarmMember;
 use crate::meters::Histogram;
-use crate::raft::ConsensusError;
 use crate::trace::Role;
 
 /// A node's view of itself and its cluster at one moment.
@@ -68,59 +64,4 @@ pub struct NodeProgress {
     pub committed: u64,
     pub applied: u64,
     pub revision: i64,
-}
-
-/// Why a node stopped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StopReason {
-    /// Storage failed or an invariant broke: the process must end with an error.
-    Fatal(String),
-    /// A file is damaged. The host should start the node again, and [repair](super::Repair) it.
-    Damaged(String),
-    /// The member was removed from its cluster.
-    Removed,
-    /// [`super::Node::shutdown`] was called.
-    Shutdown,
-}
-
-/// Why a node did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error(transparent)]
-    Storage(#[from] crate::error::Fatal),
-    /// The configuration contradicts itself or the stored state; the sentence says what to do.
-    #[error("{0}")]
-    Config(String),
-    /// A joining member could not reach the cluster, or the cluster does not list it yet.
-    #[error("{0}")]
-    JoinUnconfirmed(String),
-    /// The cluster lists a joining member, but its name or version does not fit.
-    #[error("{0}")]
-    Join(String),
-    /// The member would form a cluster, but the one with these `members` knows that it has run.
-    #[error(
-        "member {:x} has already been bootstrapped: a member whose data is lost must be removed \
-         and added again, or started with --initial-cluster-state=existing",
-        own.member_id
-    )]
-    AlreadyBootstrapped { own: MemberIdentity, members: Vec<Member> },
-    #[error("{0}")]
-    MissingState(Box<MissingState>),
-}
-
-impl StartError {
-    /// What a [`Repair`](super::Repair) would have to replace.
-    pub fn damage(&self) -> Option<Damage> {
-        match self {
-            StartError::Storage(fatal) => fatal.damage(),
-            StartError::MissingState(_) => Some(Damage::Log),
-            _ => None,
-        }
-    }
-}
-
-impl From<ConsensusError> for StartError {
-    fn from(error: ConsensusError) -> StartError {
-        StartError::Config(error.to_string())
-    }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::task::version::OWN_VERSION;
+use super::version::OWN_VERSION;
 use super::{NodeConfig, REFUSAL, StartError};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use super::handles::Handles;
 use super::leadership::Leadership;
 use super::stop::StopSignal;
 use super::{LeaderLoss, NodeConfig};
@@ -30,14 +29,21 @@ pub(super) struct LeaderTracker {
 }
 
 impl LeaderTracker {
-    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+    pub(super) fn new(
+        config: &Arc<NodeConfig>,
+        runtime: Runtime,
+        clock: &Clock,
+        consensus: &Arc<dyn RaftGroup>,
+        leadership: &Arc<Leadership>,
+        stop: &Arc<StopSignal>,
+    ) -> Arc<Self> {
         Arc::new(LeaderTracker {
-            config: handles.config.clone(),
-            runtime: handles.runtime,
-            clock: handles.clock.clone(),
-            consensus: handles.consensus.clone(),
-            leadership: handles.leadership.clone(),
-            stop: handles.stop.clone(),
+            config: config.clone(),
+            runtime,
+            clock: clock.clone(),
+            consensus: consensus.clone(),
+            leadership: leadership.clone(),
+            stop: stop.clone(),
         })
     }
 

@@ -15,7 +15,6 @@ use super::NodeConfig;
 use super::handles::Handles;
 use super::leader::LeaderTracker;
 use super::peer_client::PeerClient;
-use super::request_path::RequestPath;
 use crate::api::coraclepb::MeasureLinks;
 use crate::api::coraclepb::peer_request::Request;
 use crate::notify::Notify;
@@ -88,15 +87,20 @@ pub(super) struct LeaderLinkChecker {
 }
 
 impl LeaderLinkChecker {
-    pub(super) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+    pub(super) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        peers: &Arc<PeerClient>,
+        leader_link: &Arc<LeaderLink>,
+    ) -> Arc<Self> {
         Arc::new(LeaderLinkChecker {
             own_id: handles.identity.member_id,
-            leader: path.leader.clone(),
-            peers: path.peers.clone(),
+            leader: leader.clone(),
+            peers: peers.clone(),
             config: handles.config.clone(),
             runtime: handles.runtime,
             consensus: handles.consensus.clone(),
-            leader_link: handles.leader_link.clone(),
+            leader_link: leader_link.clone(),
         })
     }
 

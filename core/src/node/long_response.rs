@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::healing::Healing;
 use super::response_budget::Reservation;
+use super::storage_failure::Healing;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::{DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse};
 use crate::api::mvccpb::KeyValue;

@@ -43,8 +43,10 @@ mod look;
 mod member_change;
 mod peer;
 mod peer_client;
+mod peer_status;
 mod primary_lessor;
 mod probe;
+mod proposals;
 mod propose;
 mod quota;
 mod read_index;
@@ -54,10 +56,13 @@ mod response_budget;
 mod service;
 mod sleep;
 mod space;
+mod spawn;
 mod start;
 mod stop;
+mod storage_failure;
 mod superseded;
 mod task;
+mod version;
 
 use std::sync::Arc;
 
@@ -99,10 +104,10 @@ pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
 pub use clock::ClusterClock;
 pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REFUSAL, REPLACE_FILE, Standing};
-pub use config::{InitialClusterState, Limits, NodeConfig};
+pub use config::{AutoCompaction, InitialClusterState, Limits, NodeConfig};
 pub use contacts::Contact;
-pub use healing::{MEMBER_FILE, MissingState, Repair};
-pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
+pub use healing::{MEMBER_FILE, MissingState, Repair, StartError};
+pub use info::{NodeInfo, NodeProgress};
 pub use inspect::Inspector;
 pub use leadership::LeaderLoss;
 pub use long_response::{LongResponse, Response};
@@ -111,13 +116,14 @@ pub use report::Reporter;
 pub use service::election::NodeObserver;
 pub use service::keep_alive::{KeepAliveStep, NodeKeepAlive};
 pub use service::kv::KvService;
-pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
+pub use service::maintenance::MaintenanceSnapshot;
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
 pub use sleep::Hibernation;
+pub use stop::StopReason;
 pub use superseded::OTHER_CLUSTER_REMEDY;
-pub use task::auto_compaction::AutoCompaction;
 pub use task::corruption::CorruptionChecker;
+pub use version::{ETCD_VERSION, STORAGE_VERSION};
 
 /// A running member.
 pub struct Node {
@@ -176,7 +182,7 @@ impl Node {
         let lease_expirer = LeaseExpirer::new(base, path);
         let forward_receiver = ForwardReceiver::new(base, path);
         let snapshot_receiver = SnapshotReceiver::new(base);
-        let append_receiver = AppendReceiver::new(base, &commit_monitor);
+        let append_receiver = AppendReceiver::new(base, path, &commit_monitor);
         Node {
             cluster: ClusterService::new(base, path),
             maintenance: MaintenanceService::new(

@@ -9,7 +9,8 @@ use super::handles::Handles;
 use super::healing::Source;
 use super::incoming::SnapshotReceiver;
 use super::peer_client::PeerClient;
-use super::propose::{Proposer, status};
+use super::peer_status::status;
+use super::propose::Proposer;
 use super::read_index::Reader;
 use super::request_path::RequestPath;
 use super::service::lease::LeaseService;
@@ -230,7 +231,7 @@ impl PeerService {
                 Response::FetchValues,
             ),
             Request::FetchState(message) => reply(
-                Box::pin(self.source.serve_state(from, message, &self.proposer)).await,
+                Box::pin(self.source.serve_state(from, message, &*self.proposer)).await,
                 Response::FetchState,
             ),
             Request::Space(_) => Response::Space(self.space.own_space()),

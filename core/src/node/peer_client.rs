@@ -36,7 +36,7 @@ pub(super) struct PeerClient {
 }
 
 impl PeerClient {
-    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+    pub(super) fn new(handles: &Handles, leader_link: &Arc<LeaderLink>) -> Arc<Self> {
         Arc::new(PeerClient {
             members: handles.state.members.clone(),
             config: handles.config.clone(),
@@ -45,7 +45,7 @@ impl PeerClient {
             clock: handles.clock.clone(),
             transport: handles.transport.clone(),
             leadership: handles.leadership.clone(),
-            leader_link: handles.leader_link.clone(),
+            leader_link: leader_link.clone(),
             stop: handles.stop.clone(),
             started: handles.clock.now(),
         })

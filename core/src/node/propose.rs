@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use prost::Message;
 
@@ -17,12 +18,13 @@ use super::leader::LeaderTracker;
 use super::leadership::Leadership;
 use super::member_change::{MemberChange, MemberChanges};
 use super::peer_client::PeerClient;
+use super::proposals::Propose;
 use super::stop::StopSignal;
 use super::{NodeConfig, comparison};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::api::coraclepb::{Command, ComparisonMark, Members, Status};
+use crate::api::coraclepb::{Command, ComparisonMark, Members};
 use crate::apply::{Outcome, Reply};
 use crate::audit::{Auditor, PendingAudit};
 use crate::auth::{Caller, Identity};
@@ -383,9 +385,22 @@ pub(super) fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
     }
 }
 
-/// An error as members send it to each other.
-pub(super) fn status(error: &Error) -> Status {
-    Status { code: error.code() as u32, message: error.message().to_owned() }
+impl Propose for Proposer {
+    fn propose<'a>(&'a self, who: &'a Identity, request: CommandRequest) -> BoxFuture<'a, Outcome> {
+        Box::pin(Proposer::propose(self, who, request))
+    }
+
+    fn propose_if_led(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_if_led(self, request))
+    }
+
+    fn propose_as_leader(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_as_leader(self, term, request))
+    }
+
+    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_mark(self, term, mark))
+    }
 }
 
 /// Reports that a command got the reply of another kind of command, which is a bug.

@@ -12,7 +12,7 @@ use super::leadership::Leadership;
 use super::propose::Proposer;
 use super::request_path::RequestPath;
 use super::task::commit_stall::CommitMonitor;
-use super::task::version::{OLDEST_VERSION, OWN_VERSION};
+use super::version::{OLDEST_VERSION, OWN_VERSION};
 use super::{Contact, NodeInfo, NodeProgress, Standing};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;

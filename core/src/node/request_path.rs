@@ -9,6 +9,7 @@ use super::forward::Forwarder;
 use super::handles::Handles;
 use super::header::Headers;
 use super::leader::LeaderTracker;
+use super::leader_link::LeaderLink;
 use super::member_change::MemberChanges;
 use super::peer_client::PeerClient;
 use super::primary_lessor::PrimaryLessor;
@@ -21,6 +22,7 @@ use super::read_index::Reader;
 pub(super) struct RequestPath {
     pub headers: Arc<Headers>,
     pub leader: Arc<LeaderTracker>,
+    pub leader_link: Arc<LeaderLink>,
     pub peers: Arc<PeerClient>,
     pub cluster_clock: Arc<ClusterClock>,
     pub contacts: Arc<Contacts>,
@@ -35,14 +37,16 @@ pub(super) struct RequestPath {
 
 impl RequestPath {
     pub(super) fn new(handles: &Handles) -> RequestPath {
-        let leader = LeaderTracker::new(handles);
-        let peers = PeerClient::new(handles);
+        let Handles { config, runtime, clock, consensus, leadership, stop, .. } = handles;
+        let leader = LeaderTracker::new(config, *runtime, clock, consensus, leadership, stop);
+        let leader_link = Arc::default();
+        let peers = PeerClient::new(handles, &leader_link);
         let cluster_clock = ClusterClock::new(handles);
         let contacts = Contacts::new(handles);
         let prober = Prober::new(handles, &peers, &cluster_clock, &contacts);
         let reader = Reader::new(handles, &leader, &peers);
         let member_changes = MemberChanges::new(handles, &leader, &cluster_clock, &prober);
-        let forwarder = Forwarder::new(handles, &peers);
+        let forwarder = Forwarder::new(handles, &peers, &leader_link);
         let proposer =
             Proposer::new(handles, &leader, &peers, &cluster_clock, &member_changes, &forwarder);
         RequestPath {
@@ -50,6 +54,7 @@ impl RequestPath {
             primary: PrimaryLessor::new(handles),
             authenticator: Authenticator::new(handles, &reader),
             leader,
+            leader_link,
             peers,
             cluster_clock,
             contacts,

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::NodeConfig;
 use super::handles::Handles;
-use super::healing::Healing;
 use super::leadership::Leadership;
 use super::primary_lessor::PrimaryLessor;
 use super::read_index::Reader;
 use super::request_path::RequestPath;
+use super::storage_failure::Healing;
 use super::task::leases::LeaseExpirer;
 use crate::backend::Backend;
 use crate::error::Error;

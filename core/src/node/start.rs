@@ -12,12 +12,13 @@ use super::bootstrap::{self, Bootstrap, Directory};
 use super::comparison::{ComparingTransport, Comparison, ComparisonHost, Newness, REPLACE_FILE};
 use super::hand_over::HandOver;
 use super::handles::{Handles, LostCluster};
-use super::healing::{Healing, MemberFile, MissingState, Source};
+use super::healing::{MemberFile, MissingState, Source};
 use super::leadership::Leadership;
 use super::response_budget::ResponseBudget;
 use super::space::{Defragmenter, Retention, SpaceKeeper};
 use super::stop::{Spawner, StopSignal};
-use super::{Node, NodeConfig, StartError, StopReason, lease_promise, task};
+use super::storage_failure::Healing;
+use super::{Node, NodeConfig, StartError, StopReason, lease_promise, spawn};
 use crate::api::etcdserverpb::Member;
 use crate::apply::Applier;
 use crate::backend::{Backend, DefragmentError};
@@ -116,7 +117,7 @@ impl Node {
         if consensus.status().voters.iter().eq([&identity.member_id]) {
             consensus.elect().await;
         }
-        task::spawn_all(self);
+        spawn::spawn_all(self);
     }
 }
 
@@ -228,7 +229,6 @@ impl Opened {
             meters: shared.meters.clone(),
             clock: shared.clock.clone(),
             trace: platform.trace(),
-            leader_link: Arc::default(),
             spawner: Spawner { runtime, stop: stop.clone() },
             hand_over: Arc::new(hand_over),
             state,

@@ -5,9 +5,21 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use futures_util::future::{BoxFuture, select};
 
-use super::StopReason;
 use crate::platform::Runtime;
 use crate::sync::Mutex;
+
+/// Why a node stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// Storage failed or an invariant broke: the process must end with an error.
+    Fatal(String),
+    /// A file is damaged. The host should start the node again, and [repair](super::Repair) it.
+    Damaged(String),
+    /// The member was removed from its cluster.
+    Removed,
+    /// [`super::Node::shutdown`] was called.
+    Shutdown,
+}
 
 /// Stops once; later reasons are ignored.
 #[derive(Default)]

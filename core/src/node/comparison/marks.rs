@@ -9,9 +9,9 @@ use crate::api::coraclepb::finding::Kind;
 use crate::api::coraclepb::{ComparisonMark, StoredHash};
 use crate::lineage::Mark;
 use crate::mvcc::{HashKvSteps, Store};
-use crate::node::healing::Healing;
 use crate::node::leadership::Leadership;
-use crate::node::propose::Proposer;
+use crate::node::proposals::Propose;
+use crate::node::storage_failure::Healing;
 use crate::platform::Runtime;
 use crate::platform::{Worker, in_steps};
 
@@ -41,7 +41,7 @@ struct Own {
 
 impl Marks {
     /// On the leader: proposes a mark whenever one is needed.
-    pub(in crate::node) async fn propose(&self, proposer: &Proposer) {
+    pub(in crate::node) async fn propose(&self, proposer: &dyn Propose) {
         let mut earlier = self.own();
         let mut has_led = false;
         loop {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Healing, Peers};
+use super::Peers;
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::Member;
 use crate::backend::{Backend, BackendOptions, Restorer, own};
@@ -12,6 +12,7 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::error::{Damage, Explanation, Fatal};
 use crate::lineage::LineageState;
 use crate::node::NodeConfig;
+use crate::node::storage_failure::Healing;
 use crate::platform::Runtime;
 use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
 use crate::raft::storage::log::{LogOwner, StoppedLog};

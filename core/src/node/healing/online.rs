@@ -7,12 +7,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Healing, MemberFileKeeper, values};
+use super::{MemberFileKeeper, values};
 use crate::error::{Damage, Fatal};
 use crate::journal::{self, Action};
 use crate::node::NodeConfig;
 use crate::node::hand_over::HandOver;
 use crate::node::space::{Defragmenter, HeldHistory};
+use crate::node::storage_failure::Healing;
 use crate::platform::Runtime;
 use crate::raft::LogStore;
 

@@ -12,7 +12,7 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{Past, PeerRequest, PeerResponse};
 use crate::error::{Code, Error};
-use crate::node::propose::status;
+use crate::node::peer_status::status;
 use crate::platform::Runtime;
 use crate::platform::{PeerTarget, Platform, TransportError};
 use crate::raft::PeerError;

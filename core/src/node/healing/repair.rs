@@ -20,7 +20,7 @@ use crate::journal::{self, Action};
 use crate::limits::REPAIR_TIMEOUTS;
 use crate::lineage::LineageState;
 use crate::node::comparison::{Ledger, REPLACE_FILE};
-use crate::node::propose::status;
+use crate::node::peer_status::status;
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{Clock, Disk, PeerTarget, Platform, Worker};
 use crate::raft::PeerError;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Healing;
 use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_RATE;
 use crate::node::NodeConfig;
+use crate::node::storage_failure::Healing;
 use crate::platform::Runtime;
 use crate::platform::{Worker, on_worker};
 use crate::raft::LogStore;

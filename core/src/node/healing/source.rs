@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ANSWER_TIME, Healing, values};
+use super::{ANSWER_TIME, values};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{FetchState, FetchValues, FetchedState, FetchedValues};
 use crate::api::etcdserverpb::{AlarmRequest, AlarmType};
@@ -12,7 +12,8 @@ use crate::backend::{Backend, BackendView, Chunks};
 use crate::cluster::Alarms;
 use crate::error::{Code, Error, Fatal};
 use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
-use crate::node::propose::Proposer;
+use crate::node::proposals::Propose;
+use crate::node::storage_failure::Healing;
 use crate::platform::{in_steps, on_worker};
 use crate::raft::StateMachineShared;
 use crate::raft::storage::snapshot::view_applied;
@@ -84,7 +85,7 @@ impl Source {
         &self,
         from: u64,
         request: FetchState,
-        proposer: &Proposer,
+        proposer: &dyn Propose,
     ) -> Result<FetchedState, Error> {
         self.healing.members.get(from).ok_or(Error::MemberNotFound)?;
         if request.chunk == 0 {
@@ -109,7 +110,7 @@ impl Source {
         &self,
         from: u64,
         request: FetchState,
-        proposer: &Proposer,
+        proposer: &dyn Propose,
     ) -> Result<(), Error> {
         // This member may be the one whose state differs.
         if self.alarms.is_raised(AlarmType::Corrupt) {
@@ -167,7 +168,7 @@ impl Source {
 
 /// Commits and applies an entry that changes nothing; [`Repair`](super::Repair) explains why.
 /// Leaders of all releases know the command, which lists the alarms.
-async fn commit_barrier(proposer: &Proposer) -> Result<(), Error> {
+async fn commit_barrier(proposer: &dyn Propose) -> Result<(), Error> {
     let barrier = CommandRequest::Alarm(AlarmRequest::default());
     if proposer.propose_if_led(barrier).await.is_err() {
         return Err(unavailable("the other members cannot commit without this one"));

@@ -543,7 +543,7 @@ fn refusal(status: Status) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::propose::status;
+    use crate::node::peer_status::status;
 
     #[test]
     fn a_leader_that_times_out_is_asked_again() {

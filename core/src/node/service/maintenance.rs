@@ -26,23 +26,19 @@ use crate::node::comparison::Comparison;
 use crate::node::hand_over::HandOver;
 use crate::node::handles::Handles;
 use crate::node::header::Headers;
-use crate::node::healing::Healing;
 use crate::node::leader::LeaderTracker;
 use crate::node::propose::{Proposer, mismatch};
 use crate::node::read_index::Reader;
 use crate::node::report::Reporter;
 use crate::node::request_path::RequestPath;
 use crate::node::space::{Defragmenter, HeldHistory};
+use crate::node::storage_failure::Healing;
 use crate::node::task::corruption::CorruptionChecker;
 use crate::node::task::version::VersionMonitor;
+use crate::node::version::{ETCD_VERSION, STORAGE_VERSION};
 use crate::platform::{Clock, Runtime, Worker, in_steps, on_worker};
 use crate::raft::RaftGroup;
 use crate::snapshot::{Export, Piece};
-
-/// The release of etcd that Coracle reports and behaves as. Clients gate features on it.
-pub const ETCD_VERSION: &str = "3.7.1";
-/// The storage version reported beside it, which has no patch number of its own.
-pub const STORAGE_VERSION: &str = "3.7.0";
 
 /// Most of its requests concern only this member, and do not go through the log.
 pub(in crate::node) struct MaintenanceService {

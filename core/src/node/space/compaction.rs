@@ -14,7 +14,7 @@ use crate::auth::Identity;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
-use crate::node::propose::Proposer;
+use crate::node::proposals::Propose;
 use crate::platform::on_worker;
 
 /// A compaction begins when the data takes this share of the quota, and aims at the second one, in
@@ -52,7 +52,7 @@ fn surplus(revisions: i64, in_use: u64, quota: u64) -> i64 {
 }
 
 impl SpaceKeeper {
-    pub(in crate::node) async fn compact(&self, retention: Duration, proposer: &Proposer) {
+    pub(in crate::node) async fn compact(&self, retention: Duration, proposer: &dyn Propose) {
         let Defragmenter { store, backend, worker, healing, .. } = &self.defragmenter;
         let quota = self.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
         let mut notes = Notes { retention, notes: VecDeque::new() };

@@ -26,7 +26,7 @@ use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::QUOTA_WAIT;
 use crate::node::leadership::Leadership;
-use crate::node::propose::Proposer;
+use crate::node::proposals::Propose;
 use crate::node::{AutoCompaction, NodeConfig};
 use crate::notify::Notify;
 use crate::platform::Runtime;
@@ -205,7 +205,7 @@ impl SpaceKeeper {
     }
 
     /// A silent member that returns full raises the alarm again at the next write.
-    pub(super) async fn disarm_no_space(&self, proposer: &Proposer) {
+    pub(super) async fn disarm_no_space(&self, proposer: &dyn Propose) {
         loop {
             self.runtime.sleep(self.config.election_timeout).await;
             let (role, alarms) = (self.leadership.role(), self.alarms.list(AlarmType::Nospace));

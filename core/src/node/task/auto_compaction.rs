@@ -20,6 +20,7 @@ use crate::api::etcdserverpb::CompactionRequest;
 use crate::auth::Identity;
 use crate::error::Error;
 use crate::mvcc::Store;
+use crate::node::AutoCompaction;
 use crate::node::NodeConfig;
 use crate::node::handles::Handles;
 use crate::node::leadership::Leadership;
@@ -33,15 +34,6 @@ const HOUR: Duration = Duration::from_secs(3600);
 const NOTES_PER_INTERVAL: u32 = 10;
 /// How often the revision mode compacts (etcd: `revInterval`).
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
-
-/// What `--auto-compaction-mode` and `--auto-compaction-retention` ask for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AutoCompaction {
-    Periodic(Duration),
-    Revision(i64),
-    /// Keeps as much history as fits, and at least this much (`space_compaction.rs`).
-    Space(Duration),
-}
 
 /// The schedule of one mode.
 #[derive(Debug)]
@@ -128,10 +120,10 @@ impl AutoCompactor {
         })
     }
 
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         let Some(mode) = self.config.auto_compaction else { return };
         if let AutoCompaction::Space(retention) = mode {
-            return self.space.compact(retention, &self.proposer).await;
+            return self.space.compact(retention, &*self.proposer).await;
         }
         let mut schedule = Schedule::new(mode, self.clock.now());
         loop {

@@ -46,7 +46,7 @@ impl CommitMonitor {
     }
 
     /// Counts its rounds instead of reading the clock, so that a pause of this process is no stall.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         let (mut waiting_at, mut rounds) = (None, 0);
         loop {
             let is_stalled = rounds >= TIMEOUTS;

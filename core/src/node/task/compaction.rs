@@ -11,8 +11,8 @@ use crate::meters::Meters;
 use crate::mvcc::{CompactionStep, Store};
 use crate::node::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::healing::Healing;
 use crate::node::space::{HELD_PAUSE, Retention};
+use crate::node::storage_failure::Healing;
 use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
 
 /// Without a fixed interval, a compaction pauses for as long as it has spent deleting, within these
@@ -54,7 +54,7 @@ impl Compactor {
     }
 
     /// Frees the space of compacted revisions, batch by batch.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         while self.finish_compaction().await.is_ok() {
             self.store.compaction_due().await;
         }

@@ -9,8 +9,9 @@ use crate::backend::Backend;
 use crate::meters::Meters;
 use crate::node::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::healing::{Healing, Source};
+use crate::node::healing::Source;
 use crate::node::incoming::SnapshotReceiver;
+use crate::node::storage_failure::Healing;
 use crate::platform::{Clock, Runtime, on_worker};
 use crate::raft::{LogStore, RaftGroup, StateMachineShared};
 use crate::trace::{Event, Trace};
@@ -59,7 +60,7 @@ impl BackendFlusher {
 
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
     /// rest on the WAL.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         let mut logged_bytes = 0;
         let mut spaced_until = Duration::ZERO;
         loop {

@@ -73,7 +73,7 @@ impl LeaseExpirer {
         })
     }
 
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         let mut continued_term = None;
         loop {
             self.runtime.sleep(LEASE_TICK).await;

@@ -58,7 +58,7 @@ impl MembershipReconciler {
     }
 
     /// Runs until this member is removed, and then stops it.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         while !self.members.is_removed(self.identity.member_id) {
             let is_urgent = self.leadership.role().is_leader && !self.member_changes.is_writable();
             let pause = if is_urgent { RECONCILE_TICK / 10 } else { RECONCILE_TICK };

@@ -47,7 +47,7 @@ impl ProtocolUpgrader {
 
     /// On the leader: asks the members which protocols they know, until the cluster uses this
     /// member's newest one.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         while !self.members.protocol.is_at_least(self.members.protocol.newest()) {
             self.runtime.sleep(PROTOCOL_TICK).await;
             let role = self.leadership.role();

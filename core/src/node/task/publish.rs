@@ -46,7 +46,7 @@ impl Publisher {
     }
 
     /// Proposes this member's name and client URLs until the member table has them.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         while !self.is_published() {
             let publish = MemberPublish {
                 id: self.identity.member_id,

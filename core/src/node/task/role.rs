@@ -56,7 +56,7 @@ impl RoleMonitor {
     }
 
     /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
-    pub(super) async fn follow_role(self: Arc<Self>) {
+    pub(in crate::node) async fn follow_role(self: Arc<Self>) {
         self.consensus.follow_role(&|role| self.take_role(role)).await;
         self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
     }

@@ -30,7 +30,7 @@ impl TokenExpirer {
     }
 
     /// Removes tokens that were not used for `--auth-token-ttl`.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::node) async fn run(self: Arc<Self>) {
         loop {
             self.runtime.sleep(TOKEN_TICK).await;
             self.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);

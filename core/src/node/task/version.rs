@@ -23,12 +23,9 @@ use crate::node::leadership::Leadership;
 use crate::node::peer_client::PeerClient;
 use crate::node::propose::{Proposer, mismatch};
 use crate::node::request_path::RequestPath;
+use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
 use crate::platform::Runtime;
 
-/// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
-pub(in crate::node) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
-/// The cluster's version while not all members have told theirs (etcd: `MinClusterVersion`).
-pub(in crate::node) const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };
 /// How often the leader asks the members for their versions.
 const VERSION_TICK: Duration = Duration::from_secs(1);
 /// The same in a cluster that has no version yet, and how many of these attempts may fail before it

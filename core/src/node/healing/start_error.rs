@@ -1,0 +1,49 @@
+//! The error of a failed start, from which a repair learns what to replace.
+
+use super::MissingState;
+use crate::api::etcdserverpb::Member;
+use crate::cluster::MemberIdentity;
+use crate::error::Damage;
+use crate::raft::ConsensusError;
+
+/// Why a node did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    Storage(#[from] crate::error::Fatal),
+    /// The configuration contradicts itself or the stored state; the sentence says what to do.
+    #[error("{0}")]
+    Config(String),
+    /// A joining member could not reach the cluster, or the cluster does not list it yet.
+    #[error("{0}")]
+    JoinUnconfirmed(String),
+    /// The cluster lists a joining member, but its name or version does not fit.
+    #[error("{0}")]
+    Join(String),
+    /// The member would form a cluster, but the one with these `members` knows that it has run.
+    #[error(
+        "member {:x} has already been bootstrapped: a member whose data is lost must be removed \
+         and added again, or started with --initial-cluster-state=existing",
+        own.member_id
+    )]
+    AlreadyBootstrapped { own: MemberIdentity, members: Vec<Member> },
+    #[error("{0}")]
+    MissingState(Box<MissingState>),
+}
+
+impl StartError {
+    /// What a [`Repair`](super::Repair) would have to replace.
+    pub fn damage(&self) -> Option<Damage> {
+        match self {
+            StartError::Storage(fatal) => fatal.damage(),
+            StartError::MissingState(_) => Some(Damage::Log),
+            _ => None,
+        }
+    }
+}
+
+impl From<ConsensusError> for StartError {
+    fn from(error: ConsensusError) -> StartError {
+        StartError::Config(error.to_string())
+    }
+}
