@@ -1,7 +1,7 @@
 //! The member table: the members of the cluster, as applied from the log.
 //!
 //! It is ordinary replicated state. The leader derives Raft's membership from it
-//! (`node/member_change.rs`).
+//! (`node/request_path/member_change.rs`).
 //!
 //! IDs are computed as in etcd (`server/etcdserver/api/membership`), so scripts with fixed IDs
 //! work.

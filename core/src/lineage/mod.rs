@@ -16,7 +16,7 @@
 //! An older release applies entries without recording them, and drops the [`LineageEnd`]. The terms
 //! then begin again at the last applied entry, and the digest is unknown. A *mark* is a command at
 //! which all members begin the digest again. They also hash their stored data there, so that the
-//! new beginning hides no difference. `node/comparison` proposes marks, and acts on differences.
+//! new beginning hides no difference. `node/divergence` proposes marks, and acts on differences.
 
 pub(crate) mod compare;
 #[cfg(test)]

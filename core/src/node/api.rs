@@ -6,7 +6,12 @@ use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
 use coracle_api::moment::{Moment, MomentRequest};
 use prost::Message;
 
-use super::{MaintenanceSnapshot, Node, NodeKeepAlive, NodeObserver, NodeRangeStream, NodeWatch};
+use super::Node;
+use super::service::election::NodeObserver;
+use super::service::keep_alive::NodeKeepAlive;
+use super::service::maintenance::MaintenanceSnapshot;
+use super::service::range_stream::NodeRangeStream;
+use super::service::watch::NodeWatch;
 use crate::api::{etcdserverpb as pb, v3electionpb};
 use crate::auth::Caller;
 use crate::error::{Code, Error};

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use super::NodeConfig;
-use super::comparison::Comparison;
-use super::hand_over::HandOver;
-use super::healing::Source;
-use super::leadership::Leadership;
-use super::response_budget::ResponseBudget;
+use super::config::NodeConfig;
+use super::divergence::Comparison;
+use super::failure::stop::{Spawner, StopSignal};
+use super::failure::storage::Healing;
+use super::leader::state::Leadership;
+use super::leader::transfer::HandOver;
+use super::repair::Source;
+use super::response::budget::ResponseBudget;
 use super::space::SpaceKeeper;
-use super::stop::{Spawner, StopSignal};
-use super::storage_failure::Healing;
 use crate::api::etcdserverpb::Member;
 use crate::apply::Applier;
 use crate::cluster::MemberIdentity;

@@ -86,7 +86,7 @@
 //!     before it hands over a stuck state: the silent ones may be down, or only cut off from it.
 //! 12. A restarted leader must be elected again, because the commit index is not synced.
 //! 13. A leader accepts writes only while Raft's voters are those of the member table
-//!     (`node/member_change.rs`).
+//!     (`node/request_path/member_change.rs`).
 //!
 //! ## Waiting no longer than the network requires
 //!

@@ -1,7 +1,7 @@
 //! Refuses messages and stored numbers that no correct member writes.
 //!
 //! openraft assumes all that is checked here, and panics otherwise. The checks need no state, so
-//! they do not find a member that is consistently wrong; `node/comparison` does that.
+//! they do not find a member that is consistently wrong; `node/divergence` does that.
 
 use super::convert::Malformed;
 use crate::api::coraclepb as pb;

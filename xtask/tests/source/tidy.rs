@@ -285,7 +285,7 @@ fn only_the_raft_module_uses_openraft() {
 
 #[test]
 fn only_raft_and_the_start_of_a_node_name_the_runtime_type() {
-    let allowed = ["core/src/node/start.rs", "core/src/node/healing/repair.rs"];
+    let allowed = ["core/src/node/start/mod.rs", "core/src/node/repair/offline.rs"];
     let outside = |source: &Source| {
         let is_allowed = is_openraft_adapter(source) || allowed.contains(&source.path.as_str());
         source.is_in("core/src") && !is_allowed && !source.is_test()
@@ -299,7 +299,7 @@ fn only_raft_and_the_start_of_a_node_name_the_runtime_type() {
 
 #[test]
 fn the_node_only_starts_stops_and_hands_out_its_parts() {
-    let allowed = ["mod.rs", "api.rs", "start.rs"].map(|file| format!("core/src/node/{file}"));
+    let allowed = ["mod.rs", "api.rs", "start/mod.rs"].map(|file| format!("core/src/node/{file}"));
     let part = |source: &Source| {
         source.is_in("core/src/node") && !source.is_test() && !allowed.contains(&source.path)
     };

@@ -14,13 +14,13 @@ use crate::auth::{AuthStore, Caller, Identity, SimpleTokens, password_not_possib
 use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
 use crate::mvcc::Store;
-use crate::node::authenticator::Authenticator;
+use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
-use crate::node::header::Headers;
-use crate::node::propose::{Proposer, mismatch};
-use crate::node::read_index::Reader;
 use crate::node::request_path::RequestPath;
-use crate::node::stop::StopSignal;
+use crate::node::request_path::authenticator::Authenticator;
+use crate::node::request_path::header::Headers;
+use crate::node::request_path::propose::{Proposer, mismatch};
+use crate::node::request_path::read_index::Reader;
 use crate::platform::{Passwords, Platform};
 
 /// Hashes passwords, and proposes changes of the auth store.

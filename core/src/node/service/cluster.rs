@@ -15,17 +15,17 @@ use crate::auth::{Caller, Identity};
 use crate::cluster::{MemberIdentity, Members, member_id};
 use crate::error::Error;
 use crate::meters::Meters;
-use crate::node::NodeConfig;
-use crate::node::authenticator::Authenticator;
-use crate::node::comparison::Comparison;
+use crate::node::config::NodeConfig;
+use crate::node::divergence::Comparison;
 use crate::node::handles::Handles;
-use crate::node::header::Headers;
-use crate::node::leadership::Leadership;
-use crate::node::member_change::MemberChanges;
-use crate::node::peer_client::PeerClient;
-use crate::node::propose::{Proposer, mismatch};
-use crate::node::read_index::Reader;
+use crate::node::leader::state::Leadership;
+use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::authenticator::Authenticator;
+use crate::node::request_path::header::Headers;
+use crate::node::request_path::member_change::MemberChanges;
+use crate::node::request_path::propose::{Proposer, mismatch};
+use crate::node::request_path::read_index::Reader;
 use crate::platform::{Platform, parse_peer_url};
 
 /// Checks changes of members as etcd does, and proposes them.

@@ -19,7 +19,7 @@ use futures_channel::oneshot;
 
 use super::kv::KvService;
 use super::lease::LeaseService;
-use super::watch::WatchService;
+use super::watch::{NodeWatch, WatchService};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -30,7 +30,6 @@ use crate::api::mvccpb::KeyValue;
 use crate::api::mvccpb::event::EventType;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
-use crate::node::NodeWatch;
 use crate::node::handles::Handles;
 use crate::platform::Runtime;
 

@@ -10,14 +10,13 @@ use super::concurrency::{
     WaitQueue, as_its_client_says, created_at, first_of, leave, op, queue_range, raw, watch_key,
 };
 use super::kv::KvService;
-use super::watch::WatchService;
+use super::watch::{NodeWatch, WatchService};
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{PutRequest, ResponseHeader, TxnRequest, WatchResponse};
 use crate::api::mvccpb::event::EventType;
 use crate::api::v3electionpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::node::NodeWatch;
 
 const NOT_LEADER: &str = "election: not leader";
 

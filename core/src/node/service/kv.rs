@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::admission::WriteAdmission;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::{etcdserverpb as pb, validate};
 use crate::apply::{self, Outcome, Reply};
@@ -10,18 +11,17 @@ use crate::backend::Backend;
 use crate::error::Error;
 use crate::meters::Meters;
 use crate::mvcc::Store;
-use crate::node::NodeConfig;
-use crate::node::admission::WriteAdmission;
-use crate::node::authenticator::Authenticator;
+use crate::node::config::NodeConfig;
+use crate::node::failure::storage::Healing;
 use crate::node::handles::Handles;
-use crate::node::header::Headers;
-use crate::node::propose::{Proposer, mismatch};
-use crate::node::quota::QuotaGuard;
-use crate::node::read_index::Reader;
 use crate::node::request_path::RequestPath;
-use crate::node::response_budget::{Reservation, ResponseBudget};
-use crate::node::storage_failure::Healing;
+use crate::node::request_path::authenticator::Authenticator;
+use crate::node::request_path::header::Headers;
+use crate::node::request_path::propose::{Proposer, mismatch};
+use crate::node::request_path::read_index::Reader;
+use crate::node::response::budget::{Reservation, ResponseBudget};
 use crate::node::task::compaction::Compactor;
+use crate::node::task::quota::QuotaGuard;
 use crate::platform::{Clock, Runtime};
 use crate::quota::{put_cost, txn_cost};
 use crate::raft::StateMachineShared;

@@ -25,18 +25,18 @@ use crate::error::{Code, Error};
 use crate::lease::Renewal;
 use crate::limits;
 use crate::meters::Meters;
-use crate::node::NodeConfig;
-use crate::node::authenticator::Authenticator;
+use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::header::Headers;
-use crate::node::leader::LeaderTracker;
-use crate::node::leadership::Leadership;
-use crate::node::peer_client::PeerClient;
-use crate::node::primary_lessor::PrimaryLessor;
-use crate::node::propose::{Pending, Proposer, mismatch};
-use crate::node::quota::QuotaGuard;
-use crate::node::read_index::Reader;
+use crate::node::leader::state::Leadership;
+use crate::node::leader::tracker::LeaderTracker;
+use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::authenticator::Authenticator;
+use crate::node::request_path::header::Headers;
+use crate::node::request_path::primary_lessor::PrimaryLessor;
+use crate::node::request_path::propose::{Pending, Proposer, mismatch};
+use crate::node::request_path::read_index::Reader;
+use crate::node::task::quota::QuotaGuard;
 use crate::platform::{Clock, Platform, Runtime, TransportError, yield_now};
 use crate::quota::LEASE_COST;
 use crate::raft::{RaftGroup, Role, StateMachineShared};
@@ -543,7 +543,7 @@ fn refusal(status: Status) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::peer_status::status;
+    use crate::node::failure::peer_status::status;
 
     #[test]
     fn a_leader_that_times_out_is_asked_again() {

@@ -19,10 +19,10 @@ use crate::limits::{
     BUDGET_RETRY, LARGEST_RESPONSE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
 };
 use crate::mvcc::{RangeReader, View};
-use crate::node::long_response::{Encoder, LongResponse, Ranged, Response};
-use crate::node::response_budget::{
+use crate::node::response::budget::{
     Reservation, budget_exhausted, too_large, write_read_too_slowly,
 };
+use crate::node::response::long::{Encoder, LongResponse, Ranged, Response};
 use crate::platform::yield_now;
 use crate::trace::Event;
 

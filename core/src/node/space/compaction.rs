@@ -14,7 +14,7 @@ use crate::auth::Identity;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
-use crate::node::proposals::Propose;
+use crate::node::leader::proposals::Propose;
 use crate::platform::on_worker;
 
 /// A compaction begins when the data takes this share of the quota, and aims at the second one, in

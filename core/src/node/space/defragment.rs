@@ -12,8 +12,8 @@ use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
 use crate::meters::Meters;
 use crate::mvcc::{CompactionStep, Store};
-use crate::node::stop::StopSignal;
-use crate::node::storage_failure::Healing;
+use crate::node::failure::stop::StopSignal;
+use crate::node::failure::storage::Healing;
 use crate::platform::Runtime;
 use crate::platform::{Clock, Worker, in_steps};
 

@@ -3,7 +3,6 @@
 
 mod compaction;
 mod defragment;
-mod log_room;
 mod retention;
 
 use std::sync::Arc;
@@ -13,7 +12,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 pub(super) use self::defragment::{Defragmenter, HeldHistory};
-pub(super) use self::log_room::LogRoomGauge;
 pub(super) use self::retention::{HELD_PAUSE, Retention};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::command::Request as CommandRequest;
@@ -25,9 +23,9 @@ use crate::cluster::{Alarms, Members};
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::QUOTA_WAIT;
-use crate::node::leadership::Leadership;
-use crate::node::proposals::Propose;
-use crate::node::{AutoCompaction, NodeConfig};
+use crate::node::config::{AutoCompaction, NodeConfig};
+use crate::node::leader::proposals::Propose;
+use crate::node::leader::state::Leadership;
 use crate::notify::Notify;
 use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, Transport};

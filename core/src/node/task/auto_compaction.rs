@@ -20,12 +20,11 @@ use crate::api::etcdserverpb::CompactionRequest;
 use crate::auth::Identity;
 use crate::error::Error;
 use crate::mvcc::Store;
-use crate::node::AutoCompaction;
-use crate::node::NodeConfig;
+use crate::node::config::{AutoCompaction, NodeConfig};
 use crate::node::handles::Handles;
-use crate::node::leadership::Leadership;
-use crate::node::propose::Proposer;
+use crate::node::leader::state::Leadership;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
 use crate::node::space::SpaceKeeper;
 use crate::platform::{Clock, Runtime};
 

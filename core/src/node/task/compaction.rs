@@ -9,10 +9,10 @@ use crate::error::{Error, Fatal};
 use crate::humanize::humanize_bytes;
 use crate::meters::Meters;
 use crate::mvcc::{CompactionStep, Store};
-use crate::node::NodeConfig;
+use crate::node::config::NodeConfig;
+use crate::node::failure::storage::Healing;
 use crate::node::handles::Handles;
 use crate::node::space::{HELD_PAUSE, Retention};
-use crate::node::storage_failure::Healing;
 use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
 
 /// Without a fixed interval, a compaction pauses for as long as it has spent deleting, within these

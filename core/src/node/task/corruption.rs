@@ -10,7 +10,7 @@
 //!
 //! A mismatch raises the alarm CORRUPT for each member in the minority, the leader included. From
 //! then on no member accepts writes, until an operator disarms the alarm. The checks of
-//! `node/comparison` need no flag, and raise no alarm.
+//! `node/divergence` need no flag, and raise no alarm.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,17 +29,18 @@ use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::mvcc::{HashKv, HashKvSteps, Store};
-use crate::node::comparison::Comparison;
+use crate::node::config::NodeConfig;
+use crate::node::divergence::Comparison;
+use crate::node::failure::stop::StopSignal;
+use crate::node::failure::storage::Healing;
 use crate::node::handles::Handles;
-use crate::node::header::Headers;
-use crate::node::leadership::Leadership;
-use crate::node::peer_client::PeerClient;
-use crate::node::propose::Proposer;
-use crate::node::read_index::Reader;
+use crate::node::leader::state::Leadership;
+use crate::node::peers::client::PeerClient;
+use crate::node::repair::StartError;
 use crate::node::request_path::RequestPath;
-use crate::node::stop::StopSignal;
-use crate::node::storage_failure::Healing;
-use crate::node::{NodeConfig, StartError};
+use crate::node::request_path::header::Headers;
+use crate::node::request_path::propose::Proposer;
+use crate::node::request_path::read_index::Reader;
 use crate::platform::{Runtime, in_steps};
 use crate::raft::StateMachineShared;
 

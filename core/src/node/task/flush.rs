@@ -7,11 +7,11 @@ use futures_util::future::select;
 
 use crate::backend::Backend;
 use crate::meters::Meters;
-use crate::node::NodeConfig;
+use crate::node::config::NodeConfig;
+use crate::node::failure::storage::Healing;
 use crate::node::handles::Handles;
-use crate::node::healing::Source;
-use crate::node::incoming::SnapshotReceiver;
-use crate::node::storage_failure::Healing;
+use crate::node::repair::Source;
+use crate::node::replication::snapshot_receiver::SnapshotReceiver;
 use crate::platform::{Clock, Runtime, on_worker};
 use crate::raft::{LogStore, RaftGroup, StateMachineShared};
 use crate::trace::{Event, Trace};

@@ -11,14 +11,14 @@ use crate::api::etcdserverpb::{Member, MemberPromoteRequest, MemberRemoveRequest
 use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
-use crate::node::NodeConfig;
 use crate::node::bootstrap::new_address;
+use crate::node::config::NodeConfig;
 use crate::node::handles::{Handles, LostCluster};
-use crate::node::leader::LeaderTracker;
-use crate::node::leadership::Leadership;
-use crate::node::propose::Proposer;
-use crate::node::read_index::Reader;
+use crate::node::leader::state::Leadership;
+use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
+use crate::node::request_path::read_index::Reader;
 
 /// Proposes those changes. If this leader fails, the next one continues.
 pub(in crate::node) struct InitialMembers {

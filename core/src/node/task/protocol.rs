@@ -11,12 +11,12 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::cluster::Members;
-use crate::node::NodeConfig;
+use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::leadership::Leadership;
-use crate::node::peer_client::PeerClient;
-use crate::node::propose::Proposer;
+use crate::node::leader::state::Leadership;
+use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
 use crate::platform::Runtime;
 use crate::protocol::newest_of;
 

@@ -8,12 +8,12 @@ use crate::api::coraclepb::MemberPublish;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
-use crate::node::NodeConfig;
-use crate::node::comparison::Comparison;
+use crate::node::config::NodeConfig;
+use crate::node::divergence::Comparison;
 use crate::node::handles::{Handles, LostCluster};
-use crate::node::leader::LeaderTracker;
-use crate::node::propose::Proposer;
+use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
 use crate::platform::Runtime;
 
 /// How often [`Publisher::published`] checks the member table.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::auth::AuthStore;
-use crate::node::NodeConfig;
+use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Runtime};
 

@@ -17,12 +17,12 @@ use crate::apply::Reply;
 use crate::auth::Identity;
 use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
 use crate::error::Error;
-use crate::node::NodeConfig;
+use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::leadership::Leadership;
-use crate::node::peer_client::PeerClient;
-use crate::node::propose::{Proposer, mismatch};
+use crate::node::leader::state::Leadership;
+use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::{Proposer, mismatch};
 use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
 use crate::platform::Runtime;
 
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn cl_07_the_version_rises_with_the_oldest_member_and_falls_with_a_downgrade() {
-        assert_eq!(crate::node::ETCD_VERSION.parse(), Ok(OWN_VERSION));
+        assert_eq!(crate::node::version::ETCD_VERSION.parse(), Ok(OWN_VERSION));
         let of = |minor| Version { major: 3, minor };
         let none = pb::DowngradeInfo::default();
         let to = |text: &str| pb::DowngradeInfo { enabled: true, target_version: text.to_owned() };

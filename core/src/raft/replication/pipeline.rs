@@ -11,8 +11,8 @@
 //!   runs an older release, it refuses them. openraft would take that for a shorter log, so the
 //!   pipeline only ends, and the entries are sent again.
 //! - A member stops if a message without entries names an entry that it lacks
-//!   (`node/append_entries.rs`). So such a message names the last acknowledged entry, not the last
-//!   one that was sent.
+//!   (`node/replication/append_receiver.rs`). So such a message names the last acknowledged
+//!   entry, not the last one that was sent.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

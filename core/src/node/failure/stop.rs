@@ -1,0 +1,102 @@
+//! Why and when a node stops, and the tasks that are cancelled then.
+
+use std::sync::Arc;
+
+use futures_channel::oneshot;
+use futures_util::future::{BoxFuture, select};
+
+use crate::platform::Runtime;
+use crate::sync::Mutex;
+
+/// Why a node stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// Storage failed or an invariant broke: the process must end with an error.
+    Fatal(String),
+    /// A file is damaged. The host should start the node again, and
+    /// [repair](crate::node::Repair) it.
+    Damaged(String),
+    /// The member was removed from its cluster.
+    Removed,
+    /// [`crate::node::Node::shutdown`] was called.
+    Shutdown,
+}
+
+/// Stops once; later reasons are ignored.
+#[derive(Default)]
+pub(crate) struct StopSignal {
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    reason: Option<StopReason>,
+    waiters: Vec<oneshot::Sender<()>>,
+}
+
+impl StopSignal {
+    pub(crate) fn stop(&self, reason: StopReason) {
+        let mut state = self.state.lock();
+        if state.reason.is_some() {
+            return;
+        }
+        state.reason = Some(reason);
+        for waiter in state.waiters.drain(..) {
+            // Fails if the waiter is gone.
+            let _ = waiter.send(());
+        }
+    }
+
+    pub(crate) fn reason(&self) -> Option<StopReason> {
+        self.state.lock().reason.clone()
+    }
+
+    pub(crate) async fn wait(&self) -> StopReason {
+        loop {
+            let receiver = {
+                let mut state = self.state.lock();
+                if let Some(reason) = &state.reason {
+                    return reason.clone();
+                }
+                state.waiters.retain(|waiter| !waiter.is_canceled());
+                let (sender, receiver) = oneshot::channel();
+                state.waiters.push(sender);
+                receiver
+            };
+            // Woken or cancelled, the loop checks the reason again.
+            let _ = receiver.await;
+        }
+    }
+}
+
+/// Starts tasks that are cancelled when the node stops.
+#[derive(Clone)]
+pub(in crate::node) struct Spawner {
+    pub runtime: Runtime,
+    pub stop: Arc<StopSignal>,
+}
+
+impl Spawner {
+    pub(in crate::node) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Starts the task that `task` creates from a clone of `part`.
+    pub(in crate::node) fn spawn_on<T: ?Sized, F>(
+        &self,
+        part: &Arc<T>,
+        task: impl FnOnce(Arc<T>) -> F,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn(task(part.clone()));
+    }
+
+    /// All tasks have one type here, so that this code is compiled once.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        let stop = self.stop.clone();
+        self.runtime.spawn(async move {
+            select(task, Box::pin(stop.wait())).await;
+        });
+    }
+}

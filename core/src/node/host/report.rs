@@ -1,0 +1,197 @@
+//! What a member reports about itself, for Maintenance.Status, health checks and metrics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::info::{NodeInfo, NodeProgress};
+use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::AlarmType;
+use crate::apply::Applier;
+use crate::cluster::{MemberIdentity, Version};
+use crate::meters::Histogram;
+use crate::node::divergence::{Comparison, Standing};
+use crate::node::handles::Handles;
+use crate::node::leader::state::Leadership;
+use crate::node::leader::tracker::LeaderTracker;
+use crate::node::peers::contacts::{Contact, Contacts};
+use crate::node::replication::commit_stall::CommitMonitor;
+use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
+use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
+use crate::raft::storage::log::LogMetrics;
+use crate::raft::{LogStore, RaftGroup, StateMachineShared};
+
+/// Reads the state and the counters of this member, without a check of permissions.
+pub struct Reporter {
+    commit_monitor: Arc<CommitMonitor>,
+    contacts: Arc<Contacts>,
+    leader: Arc<LeaderTracker>,
+    proposer: Arc<Proposer>,
+    identity: MemberIdentity,
+    state: Arc<Applier>,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    comparison: Arc<Comparison>,
+}
+
+impl Reporter {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        commit_monitor: &Arc<CommitMonitor>,
+    ) -> Arc<Self> {
+        Arc::new(Reporter {
+            commit_monitor: commit_monitor.clone(),
+            contacts: path.contacts.clone(),
+            leader: path.leader.clone(),
+            proposer: path.proposer.clone(),
+            identity: handles.identity,
+            state: handles.state.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            comparison: handles.comparison.clone(),
+        })
+    }
+
+    /// This node's view of itself and its cluster.
+    pub fn info(&self) -> NodeInfo {
+        let role = self.leadership.role();
+        let status = self.consensus.status();
+        let log = self.log.metrics();
+        let watches = self.state.hub.stats();
+        let operations = self.state.store.operations();
+        NodeInfo {
+            member_id: self.identity.member_id,
+            cluster_id: self.identity.cluster_id,
+            leader: self.leader.live_leader().unwrap_or(0),
+            term: role.term,
+            committed: status.committed,
+            applied: self.shared.applied.get(),
+            is_leader: role.is_leader,
+            is_learner: self.is_learner(),
+            alarms: self.state.alarms.list(AlarmType::None),
+            db_size: self.state.backend.size(),
+            db_size_in_use: self.state.backend.size_in_use(),
+            db_disk_bytes: self.state.backend.disk_bytes(),
+            disk_free_bytes: self.state.backend.disk_free_bytes(),
+            db_quota: self.state.quota.bytes(),
+            revision: self.state.store.current_revision(),
+            auth_revision: self.state.auth.revision(),
+            compact_revision: self.state.store.compact_revision(),
+            keys: self.state.store.key_count(),
+            leases: self.state.lessor.count() as u64,
+            watchers: watches.watchers as u64,
+            watch_streams: watches.streams as u64,
+            leader_changes_seen: self.leadership.changes_seen(),
+            proposals_pending: self.proposer.pending(),
+            proposals_failed: self.proposer.failed(),
+            puts: operations.puts,
+            ranges: operations.ranges,
+            deletes: operations.deletes,
+            txns: self.state.store.txns(),
+            slow_applies: self.shared.slow.count(),
+            slow_watchers: watches.slow_watchers as u64,
+            watch_events: watches.events,
+            put_bytes: operations.put_bytes,
+            compacted_keys: self.state.store.compacted_keys(),
+            open_reads: self.state.backend.open_reads(),
+            wal_fsync: doubling(log.fsync_buckets, log.fsyncs, log.fsync_time),
+            wal_write: doubling(log.write_buckets, log.writes, log.write_time),
+            wal_bytes_written: log.written_bytes,
+        }
+    }
+
+    /// The members whose data differs from this one's, and whether it therefore refuses clients.
+    pub fn standing(&self) -> Standing {
+        self.comparison.standing()
+    }
+
+    /// The members that were removed from the cluster.
+    pub fn removed(&self) -> Vec<u64> {
+        self.state.members.removed()
+    }
+
+    /// This node's position in Raft and in the store; cheap enough to ask for after every step.
+    pub fn progress(&self) -> NodeProgress {
+        let role = self.leadership.role();
+        let progress = self.consensus.progress();
+        NodeProgress {
+            role: role.state,
+            term: role.term,
+            leader: role.leader,
+            last_log_index: progress.last_log_index,
+            committed: progress.committed,
+            applied: self.shared.applied.get(),
+            revision: self.state.store.current_revision(),
+        }
+    }
+
+    /// The members that vote according to the last membership in the log, committed or not, as Raft
+    /// counts them.
+    pub fn raft_voters(&self) -> BTreeSet<u64> {
+        self.consensus.voters()
+    }
+
+    /// Whether entries have waited for several election timeouts without any commit.
+    pub fn cannot_commit(&self) -> bool {
+        self.commit_monitor.cannot_commit()
+    }
+
+    /// `None` until the first probe of `peer` has ended.
+    pub fn contact(&self, peer: u64) -> Option<Contact> {
+        self.contacts.contact(peer)
+    }
+
+    pub fn is_learner(&self) -> bool {
+        self.state.members.get(self.identity.member_id).is_some_and(|member| member.is_learner)
+    }
+
+    /// The version in whose format this member keeps its state: the cluster's, once that is known.
+    pub fn storage_version(&self) -> String {
+        let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
+        known.unwrap_or(OWN_VERSION).full()
+    }
+
+    /// The version that all members can speak; `None` until the first leader has recorded it.
+    pub fn cluster_version(&self) -> Option<Version> {
+        self.state.version.get()
+    }
+
+    /// The current downgrade, if `enabled`.
+    pub fn downgrade_info(&self) -> pb::DowngradeInfo {
+        self.state.version.downgrade()
+    }
+
+    /// The protocol that the cluster uses, according to the entries that this member has applied.
+    pub fn protocol(&self) -> u32 {
+        self.state.members.protocol.get()
+    }
+
+    /// The number of keys that live.
+    pub fn key_count(&self) -> usize {
+        self.state.store.key_count() as usize
+    }
+
+    pub fn has_alarms(&self) -> bool {
+        !self.state.alarms.list(AlarmType::None).is_empty()
+    }
+}
+
+/// Converts a histogram of the log. Its bounds start at 1 ms and double, and each of its buckets
+/// excludes the ones before it.
+fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Histogram {
+    let mut seen = 0;
+    let mut bound = 0.001;
+    let mut buckets = Vec::with_capacity(counts.len());
+    for count in counts {
+        seen += count;
+        buckets.push((bound, seen));
+        bound *= 2.0;
+    }
+    Histogram { buckets, count, sum: sum.as_secs_f64() }
+}

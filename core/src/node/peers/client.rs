@@ -1,0 +1,143 @@
+//! Requests to other members, apart from Raft's own.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Either, select};
+
+use super::leader_reachability::LeaderLink;
+use crate::api::coraclepb as pb;
+use crate::api::coraclepb::peer_request::{Request, Request as PeerMessage};
+use crate::api::coraclepb::peer_response::{Response, Response as PeerAnswer};
+use crate::auth::Identity;
+use crate::cluster::{MemberIdentity, Members};
+use crate::node::config::NodeConfig;
+use crate::node::failure::stop::{StopReason, StopSignal};
+use crate::node::handles::Handles;
+use crate::node::leader::state::Leadership;
+use crate::platform::{Clock, Mismatch, Runtime, Transport, TransportError};
+use crate::raft::PeerError;
+use crate::raft::ask::ask_until_answered;
+
+/// Calls members by their IDs. Stops this member if one answers that it was removed.
+pub(in crate::node) struct PeerClient {
+    members: Arc<Members>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    clock: Clock,
+    transport: Arc<dyn Transport>,
+    leadership: Arc<Leadership>,
+    leader_link: Arc<LeaderLink>,
+    stop: Arc<StopSignal>,
+    /// When the node was started, by `clock`.
+    started: Duration,
+}
+
+impl PeerClient {
+    pub(in crate::node) fn new(handles: &Handles, leader_link: &Arc<LeaderLink>) -> Arc<Self> {
+        Arc::new(PeerClient {
+            members: handles.state.members.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            transport: handles.transport.clone(),
+            leadership: handles.leadership.clone(),
+            leader_link: leader_link.clone(),
+            stop: handles.stop.clone(),
+            started: handles.clock.now(),
+        })
+    }
+
+    /// Sends `request` to member `id`, without the identity of a client.
+    pub(in crate::node) async fn call_peer(
+        &self,
+        id: u64,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, TransportError> {
+        self.call_peer_for(&Identity::Anonymous, id, request, timeout).await
+    }
+
+    /// Sends a request that may be repeated to `leader`. Gives up when the leader changes, because
+    /// the former one may never answer.
+    pub(in crate::node) async fn call_leader(
+        &self,
+        who: &Identity,
+        leader: u64,
+        request: Request,
+    ) -> Result<Response, TransportError> {
+        let call = pin!(self.call_peer_for(who, leader, request, self.config.request_timeout()));
+        match select(call, self.leadership.changed()).await {
+            Either::Left((answer, _)) => answer,
+            Either::Right(_) => Err(TransportError::Broken("the leader has changed".to_owned())),
+        }
+    }
+
+    /// Sends `request` to member `id` on behalf of `who`.
+    async fn call_peer_for(
+        &self,
+        who: &Identity,
+        id: u64,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, TransportError> {
+        let Some(member) = self.members.get(id) else {
+            return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
+        };
+        let target = self.members.target(member);
+        let request = pb::PeerRequest { asker: who.to_asker(), ..pb::PeerRequest::of(request) };
+        let is_leader = self.leadership.role().leader == Some(id);
+        if is_leader {
+            self.leader_link.expect_answer();
+        }
+        let answer = self.transport.call(target, request, timeout).await?;
+        if is_leader {
+            self.leader_link.note_answer();
+        }
+        match answer.response {
+            Some(Response::Error(status))
+                if PeerError::from_wire(&status) == PeerError::Removed =>
+            {
+                // A member that knows of its removal stops automatically.
+                if !self.members.is_removed(self.identity.member_id) {
+                    self.stop.stop(StopReason::Removed);
+                }
+                Err(TransportError::Refused(Mismatch::Other(status.message)))
+            }
+            Some(response) => Ok(response),
+            None => Err(TransportError::Broken("an empty response".to_owned())),
+        }
+    }
+
+    /// Every member of the cluster but this one.
+    pub(in crate::node) fn others(&self) -> Vec<u64> {
+        let members = self.members.list().into_iter().map(|member| member.id);
+        members.filter(|id| *id != self.identity.member_id).collect()
+    }
+
+    /// How long member `id` has been up; `None` if it does not answer. It has two election
+    /// timeouts: one for the round trip, which may take that long, and one for messages that are
+    /// lost.
+    pub(in crate::node) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
+        let (pause, timeout) = (self.config.heartbeat_interval, self.config.election_timeout * 2);
+        let ask = move || -> BoxFuture<'_, _> {
+            Box::pin(self.call_peer(id, PeerMessage::Members(pb::Members {}), timeout))
+        };
+        Box::pin(async move {
+            if id == self.identity.member_id {
+                return Some(self.time_up_here());
+            }
+            match ask_until_answered(self.runtime, pause, Duration::MAX, ask).await {
+                Ok(PeerAnswer::Members(answer)) => Some(Duration::from_millis(answer.up_millis)),
+                _ => None,
+            }
+        })
+    }
+
+    pub(in crate::node) fn time_up_here(&self) -> Duration {
+        self.clock.since(self.started)
+    }
+}

@@ -1,0 +1,181 @@
+//! A copy of what a repair must know when the database cannot be read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Peers;
+use crate::api::coraclepb as pb;
+use crate::api::etcdserverpb::Member;
+use crate::backend::{Backend, BackendOptions, Restorer, own};
+use crate::cluster::{MemberIdentity, Members};
+use crate::error::{Damage, Explanation, Fatal};
+use crate::lineage::LineageState;
+use crate::node::config::NodeConfig;
+use crate::node::failure::storage::Healing;
+use crate::platform::Runtime;
+use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
+use crate::raft::storage::log::{LogOwner, StoppedLog};
+use crate::record_file;
+
+/// The file's name.
+pub const MEMBER_FILE: &str = "members";
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::node) struct MemberFile {
+    #[prost(message, required, tag = "1")]
+    pub owner: LogOwner,
+    #[prost(message, repeated, tag = "2")]
+    pub others: Vec<Member>,
+    #[prost(uint32, tag = "3")]
+    pub protocol: u32,
+    /// The database's [`own`] records, with the lease promise.
+    #[prost(btree_map = "string, bytes", tag = "4")]
+    own: BTreeMap<String, Vec<u8>>,
+    /// Whether the database must stay in format 1.
+    #[prost(bool, tag = "5")]
+    is_one_file: bool,
+    /// The entries that the member has applied, up to the first command of the last term.
+    #[prost(message, required, tag = "6")]
+    pub lineage: pb::Lineage,
+}
+
+impl MemberFile {
+    pub(in crate::node) fn of(
+        identity: MemberIdentity,
+        backend: &Backend,
+        members: &Members,
+    ) -> Result<MemberFile, Fatal> {
+        let MemberIdentity { cluster_id, member_id } = identity;
+        let mut own = own::records(backend)?;
+        // A start stores the identity only when it has accepted the log.
+        own.retain(|(key, _)| key != own::IDENTITY);
+        let own = own.into_iter().chain([identity.record()]);
+        Ok(MemberFile {
+            owner: LogOwner { cluster_id, member_id },
+            others: members.list().into_iter().filter(|member| member.id != member_id).collect(),
+            protocol: members.protocol.get(),
+            own: own
+                .map(|(key, value)| (String::from_utf8_lossy(&key).into(), value.into()))
+                .collect(),
+            is_one_file: backend.same_format().large_value_bytes == usize::MAX,
+            lineage: LineageState::load(backend)?.record,
+        })
+    }
+
+    pub(in crate::node) fn load(disk: &dyn Disk) -> Option<MemberFile> {
+        record_file::read(disk, MEMBER_FILE)
+    }
+
+    /// Writes the file with the current `members`, unless it has this content.
+    pub(in crate::node) fn store(
+        mut self,
+        members: &Members,
+        disk: &dyn Disk,
+    ) -> Result<(), Fatal> {
+        let (stored, mut listed) = (MemberFile::load(disk), members.list());
+        let is_listed = listed.extract_if(.., |it| it.id == self.owner.member_id).count() > 0;
+        self.others = match &stored {
+            // Until a new member has applied its own addition, its table is empty or older than the
+            // list that it got when it joined.
+            Some(stored) if !is_listed && stored.owner == self.owner => stored.others.clone(),
+            _ => listed,
+        };
+        if stored.as_ref() == Some(&self) { Ok(()) } else { self.write(disk) }
+    }
+
+    pub(super) fn write(&self, disk: &dyn Disk) -> Result<(), Fatal> {
+        record_file::unless_full(record_file::store(disk, MEMBER_FILE, self))
+            .map_err(|source| Fatal::Io { action: "write", file: MEMBER_FILE.to_owned(), source })
+    }
+
+    /// Fails if the database or the log that this member once had is gone.
+    pub(in crate::node) fn check_files(
+        &self,
+        config: &NodeConfig,
+        disk: Arc<dyn Disk>,
+    ) -> Result<(), Fatal> {
+        if self.others.is_empty() || config.force_new_cluster {
+            return Ok(());
+        }
+        if !Backend::has_files(&*disk)? {
+            let cause = format!("the database in {} is missing", disk.folder_of(MEMBER_FILE));
+            let advice = "Put its newest copy back. If it is lost, remove the member from the \
+                          cluster, delete its data and add it again";
+            return Err(Fatal::Lost(Damage::Database, Explanation::new(cause, advice)));
+        }
+        self.log(config, disk).check_exists()
+    }
+
+    pub(super) fn log(&self, config: &NodeConfig, disk: Arc<dyn Disk>) -> StoppedLog {
+        StoppedLog { disk, options: config.wal.clone(), owner: self.owner }
+    }
+
+    pub(super) fn peers(
+        &self,
+        config: &NodeConfig,
+        platform: &Arc<dyn Platform>,
+        runtime: Runtime,
+    ) -> Peers {
+        let target = |it: &Member| PeerTarget {
+            id: it.id,
+            urls: it.peer_ur_ls.clone(),
+            protocol: self.protocol,
+        };
+        let targets = self.others.iter().map(target).collect();
+        Peers {
+            platform: platform.clone(),
+            targets,
+            patience: config.election_timeout * 2,
+            past: None,
+            runtime,
+        }
+    }
+
+    /// Begins a database with this member's identity and format.
+    pub(super) fn restorer(
+        &self,
+        disk: Arc<dyn Disk>,
+        mut options: BackendOptions,
+    ) -> Result<Restorer, Fatal> {
+        if self.is_one_file {
+            options.large_value_bytes = usize::MAX;
+        }
+        let own = self.own.clone().into_iter().map(|(key, value)| (key.into(), value.into()));
+        Ok(Restorer::create(disk, options)?.keeping(own.collect()))
+    }
+}
+
+/// Keeps the file of a running member current.
+#[derive(Clone)]
+pub(in crate::node) struct MemberFileKeeper {
+    pub identity: MemberIdentity,
+    pub backend: Arc<Backend>,
+    pub members: Arc<Members>,
+    pub worker: Arc<dyn Worker>,
+    pub healing: Arc<Healing>,
+    pub interval: Duration,
+    pub runtime: Runtime,
+}
+
+impl MemberFileKeeper {
+    pub(super) fn current(&self) -> Result<MemberFile, Fatal> {
+        MemberFile::of(self.identity, &self.backend, &self.members)
+    }
+
+    /// Writes the file again when it is outdated or damaged.
+    pub(in crate::node) async fn run(&self) {
+        let platform = &self.healing.platform;
+        loop {
+            *self.healing.worker_seen.lock() = Some(self.healing.clock.now());
+            let changed = self.members.changed.notified();
+            let _ = self.runtime.timeout(self.interval, changed).await;
+            let (file, disk) = (self.current(), platform.disk());
+            let members = self.members.clone();
+            let store = move || file?.store(&members, &*disk);
+            if let Err(fatal) = on_worker(&self.worker, store).await {
+                return self.healing.fail(fatal);
+            }
+        }
+    }
+}

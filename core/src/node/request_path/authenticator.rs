@@ -1,0 +1,159 @@
+//! Authentication of callers.
+//!
+//! The member that receives a request turns the client's token into an [`Identity`]. A write
+//! carries the identity through the log, and its rights are checked when the write is applied.
+
+use std::sync::Arc;
+
+use super::read_index::Reader;
+use crate::apply::Permit;
+use crate::auth::{AuthStore, Caller, Credentials, Identity, Lookup, SimpleTokens};
+use crate::error::Error;
+use crate::lease::Lessor;
+use crate::node::config::NodeConfig;
+use crate::node::divergence::Comparison;
+use crate::node::handles::Handles;
+use crate::platform::{Clock, Platform};
+use crate::raft::StateMachineShared;
+
+/// Identifies callers, and checks their permissions.
+pub struct Authenticator {
+    reader: Arc<Reader>,
+    auth: Arc<AuthStore>,
+    lessor: Arc<Lessor>,
+    config: Arc<NodeConfig>,
+    platform: Arc<dyn Platform>,
+    clock: Clock,
+    shared: Arc<StateMachineShared>,
+    comparison: Arc<Comparison>,
+}
+
+impl Authenticator {
+    pub(in crate::node) fn new(handles: &Handles, reader: &Arc<Reader>) -> Arc<Self> {
+        Arc::new(Authenticator {
+            reader: reader.clone(),
+            auth: handles.state.auth.clone(),
+            lessor: handles.state.lessor.clone(),
+            config: handles.config.clone(),
+            platform: handles.platform.clone(),
+            clock: handles.clock.clone(),
+            shared: handles.shared.clone(),
+            comparison: handles.comparison.clone(),
+        })
+    }
+
+    pub fn auth_enabled(&self) -> bool {
+        self.auth.is_enabled()
+    }
+
+    /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
+    /// expired, and for every client while this member may have the wrong data.
+    pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
+        if matches!(by, Caller::Client(_)) {
+            self.comparison.admit().await?;
+        }
+        self.identify_for_status(by).await
+    }
+
+    /// The same for a request about the member itself, which it also answers with the wrong data.
+    pub(in crate::node) async fn identify_for_status(
+        &self,
+        by: &Caller,
+    ) -> Result<Identity, Error> {
+        let credentials = match by {
+            Caller::Internal => return Ok(Identity::Internal),
+            Caller::Client(_) if !self.auth.is_enabled() => return Ok(Identity::Anonymous),
+            Caller::Client(credentials) => credentials,
+        };
+        match self.identify_here(credentials) {
+            Ok(Some(identity)) => Ok(identity),
+            Ok(None) => {
+                // This member may not have applied the entry that issued the token yet.
+                self.reader.linearize().await?;
+                self.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// As [`Self::identify`], without waiting. `None` if the token was issued by an entry that this
+    /// member has not applied yet.
+    pub(in crate::node) fn identify_here(
+        &self,
+        credentials: &Credentials,
+    ) -> Result<Option<Identity>, Error> {
+        // The revision is read before the token, so that a user who is deleted and added again in
+        // between counts as another user.
+        let revision = self.auth.revision();
+        let user = |name: String| Ok(Some(Identity::User { name, revision }));
+        match (&credentials.token, &credentials.common_name) {
+            (Some(token), _) => match self.platform.token_signer() {
+                Some(signer) => {
+                    let claims = signer.verify(token).ok_or(Error::InvalidAuthToken)?;
+                    let (name, revision) = (claims.user, claims.revision);
+                    Ok(Some(Identity::User { name, revision }))
+                }
+                None => match self.look_up_token(token) {
+                    Lookup::User(name) => user(name),
+                    Lookup::Unknown => Err(Error::InvalidAuthToken),
+                    Lookup::Ahead => Ok(None),
+                },
+            },
+            (None, Some(name)) if self.config.client_cert_auth && !name.is_empty() => {
+                user(name.clone())
+            }
+            _ => Ok(Some(Identity::Anonymous)),
+        }
+    }
+
+    fn look_up_token(&self, token: &str) -> Lookup {
+        let applied = self.shared.applied.get();
+        let now = self.clock.now();
+        self.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
+    }
+
+    /// The rights of `who`.
+    pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Permit<'a> {
+        Permit { auth: &self.auth, leases: &*self.lessor, who }
+    }
+
+    /// Rejects callers without the role root. AUTH-06.
+    pub(in crate::node) async fn require_admin(&self, by: &Caller) -> Result<Identity, Error> {
+        let who = self.identify(by).await?;
+        self.auth.check_admin(&who)?;
+        Ok(who)
+    }
+
+    /// Rejects unauthenticated callers. AUTH-06.
+    pub async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
+        let who = self.identify(by).await?;
+        self.auth.check_user(&who)?;
+        Ok(who)
+    }
+
+    /// The same for a request about the member itself; see
+    /// [`Node::refusal`](crate::node::Node::refusal).
+    pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
+        let who = self.identify_for_status(by).await?;
+        self.auth.check_user(&who)?;
+        Ok(who)
+    }
+
+    /// The caller's user, if this member can tell it without waiting.
+    pub fn user_of(&self, by: &Caller) -> Option<String> {
+        let Caller::Client(credentials) = by else { return None };
+        match self.auth.is_enabled().then(|| self.identify_here(credentials)) {
+            Some(Ok(Some(Identity::User { name, .. }))) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Whether authentication is enabled, and there is such a user.
+    pub fn has_user(&self, name: &str) -> bool {
+        !matches!(self.auth.password_hash(name), Err(Error::AuthFailed | Error::AuthNotEnabled))
+    }
+
+    pub fn tokens(&self) -> &SimpleTokens {
+        &self.auth.tokens
+    }
+}

@@ -1,0 +1,323 @@
+//! How the leader adds, promotes and removes members, so that Raft counts the listed voters.
+//!
+//! The member table decides who votes, and Raft's membership is derived from it. One entry cannot
+//! change both: openraft commits a membership with its *new* majority, but as in etcd, adding a
+//! second member must succeed before that member runs. So a change of one voter takes two entries,
+//! the table's command and Raft's membership, under two rules:
+//!
+//! 1. **Between the two, Raft has the odd set of voters and the table the even one.** Every
+//!    majority of the even set contains a majority of the odd one. So a majority of the listed
+//!    voters can elect a leader, whenever the previous one fails.
+//! 2. **The leader accepts no write between the two.** So every write is stored by a majority of
+//!    the listed voters.
+//!
+//! | voters | first | then |
+//! |---|---|---|
+//! | 1 → 2, 3 → 2, 3 → 4 | table | Raft |
+//! | 2 → 1, 2 → 3, 4 → 3 | Raft | table |
+//!
+//! A new leader first derives Raft's membership again, which finishes or undoes a half-made change.
+//! One task makes all changes, so a client that gives up does not interrupt one.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::apply::Outcome;
+use crate::cluster::{MemberIdentity, Members};
+use crate::error::Error;
+use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
+use crate::node::handles::{Handles, LostCluster};
+use crate::node::leader::state::Leadership;
+use crate::node::leader::tracker::LeaderTracker;
+use crate::node::leader::transfer::HandOver;
+use crate::node::peers::cluster_clock::ClusterClock;
+use crate::node::peers::probe::Prober;
+use crate::notify::Notify;
+use crate::raft::{Awaited, Evidence, LogStore, ProposeError, RaftGroup, RaftStatus};
+use crate::sync::Mutex;
+
+/// A command's log index and outcome.
+type Proposed = Result<(u64, Outcome), ProposeError>;
+
+/// What a command does to a member, if it succeeds.
+#[derive(Clone, Copy)]
+pub(in crate::node) enum MemberChange {
+    Voter(u64),
+    Learner,
+    Remove(u64),
+}
+
+impl MemberChange {
+    pub(in crate::node) fn of(request: &CommandRequest) -> Option<MemberChange> {
+        match request {
+            CommandRequest::MemberAdd(add) => match add.member.as_ref()? {
+                member if member.is_learner => Some(MemberChange::Learner),
+                member => Some(MemberChange::Voter(member.id)),
+            },
+            CommandRequest::MemberPromote(request) => Some(MemberChange::Voter(request.id)),
+            CommandRequest::MemberRemove(request) => Some(MemberChange::Remove(request.id)),
+            _ => None,
+        }
+    }
+}
+
+struct Queued {
+    command: Bytes,
+    change: MemberChange,
+    done: oneshot::Sender<Proposed>,
+}
+
+/// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
+const LEARNER_READY_PERCENT: u64 = 90;
+
+/// Admits the leader's proposals to Raft, and serializes those that change the members.
+pub(in crate::node) struct MemberChanges {
+    leader: Arc<LeaderTracker>,
+    cluster_clock: Arc<ClusterClock>,
+    prober: Arc<Prober>,
+    members: Arc<Members>,
+    identity: MemberIdentity,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    leadership: Arc<Leadership>,
+    hand_over: Arc<HandOver>,
+    lost_cluster: Arc<LostCluster>,
+    /// The changes that wait for the membership task.
+    queue: Mutex<VecDeque<Queued>>,
+    /// Notified when a change is queued, and when this member becomes the leader.
+    wake: Notify,
+    /// The term in which this leader accepts writes; 0 while Raft's voters may not be the table's.
+    writable_term: AtomicU64,
+}
+
+impl MemberChanges {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        cluster_clock: &Arc<ClusterClock>,
+        prober: &Arc<Prober>,
+    ) -> Arc<Self> {
+        Arc::new(MemberChanges {
+            leader: leader.clone(),
+            cluster_clock: cluster_clock.clone(),
+            prober: prober.clone(),
+            members: handles.state.members.clone(),
+            identity: handles.identity,
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            leadership: handles.leadership.clone(),
+            hand_over: handles.hand_over.clone(),
+            lost_cluster: handles.lost_cluster.clone(),
+            queue: Mutex::default(),
+            wake: Notify::default(),
+            writable_term: AtomicU64::new(0),
+        })
+    }
+
+    /// Proposes a command on the leader. `change` is what it does to the members; such a command is
+    /// always awaited until it is applied.
+    pub(in crate::node) async fn submit(
+        &self,
+        command: Bytes,
+        change: Option<MemberChange>,
+        awaited: Awaited,
+    ) -> Proposed {
+        if !self.is_writable() {
+            return Err(ProposeError::NotAccepted);
+        }
+        let command = self.cluster_clock.stamped(command);
+        let Some(change) = change else { return self.consensus.propose(command, awaited).await };
+        let (done, outcome) = oneshot::channel();
+        {
+            let mut queue = self.queue.lock();
+            if queue.len() >= MAX_QUEUED_MEMBER_CHANGES {
+                return Err(ProposeError::NotAccepted);
+            }
+            queue.push_back(Queued { command, change, done });
+        }
+        self.wake.notify();
+        outcome.await.unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    pub(in crate::node) fn is_writable(&self) -> bool {
+        let term = self.writable_term.load(Ordering::Acquire);
+        term != 0 && term == self.leadership.term()
+    }
+
+    pub(in crate::node) fn refuse_writes(&self) {
+        self.writable_term.store(0, Ordering::Release);
+    }
+
+    /// One round of the leader of `term`: derives Raft's membership, and makes one waiting change.
+    pub(in crate::node) async fn lead_membership(&self, term: u64) {
+        if !self.is_writable() {
+            self.prober.compare_clocks().await;
+        }
+        self.leader.while_leading(term, self.follow_table(term, false)).await;
+        let Some(Queued { command, change, done }) = self.queue.lock().pop_front() else {
+            return;
+        };
+        if done.is_canceled() {
+            return;
+        }
+        let mut outcome = Err(ProposeError::NotAccepted);
+        let changing = async {
+            if let Some(is_raft_first) = self.prepare_change(change).await {
+                outcome = Err(ProposeError::Unknown);
+                outcome = self.consensus.propose_in_term(term, command, Awaited::Apply).await;
+                // A removed member stays a learner for now, so that it learns of its removal.
+                self.follow_table(term, true).await;
+                if is_raft_first {
+                    // Tells a majority that the command is committed, so that a new member can join
+                    // through them if this one fails now. The outcome stands if that fails.
+                    let _ = self.consensus.read_index(Evidence::default()).await;
+                }
+            }
+        };
+        self.leader.while_leading(term, changing).await;
+        // Fails if the caller has given up.
+        let _ = done.send(outcome);
+    }
+
+    /// Does what has to precede the table's command. Returns whether that changed Raft's voters, or
+    /// `None` if the command must not be proposed now.
+    async fn prepare_change(&self, change: MemberChange) -> Option<bool> {
+        let status = self.consensus.status();
+        if !self.is_writable() || !status.membership_settled {
+            return None;
+        }
+        if self.must_record_first_members(change, &status) {
+            return None;
+        }
+        let mut voters = status.voters.clone();
+        let changes_voters = match change {
+            _ if self.lost_cluster.has_members.load(Ordering::Acquire) => false,
+            MemberChange::Voter(id) => voters.insert(id),
+            MemberChange::Remove(id) => voters.remove(&id),
+            MemberChange::Learner => false,
+        };
+        if !changes_voters || voters.is_empty() {
+            return Some(false);
+        }
+        if !voters.contains(&self.identity.member_id) {
+            // The next leader removes this member.
+            self.hand_over.to_any_voter().await;
+            return None;
+        }
+        self.refuse_writes();
+        let is_raft_first = voters.len() % 2 == 1;
+        if is_raft_first {
+            self.append_membership(voters, &status.voters | &status.learners).await?;
+            self.apply_whole_log().await;
+        }
+        Some(is_raft_first)
+    }
+
+    /// Whether `change` adds a further member although the log still lacks one of the first voters.
+    /// The new member knows only the log, so its list would lack that voter.
+    fn must_record_first_members(&self, change: MemberChange, status: &RaftStatus) -> bool {
+        let is_further = match change {
+            MemberChange::Voter(id) => !status.voters.contains(&id),
+            MemberChange::Learner => true,
+            MemberChange::Remove(_) => false,
+        };
+        let unrecorded = self.members.unrecorded_seeds();
+        is_further && unrecorded.iter().any(|first| status.voters.contains(&first.id))
+    }
+
+    /// Moves Raft's membership to the table's, and accepts writes once their voters are equal.
+    async fn follow_table(&self, term: u64, keeps_removed: bool) {
+        if !self.is_writable() {
+            self.apply_whole_log().await;
+            if !self.consensus.has_applied_this_term() {
+                return;
+            }
+        }
+        if self.members.is_removed(self.identity.member_id) {
+            return self.refuse_writes();
+        }
+        let status = self.consensus.status();
+        let (voters, mut members) = self.listed_membership(&status);
+        let in_raft = &status.voters | &status.learners;
+        if keeps_removed {
+            members.extend(&in_raft);
+        }
+        let has_voters = |status: &RaftStatus| !status.membership_joint && status.voters == voters;
+        if !has_voters(&status) {
+            self.refuse_writes();
+        }
+        // After a restart, this member must know from its log that the second member is listed,
+        // because it cannot commit anything without that member.
+        if status.voters.len() == 1 && voters.len() > 1 && self.log.flush().await.is_err() {
+            return;
+        }
+        if status.membership_settled && (!has_voters(&status) || in_raft != members) {
+            self.append_membership(voters.clone(), members).await;
+        }
+        if has_voters(&self.consensus.status()) && !self.is_writable() {
+            self.writable_term.store(term, Ordering::Release);
+            self.leadership.wake();
+        }
+    }
+
+    /// The voters and all members that Raft should have.
+    fn listed_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
+        let in_raft = &status.voters | &status.learners;
+        let mut listed = self.members.list();
+        // A member that has joined knows first members that the log has not recorded yet.
+        listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
+        let voters = listed.iter().filter(|member| !member.is_learner);
+        let voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
+        // After `--force-new-cluster`, the table still has the lost members.
+        if self.lost_cluster.has_members.load(Ordering::Acquire) || voters.is_empty() {
+            return (status.voters.clone(), in_raft);
+        }
+        let members = listed.iter().map(|member| member.id).chain(voters.clone()).collect();
+        (voters, members)
+    }
+
+    async fn append_membership(&self, voters: BTreeSet<u64>, members: BTreeSet<u64>) -> Option<()> {
+        let learners = &members - &voters;
+        let appended = self.consensus.append_membership(voters, learners).await;
+        appended
+            .map_err(|error| crate::log!(info, %error, "could not change raft's membership"))
+            .ok()
+    }
+
+    async fn apply_whole_log(&self) {
+        self.consensus.wait_applied(self.consensus.progress().last_log_index).await;
+    }
+
+    /// Whether learner `id` has stored enough of this leader's log.
+    pub(in crate::node) fn check_learner_ready(&self, id: u64) -> Result<(), Error> {
+        let status = self.consensus.status();
+        let matched = status.matched.get(&id).copied().unwrap_or(0);
+        if matched * 100 < status.last_log_index * LEARNER_READY_PERCENT {
+            return Err(Error::LearnerNotReady);
+        }
+        Ok(())
+    }
+
+    /// Tells the callers of all waiting changes to try again.
+    pub(in crate::node) fn refuse_all(&self) {
+        for queued in self.queue.lock().drain(..) {
+            // Fails if the caller has given up.
+            let _ = queued.done.send(Err(ProposeError::NotAccepted));
+        }
+    }
+
+    /// Has the membership task start a round, because this member has become the leader.
+    pub(in crate::node) fn request_round(&self) {
+        self.wake.notify();
+    }
+
+    /// Waits until a change is queued, or a round is requested.
+    pub(in crate::node) fn round_requested(&self) -> impl Future<Output = ()> {
+        self.wake.notified()
+    }
+}

@@ -1,0 +1,83 @@
+//! What the leader's lessor, the primary in etcd's terms, does besides renewals: it starts the
+//! lease clock, and throttles grants while expiry is late.
+
+use std::sync::Arc;
+
+use crate::error::Error;
+use crate::lease::{Admission, GrantThrottle, LeaseView, Lessor};
+use crate::limits;
+use crate::node::config::NodeConfig;
+use crate::node::handles::Handles;
+use crate::platform::{Clock, Runtime};
+use crate::trace::{Event, Note, Trace};
+
+/// Has no effect on a follower, whose lessor has no clock.
+pub(in crate::node) struct PrimaryLessor {
+    lessor: Arc<Lessor>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    trace: Trace,
+    grant_throttle: GrantThrottle,
+}
+
+impl PrimaryLessor {
+    pub(in crate::node) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(PrimaryLessor {
+            lessor: handles.state.lessor.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            trace: handles.trace.clone(),
+            grant_throttle: GrantThrottle::new(handles.config.limits.revoke_batch),
+        })
+    }
+
+    /// Gives every lease its full time again, because the former leader's clock is not known
+    /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
+    pub(in crate::node) fn start_lease_clock(&self, term: u64) {
+        if self.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
+            self.trace_leases();
+        }
+    }
+
+    /// Traces how much time each lease has under this new leader.
+    fn trace_leases(&self) {
+        let leases = match self.trace.listens() {
+            true => self.lessor.look(self.clock.now()),
+            false => return,
+        };
+        let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
+        if !leases.is_empty() {
+            let leases = leases.into_iter().map(left).collect();
+            self.trace.emit(|| Event::Note(Note::LeasesPassedOn { leases }));
+        }
+    }
+
+    pub(in crate::node) fn is_expiry_late(&self) -> bool {
+        self.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
+    }
+
+    /// Throttles a grant on a leader whose expiry is late. A rejected grant has had no effect.
+    pub(in crate::node) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
+        if !self.is_expiry_late() {
+            return Ok(());
+        }
+        let is_admitted = match self.grant_throttle.admit(may_wait) {
+            Admission::Proceed => true,
+            Admission::Wait(turn) => self.runtime.timeout(limits::GRANT_WAIT, turn).await.is_ok(),
+            Admission::Reject => false,
+        };
+        is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)
+    }
+
+    pub(in crate::node) fn admit_grants_if_on_time(&self) {
+        if !self.is_expiry_late() {
+            self.grant_throttle.open();
+        }
+    }
+
+    pub(in crate::node) fn note_revocation(&self) {
+        self.grant_throttle.note_revocation();
+    }
+}

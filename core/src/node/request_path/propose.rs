@@ -1,0 +1,430 @@
+//! Writes: encodes a command once, proposes it on the leader or forwards it there, and waits for
+//! the outcome.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use prost::Message;
+
+use super::forwarder::Forwarder;
+use super::member_change::{MemberChange, MemberChanges};
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::peer_request::Request as PeerMessage;
+use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::{Command, ComparisonMark, Members};
+use crate::apply::{Outcome, Reply};
+use crate::audit::{Auditor, PendingAudit};
+use crate::auth::{Caller, Identity};
+use crate::cluster::MemberIdentity;
+use crate::error::{Code, Error};
+use crate::humanize::humanize_bytes;
+use crate::limits::PORTABLE_MESSAGE_BYTES;
+use crate::lineage::Lineage;
+use crate::node::config::NodeConfig;
+use crate::node::divergence::{self, Comparison};
+use crate::node::failure::stop::StopSignal;
+use crate::node::handles::Handles;
+use crate::node::leader::proposals::Propose;
+use crate::node::leader::state::Leadership;
+use crate::node::leader::tracker::LeaderTracker;
+use crate::node::peers::client::PeerClient;
+use crate::node::peers::cluster_clock::ClusterClock;
+use crate::platform::Runtime;
+use crate::raft::{Awaited, ProposeError, RaftGroup, StateMachineShared};
+use crate::trace::{Event, Note, Trace};
+
+/// The outcome of one attempt.
+pub(in crate::node) enum Attempt {
+    Done(Outcome),
+    /// The command is certainly in no log: try again.
+    Refused,
+}
+
+/// The entry point for every command that this member adds to the log.
+pub(in crate::node) struct Proposer {
+    leader: Arc<LeaderTracker>,
+    peers: Arc<PeerClient>,
+    cluster_clock: Arc<ClusterClock>,
+    member_changes: Arc<MemberChanges>,
+    forwarder: Arc<Forwarder>,
+    lineage: Arc<Lineage>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    runtime: Runtime,
+    consensus: Arc<dyn RaftGroup>,
+    shared: Arc<StateMachineShared>,
+    leadership: Arc<Leadership>,
+    stop: Arc<StopSignal>,
+    comparison: Arc<Comparison>,
+    trace: Trace,
+    /// For the cluster's own commands.
+    auditor: Option<Arc<dyn Auditor>>,
+    pending: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl Proposer {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        leader: &Arc<LeaderTracker>,
+        peers: &Arc<PeerClient>,
+        cluster_clock: &Arc<ClusterClock>,
+        member_changes: &Arc<MemberChanges>,
+        forwarder: &Arc<Forwarder>,
+    ) -> Arc<Self> {
+        Arc::new(Proposer {
+            leader: leader.clone(),
+            peers: peers.clone(),
+            cluster_clock: cluster_clock.clone(),
+            member_changes: member_changes.clone(),
+            forwarder: forwarder.clone(),
+            lineage: handles.state.lineage.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            runtime: handles.runtime,
+            consensus: handles.consensus.clone(),
+            shared: handles.shared.clone(),
+            leadership: handles.leadership.clone(),
+            stop: handles.stop.clone(),
+            comparison: handles.comparison.clone(),
+            trace: handles.trace.clone(),
+            auditor: handles.platform.auditor(),
+            pending: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+        })
+    }
+
+    /// Replicates and applies `request` for `who`; returns the result of applying it on this
+    /// member.
+    ///
+    /// Fails with `RequestTooLarge`, `RequestTooManyRequests`, a timeout (the write may or may not
+    /// take place; the error names a leader's failure if the leader changed meanwhile), etcd's
+    /// `context deadline exceeded` (no leader accepted it), `Stopped`, or the error of applying it.
+    pub(in crate::node) fn propose(
+        &self,
+        who: &Identity,
+        request: CommandRequest,
+    ) -> impl Future<Output = Outcome> {
+        self.propose_for(&Caller::Internal, who, request)
+    }
+
+    /// As [`Proposer::propose`], for a call of `by`, whose auditor is told the outcome.
+    pub(in crate::node) fn propose_for(
+        &self,
+        by: &Caller,
+        who: &Identity,
+        request: CommandRequest,
+    ) -> impl Future<Output = Outcome> {
+        self.propose_up_to(self.config.max_request_bytes, by, who, request)
+    }
+
+    /// As [`Proposer::propose_for`], with another limit for the size of the command.
+    pub(in crate::node) async fn propose_up_to(
+        &self,
+        max_bytes: usize,
+        by: &Caller,
+        who: &Identity,
+        request: CommandRequest,
+    ) -> Outcome {
+        let id = self.shared.command_ids.next();
+        let change = MemberChange::of(&request);
+        let encoded = self.encode(id, who, request, max_bytes)?;
+        check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
+        if encoded.len() > PORTABLE_MESSAGE_BYTES {
+            Box::pin(self.check_large_command()).await?;
+        }
+        let refused = AtomicBool::new(false);
+        let leaders = self.leadership.changes_seen();
+        let own_auditor = || self.auditor.as_ref().filter(|_| *who == Identity::Internal);
+        let auditor = by.auditor().or_else(own_auditor);
+        let audit = auditor.map(|auditor| PendingAudit::new(&**auditor, who, &encoded));
+        let proposed = self.propose_until_accepted(id, encoded, change, &refused);
+        let outcome = self.await_outcome(proposed).await;
+        let is_in_no_log = refused.into_inner();
+        let outcome = match outcome {
+            Err(Error::Timeout) if is_in_no_log => {
+                Err(Error::Other(Code::DeadlineExceeded, "context deadline exceeded".to_owned()))
+            }
+            Err(Error::Timeout) if self.leadership.changes_seen() != leaders => {
+                Err(Error::TimeoutDueToLeaderFail)
+            }
+            outcome => outcome,
+        };
+        if let Some(audit) = audit {
+            audit.finish(&outcome, is_in_no_log);
+        }
+        outcome
+    }
+
+    /// Replicates and applies `request` for the cluster itself, if this member leads in `term` when
+    /// Raft receives the request. It is tried once and not forwarded, because it follows from what
+    /// only the leader of that term knows.
+    pub(in crate::node) async fn propose_as_leader(
+        &self,
+        term: u64,
+        request: CommandRequest,
+    ) -> Outcome {
+        self.propose_encoded_as_leader(term, self.encode_own(request)?, Awaited::Apply).await
+    }
+
+    /// The same, but it returns when the entry is committed.
+    pub(in crate::node) async fn commit_as_leader(
+        &self,
+        term: u64,
+        request: CommandRequest,
+    ) -> Outcome {
+        self.propose_encoded_as_leader(term, self.encode_own(request)?, Awaited::Commit).await
+    }
+
+    /// The leader's own commands have a higher limit, so that clients cannot crowd them out.
+    fn encode_own(&self, request: CommandRequest) -> Result<Bytes, Error> {
+        let id = self.shared.command_ids.next();
+        let encoded =
+            self.encode(id, &Identity::Internal, request, self.config.max_request_bytes)?;
+        check_backlog(self.backlog(), self.config.limits.apply_backlog).map(|()| encoded)
+    }
+
+    /// How many committed entries wait to be applied. A member that has just installed a snapshot
+    /// may have applied more than it knows to be committed.
+    pub(in crate::node) fn backlog(&self) -> u64 {
+        self.consensus.committed().saturating_sub(self.shared.applied.get())
+    }
+
+    async fn propose_encoded_as_leader(
+        &self,
+        term: u64,
+        encoded: Bytes,
+        awaited: Awaited,
+    ) -> Outcome {
+        let auditor = self.auditor.as_deref();
+        let audit = auditor.map(|it| PendingAudit::new(it, &Identity::Internal, &encoded));
+        let proposed = async {
+            // Like a client's write, it waits for the end of a change of the voters.
+            while !self.member_changes.is_writable() {
+                let role = self.leadership.role();
+                if !role.is_leader || role.term != term {
+                    return Err(Error::NotLeader);
+                }
+                self.leader.pause_for_leader().await?;
+            }
+            match self
+                .consensus
+                .propose_in_term(term, self.cluster_clock.stamped(encoded), awaited)
+                .await
+            {
+                Ok((_, outcome)) => outcome,
+                Err(ProposeError::NotAccepted) => Err(Error::NotLeader),
+                Err(ProposeError::Unknown) => Err(Error::TimeoutDueToLeaderFail),
+                Err(ProposeError::Stopped) => Err(Error::Stopped),
+            }
+        };
+        let outcome = self.await_outcome(proposed).await;
+        if let Some(audit) = audit {
+            audit.finish(&outcome, outcome == Err(Error::NotLeader));
+        }
+        outcome
+    }
+
+    /// Encodes the command for the log. Rejects commands that are too large, and all commands while
+    /// this member may have the wrong data.
+    fn encode(
+        &self,
+        id: u64,
+        who: &Identity,
+        request: CommandRequest,
+        max_bytes: usize,
+    ) -> Result<Bytes, Error> {
+        // This also stops the expiry of leases and compactions, which would destroy evidence.
+        if self.comparison.has_stopped_serving() {
+            return Err(divergence::refusal());
+        }
+        let command =
+            Command { id, request: Some(request), asker: who.to_asker(), ..Command::default() };
+        if command.encoded_len() > max_bytes {
+            return Err(Error::RequestTooLarge);
+        }
+        let offers_origin = self.lineage.origin().is_none();
+        Ok(Command { offers_origin, ..command }.encode_to_vec().into())
+    }
+
+    /// Waits for a proposal's outcome, at most for the request timeout.
+    pub(in crate::node) async fn await_outcome(
+        &self,
+        proposed: impl Future<Output = Outcome> + Send,
+    ) -> Outcome {
+        let _pending = Pending::count(&self.pending);
+        let outcome = self.runtime.timeout(self.config.request_timeout(), proposed).await;
+        outcome.unwrap_or_else(|_| {
+            self.failed.fetch_add(1, Ordering::Relaxed);
+            Err(Error::Timeout)
+        })
+    }
+
+    /// Tries until a leader accepts the command. `change` is what it does to the members.
+    /// `refused` is set while the command is certainly in no log.
+    pub(in crate::node) async fn propose_until_accepted(
+        &self,
+        id: u64,
+        command: Bytes,
+        change: Option<MemberChange>,
+        refused: &AtomicBool,
+    ) -> Outcome {
+        loop {
+            let leader = self.leader.live_leader();
+            if let Some(leader) = leader {
+                self.trace.emit(|| Event::Note(Note::Proposed { command: id, leader }));
+            }
+            let attempt = match leader {
+                Some(leader) if leader == self.identity.member_id => {
+                    self.propose_here(command.clone(), change).await
+                }
+                Some(leader) => self.forwarder.forward(leader, id, command.clone()).await,
+                // Raft may still name a leader that lost its quorum. A command that it accepts
+                // waits for that quorum, and is dropped if another leader comes first.
+                None => Attempt::Refused,
+            };
+            match attempt {
+                Attempt::Done(outcome) => return outcome,
+                Attempt::Refused => {
+                    refused.store(true, Ordering::Relaxed);
+                    self.leader.pause_for_leader().await?;
+                    refused.store(false, Ordering::Relaxed);
+                }
+            }
+        }
+    }
+
+    async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
+        match self.member_changes.submit(command, change, Awaited::Apply).await {
+            Ok((_, outcome)) => Attempt::Done(outcome),
+            Err(ProposeError::NotAccepted) => Attempt::Refused,
+            Err(ProposeError::Unknown) if self.stop.reason().is_none() => {
+                Attempt::Done(Err(Error::TimeoutDueToLeaderFail))
+            }
+            Err(ProposeError::Unknown | ProposeError::Stopped) => {
+                Attempt::Done(Err(Error::Stopped))
+            }
+        }
+    }
+
+    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
+    /// cannot would never get past its entry.
+    pub(in crate::node) async fn check_large_command(&self) -> Result<(), Error> {
+        let ask = |id| {
+            self.peers.call_peer(
+                id,
+                PeerMessage::Members(Members {}),
+                self.config.request_timeout(),
+            )
+        };
+        let answers = join_all(self.peers.others().into_iter().map(ask)).await;
+        if answers
+            .iter()
+            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "etcdserver: a request above {} needs all members, and one of them does not answer or \
+             runs an older release; start or upgrade it",
+            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
+        );
+        Err(Error::Other(Code::FailedPrecondition, text))
+    }
+
+    /// As [`Proposer::propose_as_leader`], for a command that only carries `mark`.
+    pub(in crate::node) async fn propose_mark(&self, term: u64, mark: ComparisonMark) -> Outcome {
+        let command = Command {
+            id: self.shared.command_ids.next(),
+            // Every release applies this without any effect.
+            request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
+            asker: Identity::Internal.to_asker(),
+            comparison_mark: Some(mark),
+            ..Command::default()
+        };
+        self.propose_encoded_as_leader(term, command.encode_to_vec().into(), Awaited::Apply).await
+    }
+
+    /// Proposes `request` for the cluster itself, if there is a leader at this moment.
+    pub(in crate::node) async fn propose_if_led(&self, request: CommandRequest) -> Outcome {
+        match self.leader.has_leader() {
+            true => self.propose(&Identity::Internal, request).await,
+            false => Err(Error::NoLeader),
+        }
+    }
+
+    /// The proposals that wait for their outcome.
+    pub(in crate::node) fn pending(&self) -> u64 {
+        self.pending.load(Ordering::Relaxed)
+    }
+
+    /// The proposals that have timed out since the start.
+    pub(in crate::node) fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
+    }
+}
+
+/// Counts a proposal or a message as pending until it ends or its caller gives up.
+pub(in crate::node) struct Pending<'a>(&'a AtomicU64);
+
+impl<'a> Pending<'a> {
+    pub(in crate::node) fn count(gauge: &'a AtomicU64) -> Pending<'a> {
+        gauge.fetch_add(1, Ordering::Relaxed);
+        Pending(gauge)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        let pending = self.0.fetch_sub(1, Ordering::Relaxed);
+        assert!(pending > 0, "the gauge counts this guard");
+    }
+}
+
+/// Rejects writes while too many committed entries wait to be applied. LIM-02.
+pub(in crate::node) fn check_backlog(backlog: u64, limit: u64) -> Result<(), Error> {
+    match backlog > limit {
+        true => Err(Error::RequestTooManyRequests),
+        false => Ok(()),
+    }
+}
+
+impl Propose for Proposer {
+    fn propose<'a>(&'a self, who: &'a Identity, request: CommandRequest) -> BoxFuture<'a, Outcome> {
+        Box::pin(Proposer::propose(self, who, request))
+    }
+
+    fn propose_if_led(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_if_led(self, request))
+    }
+
+    fn propose_as_leader(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_as_leader(self, term, request))
+    }
+
+    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_mark(self, term, mark))
+    }
+}
+
+/// Reports that a command got the reply of another kind of command, which is a bug.
+pub(in crate::node) fn mismatch(reply: Reply) -> Error {
+    let reply = format!("{:?}", std::mem::discriminant(&reply));
+    crate::log!(error, reply, "a command was answered with another command's reply");
+    Error::Other(Code::Internal, "mismatched reply of apply".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lim_02_five_thousand_writes_may_wait() {
+        let limit = crate::node::config::Limits::DEFAULT.commit_apply_gap;
+        assert_eq!(check_backlog(5_000, limit), Ok(()));
+        assert_eq!(check_backlog(5_001, limit), Err(Error::RequestTooManyRequests));
+    }
+}

@@ -1,0 +1,206 @@
+//! Refuses a write that would take too much memory or time, before it enters the log. Afterwards
+//! every member has to apply it, also at each restart.
+//!
+//! The member that was asked measures the write's reads on its current state. Writes that are
+//! applied in between can add to them.
+
+use std::sync::Arc;
+
+use crate::api::coraclepb::command::Request;
+use crate::api::etcdserverpb::RangeRequest;
+use crate::apply::{Access, reads_little};
+use crate::auth::Identity;
+use crate::backend::Backend;
+use crate::error::{Code, Error};
+use crate::humanize::humanize_bytes;
+use crate::key_range::KeyRange;
+use crate::limits::{BUDGET_RETRY, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS};
+use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader, Store};
+use crate::node::config::NodeConfig;
+use crate::node::failure::storage::Healing;
+use crate::node::handles::Handles;
+use crate::node::request_path::RequestPath;
+use crate::node::request_path::authenticator::Authenticator;
+use crate::node::request_path::read_index::Reader;
+use crate::node::response::budget::{Reservation, ResponseBudget, budget_exhausted};
+use crate::platform::{Clock, Runtime, yield_now};
+
+/// Values that every member must read count this many times.
+const EVERYWHERE: usize = 4;
+
+/// Reserves memory for the reads of a write.
+pub(in crate::node) struct WriteAdmission {
+    reader: Arc<Reader>,
+    authenticator: Arc<Authenticator>,
+    backend: Arc<Backend>,
+    store: Arc<Store>,
+    config: Arc<NodeConfig>,
+    runtime: Runtime,
+    clock: Clock,
+    response_budget: Arc<ResponseBudget>,
+    healing: Arc<Healing>,
+}
+
+impl WriteAdmission {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(WriteAdmission {
+            reader: path.reader.clone(),
+            authenticator: path.authenticator.clone(),
+            backend: handles.state.backend.clone(),
+            store: handles.state.store.clone(),
+            config: handles.config.clone(),
+            runtime: handles.runtime,
+            clock: handles.clock.clone(),
+            response_budget: handles.response_budget.clone(),
+            healing: handles.healing.clone(),
+        })
+    }
+
+    /// Reserves the memory for what `request` reads; `None` if that is certainly little.
+    pub(in crate::node) async fn admit(
+        &self,
+        who: &Identity,
+        request: &Request,
+    ) -> Result<Option<Reservation>, Error> {
+        match self.config.limits.buffered_read_bytes.filter(|_| !reads_little(request)) {
+            // Boxed, so that the future of an ordinary write stays small.
+            Some(limit) => Box::pin(self.reserve_reads(who, request, limit)).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn reserve_reads(
+        &self,
+        who: &Identity,
+        request: &Request,
+        limit: usize,
+    ) -> Result<Reservation, Error> {
+        let branches = [true, false].map(|succeeds| {
+            let mut accesses = Vec::new();
+            Access::visit(request, succeeds, &mut |access| accesses.push(access));
+            accesses
+        });
+        // A member that lags would measure too little, or miss a new permission. Locks and
+        // elections read only the first key of a range, and are spared the round trip.
+        let is_denied = self.authenticator.permit(who).command(request).is_err();
+        if is_denied || !branches.iter().all(|accesses| returns_few_keys(accesses)) {
+            self.reader.linearize().await?;
+            self.authenticator.permit(who).command(request)?;
+        }
+        let begun = self.clock.now();
+        let (mut share, mut taken) = (self.response_budget.reserve(), 0);
+        loop {
+            let mut bytes = 0;
+            for accesses in &branches {
+                bytes = self.measure(accesses, limit).await?.max(bytes);
+            }
+            if bytes <= taken {
+                return Ok(share);
+            }
+            share = self.response_budget.reserve();
+            if share.try_take(bytes, self.clock.now()) {
+                return Ok(share);
+            }
+            while !share.try_take(bytes, self.clock.now()) {
+                if self.clock.since(begun) > RESPONSE_BUDGET_WAIT {
+                    return Err(budget_exhausted());
+                }
+                self.runtime.sleep(BUDGET_RETRY).await;
+            }
+            // The keys may have grown during the wait.
+            taken = bytes;
+        }
+    }
+
+    /// The bytes that `accesses` read. Fails as soon as they exceed `limit`.
+    async fn measure(&self, accesses: &[Access<'_>], limit: usize) -> Result<usize, Error> {
+        let (own, mut bytes) = (OwnPuts::of(accesses), 0);
+        for access in accesses {
+            let Some(range) = access.as_range() else { continue };
+            let weight = if access.reads_values_everywhere() { EVERYWHERE } else { 1 };
+            bytes += weight * self.measure_range(&range, (limit - bytes) / weight).await?;
+            if let Access::Range(_) = access {
+                bytes += own.bytes_in(&range);
+            }
+            if bytes > limit {
+                return Err(reads_too_much(limit));
+            }
+            yield_now().await;
+        }
+        Ok(bytes)
+    }
+
+    /// The memory for the range, or its work in bytes if that is more. Stops above `limit`.
+    async fn measure_range(&self, range: &RangeRequest, limit: usize) -> Result<usize, Error> {
+        let store = &self.store;
+        for _ in 0..READ_ATTEMPTS {
+            // A future revision may exist when the write is applied.
+            let revision = range.revision.min(store.current_revision());
+            let range = &RangeRequest { revision, ..range.clone() };
+            let mut reader = RangeReader::new(store.view(), range)?;
+            while let Ok(is_read) = self.healing.or_stop(reader.step(store, range))? {
+                let work = if range.range_end.is_empty() { 0 } else { reader.work };
+                let bytes = reader.decoded_bytes().max(work);
+                if is_read || bytes > limit {
+                    return Ok(bytes);
+                }
+                reader.encode_rest(range, || self.backend.client_view());
+                reader.save_memory();
+
+                yield_now().await;
+            }
+            if (1..store.compact_revision()).contains(&revision) {
+                // Applying it fails before it reads anything.
+                return Ok(0);
+            }
+        }
+        Err(Error::Compacted)
+    }
+}
+
+fn returns_few_keys(accesses: &[Access<'_>]) -> bool {
+    let is_one_key = |access: &Access<'_>| {
+        access.bounds().1.is_empty() || matches!(access, Access::Range(range) if range.limit == 1)
+    };
+    accesses.len() <= UNMEASURED_READS
+        && accesses.iter().all(|access| !access.reads_values() || is_one_key(access))
+}
+
+/// The keys that a transaction puts, which its ranges read too. They are sorted, and each has the
+/// total size up to it.
+struct OwnPuts<'a>(Vec<(&'a [u8], usize)>);
+
+impl<'a> OwnPuts<'a> {
+    fn of(accesses: &[Access<'a>]) -> OwnPuts<'a> {
+        let mut puts = Vec::new();
+        for access in accesses {
+            if let Access::Put(put) = access {
+                puts.push((&put.key[..], put.key.len() + put.value.len() + KEY_VALUE_OVERHEAD));
+            }
+        }
+        puts.sort_unstable();
+        for place in 1..puts.len() {
+            puts[place].1 += puts[place - 1].1;
+        }
+        OwnPuts(puts)
+    }
+
+    fn bytes_in(&self, request: &RangeRequest) -> usize {
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let start = self.0.partition_point(|(key, _)| **key < request.key[..]);
+        let end = start + self.0[start..].partition_point(|(key, _)| range.contains(key));
+        let before = |place: usize| self.0[..place].last().map_or(0, |(_, total)| *total);
+        before(end) - before(start)
+    }
+}
+
+fn reads_too_much(limit: usize) -> Error {
+    let text = format!(
+        "etcdserver: nothing was written, because the request would read more than {}, or compare \
+         or copy more than {} of values; read the keys with a request of their own, split the \
+         request, or raise --max-buffered-read-bytes",
+        humanize_bytes(limit as u64),
+        humanize_bytes((limit / EVERYWHERE) as u64)
+    );
+    Error::Other(Code::ResourceExhausted, text)
+}

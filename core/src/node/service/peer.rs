@@ -1,0 +1,269 @@
+//! Requests from other members.
+
+use std::sync::Arc;
+
+use super::lease::LeaseService;
+use crate::api::coraclepb as pb;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
+use crate::auth::Identity;
+use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
+use crate::error::{Code, Error};
+use crate::lineage::Lineage;
+use crate::node::config::NodeConfig;
+use crate::node::divergence::{self, Comparison, Verdict, contradiction, only_asks};
+use crate::node::failure::peer_status::status;
+use crate::node::failure::stop::StopSignal;
+use crate::node::handles::Handles;
+use crate::node::peers::client::PeerClient;
+use crate::node::repair::Source;
+use crate::node::replication::append_receiver::AppendReceiver;
+use crate::node::replication::forward_receiver::ForwardReceiver;
+use crate::node::replication::snapshot_receiver::SnapshotReceiver;
+use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
+use crate::node::request_path::read_index::Reader;
+use crate::node::space::SpaceKeeper;
+use crate::node::task::corruption::CorruptionChecker;
+use crate::node::version::ETCD_VERSION;
+use crate::platform::Platform;
+use crate::raft::well_formed::check_request;
+use crate::raft::{LogStore, PeerError, RaftGroup};
+
+/// Screens each request, and passes it to the part that answers it.
+pub(in crate::node) struct PeerService {
+    peers: Arc<PeerClient>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    forward_receiver: Arc<ForwardReceiver>,
+    lease: Arc<LeaseService>,
+    corruption_checker: Arc<CorruptionChecker>,
+    snapshot_receiver: Arc<SnapshotReceiver>,
+    append_receiver: Arc<AppendReceiver>,
+    lineage: Arc<Lineage>,
+    members: Arc<Members>,
+    version: Arc<ClusterVersion>,
+    config: Arc<NodeConfig>,
+    identity: MemberIdentity,
+    platform: Arc<dyn Platform>,
+    consensus: Arc<dyn RaftGroup>,
+    log: LogStore,
+    stop: Arc<StopSignal>,
+    source: Arc<Source>,
+    space: Arc<SpaceKeeper>,
+    comparison: Arc<Comparison>,
+}
+
+impl PeerService {
+    pub(in crate::node) fn new(
+        handles: &Handles,
+        path: &RequestPath,
+        forward_receiver: &Arc<ForwardReceiver>,
+        lease: &Arc<LeaseService>,
+        corruption_checker: &Arc<CorruptionChecker>,
+        snapshot_receiver: &Arc<SnapshotReceiver>,
+        append_receiver: &Arc<AppendReceiver>,
+    ) -> Arc<Self> {
+        Arc::new(PeerService {
+            peers: path.peers.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            forward_receiver: forward_receiver.clone(),
+            lease: lease.clone(),
+            corruption_checker: corruption_checker.clone(),
+            snapshot_receiver: snapshot_receiver.clone(),
+            append_receiver: append_receiver.clone(),
+            lineage: handles.state.lineage.clone(),
+            members: handles.state.members.clone(),
+            version: handles.state.version.clone(),
+            config: handles.config.clone(),
+            identity: handles.identity,
+            platform: handles.platform.clone(),
+            consensus: handles.consensus.clone(),
+            log: handles.log.clone(),
+            stop: handles.stop.clone(),
+            source: handles.source.clone(),
+            space: handles.space.clone(),
+            comparison: handles.comparison.clone(),
+        })
+    }
+
+    /// Answers a request of member `from` (0 for a process that has not joined yet).
+    pub(in crate::node) async fn handle_peer(
+        &self,
+        from: u64,
+        request: pb::PeerRequest,
+    ) -> pb::PeerResponse {
+        let pb::PeerRequest { request, asker, past } = request;
+        if self.members.is_removed(from) && !self.may_still_lead(from, &request) {
+            return pb::PeerResponse::of(Response::Error(PeerError::Removed.to_wire()));
+        }
+        let response = match request {
+            Some(message) => match self.screen(from, &message, past.as_deref()) {
+                Some(refusal) => Response::Error(refusal),
+                None => self.answer(from, &Identity::from_asker(asker), message).await,
+            },
+            None => error(Code::InvalidArgument, "an empty request"),
+        };
+        let mut past = past.filter(|_| from != 0).map(|_| self.comparison.past_for(from));
+        // The log of a damaged member may record an earlier commit than the past that it has told.
+        if let (Some(past), Response::FetchState(_)) = (&mut past, &response) {
+            let whole = self.lineage.state().past_for(0);
+            past.applied = whole.applied;
+            past.terms = whole.terms;
+            past.omits_earlier_terms = whole.omits_earlier_terms;
+        }
+        pb::PeerResponse { response: Some(response), past }
+    }
+
+    /// Compares this member's data with that of the sender of `request`. Returns the answer if the
+    /// request must not be carried out.
+    fn screen(&self, from: u64, request: &Request, past: Option<&pb::Past>) -> Option<pb::Status> {
+        if let Err(malformed) = check_request(request, self.identity.member_id) {
+            return Some(PeerError::Malformed(malformed).to_wire());
+        }
+        let mut verdict = self.comparison.examine(from, past.filter(|_| from != 0));
+        if verdict == Verdict::Accept
+            && let Some(index) = contradiction(request, &self.log, &self.lineage)
+        {
+            self.comparison.note_contradiction(from, past, index);
+            verdict = Verdict::Differs;
+        }
+        let is_refused = verdict.refusal().is_some() && verdict != Verdict::Incomplete;
+        let is_in_doubt = is_refused || self.comparison.is_refusing();
+        match request {
+            _ if only_asks(request) => None,
+            Request::Snapshot(_) if !self.comparison.takes_snapshots() => {
+                Some(PeerError::Differs.to_wire())
+            }
+            Request::AppendEntries(_) | Request::Snapshot(_) => {
+                if verdict == Verdict::Accept {
+                    self.comparison.note_leader(past);
+                }
+                verdict.refusal().map(|refusal| refusal.to_wire())
+            }
+            // The sender tries these again at the next leader.
+            Request::Propose(_)
+            | Request::ReadIndex(_)
+            | Request::LeaseKeepAlive(_)
+            | Request::LeaseTimeToLive(_) => is_in_doubt.then(|| status(&Error::NotLeader)),
+            Request::FetchState(_) if !is_refused => {
+                is_in_doubt.then(|| status(&divergence::refusal()))
+            }
+            _ => verdict.refusal().filter(|_| is_refused).map(|refusal| refusal.to_wire()),
+        }
+    }
+
+    /// Whether a removed member sends entries as a leader that is still among Raft's voters: it may
+    /// have to replicate its own removal.
+    fn may_still_lead(&self, from: u64, request: &Option<Request>) -> bool {
+        matches!(request, Some(Request::AppendEntries(_)))
+            && self.consensus.status().voters.contains(&from)
+    }
+
+    /// Rare requests are boxed, because every request copies the largest of these futures.
+    async fn answer(&self, from: u64, who: &Identity, request: Request) -> Response {
+        let raft = |error: PeerError| Response::Error(error.to_wire());
+        match request {
+            Request::AppendEntries(message) => self
+                .append_receiver
+                .hear_leader(from, message)
+                .await
+                .map_or_else(raft, Response::AppendEntries),
+            // A member that stops because it has lost entries must not elect a leader without them.
+            Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
+            Request::Vote(message) => {
+                self.consensus.vote(message).await.map_or_else(raft, Response::Vote)
+            }
+            Request::PreVote(message) => {
+                self.consensus.pre_vote(message).await.map_or_else(raft, Response::PreVote)
+            }
+            Request::TransferLeader(message) => {
+                let taken = self.consensus.take_over(message).await;
+                taken.map_or_else(raft, |()| Response::TransferLeader(pb::Empty {}))
+            }
+            Request::Snapshot(chunk) => {
+                let received = Box::pin(self.snapshot_receiver.receive_snapshot(from, chunk)).await;
+                let window_bytes = self.config.snapshot_window_bytes();
+                received.map_or_else(raft, |vote| {
+                    Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })
+                })
+            }
+            Request::Propose(message) => {
+                self.consensus.expedite_notices(from);
+                let response = self.forward_receiver.handle_propose(message).await;
+                // Again, because the commit may have taken long.
+                self.consensus.expedite_notices(from);
+                Response::Propose(response)
+            }
+            Request::ReadIndex(message) => {
+                let index = self.reader.handle_read_index(from, message).await;
+                self.consensus.expedite_notices(from);
+                reply(index, |index| Response::ReadIndex(pb::ReadIndexResponse { index }))
+            }
+            Request::LeaseKeepAlive(message) if self.lease.hear_renewal(from, message.id) => {
+                Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())
+            }
+            Request::LeaseKeepAlive(message) => reply(
+                Box::pin(self.lease.handle_lease_keep_alive(who, message.id)).await,
+                Response::LeaseKeepAlive,
+            ),
+            Request::LeaseTimeToLive(message) => reply(
+                Box::pin(self.lease.handle_lease_time_to_live(who, &message)).await,
+                Response::LeaseTimeToLive,
+            ),
+            Request::Members(_) => Response::Members(self.introduce()),
+            // Answers even while the alarm CORRUPT is raised: the hash is needed to find the
+            // corrupt member.
+            Request::HashKv(message) => {
+                let hash = Box::pin(self.corruption_checker.own_hash(message.revision)).await;
+                reply(
+                    hash.map(|hash| self.corruption_checker.hash_kv_response(hash)),
+                    Response::HashKv,
+                )
+            }
+            Request::Ping(_) => Response::Ping(pb::Empty {}),
+            Request::MeasureLinks(message) => {
+                let times = self.consensus.measure_links(from, message).await;
+                times.map_or_else(raft, Response::MeasureLinks)
+            }
+            Request::FetchValues(message) => reply(
+                Box::pin(self.source.serve_values(from, message)).await,
+                Response::FetchValues,
+            ),
+            Request::FetchState(message) => reply(
+                Box::pin(self.source.serve_state(from, message, &*self.proposer)).await,
+                Response::FetchState,
+            ),
+            Request::Space(_) => Response::Space(self.space.own_space()),
+            Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
+            Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
+        }
+    }
+
+    fn introduce(&self) -> pb::MembersResponse {
+        pb::MembersResponse {
+            cluster_id: self.identity.cluster_id,
+            members: self.members.list(),
+            removed: self.members.removed(),
+            server_version: ETCD_VERSION.to_owned(),
+            cluster_version: self.version.get().map(Version::full).unwrap_or_default(),
+            up_millis: self.peers.time_up_here().as_millis() as u64,
+            newest_protocol: self.members.protocol.newest(),
+            takes_large_messages: true,
+            refuses_clients: self.comparison.has_stopped_serving(),
+            unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },
+        }
+    }
+}
+
+fn reply<T>(result: Result<T, Error>, wrap: impl FnOnce(T) -> Response) -> Response {
+    match result {
+        Ok(value) => wrap(value),
+        Err(error) => Response::Error(status(&error)),
+    }
+}
+
+fn error(code: Code, text: &str) -> Response {
+    Response::Error(pb::Status { code: code as u32, message: text.to_owned() })
+}

@@ -1,0 +1,501 @@
+//! Starts a node: opens and checks its files, and connects its parts.
+//!
+//! A start can be refused until the log is open. Before that, it stores neither an identity nor a
+//! vote, so the operator can correct the flags and start again.
+
+mod spawn;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use crate::api::etcdserverpb::Member;
+use crate::apply::Applier;
+use crate::backend::{Backend, DefragmentError};
+use crate::cluster::{MemberIdentity, Members};
+use crate::error::Fatal;
+use crate::limits::CATCHUP_LOG_BYTES;
+use crate::mvcc::{Loaded, Store};
+use crate::node::Node;
+use crate::node::bootstrap::{self, Bootstrap, Directory, leader_lease};
+use crate::node::config::NodeConfig;
+use crate::node::divergence::{
+    ComparingTransport, Comparison, ComparisonHost, Newness, REPLACE_FILE,
+};
+use crate::node::failure::stop::{Spawner, StopReason, StopSignal};
+use crate::node::failure::storage::Healing;
+use crate::node::handles::{Handles, LostCluster};
+use crate::node::leader::state::Leadership;
+use crate::node::leader::transfer::HandOver;
+use crate::node::repair::{MemberFile, MissingState, Source, StartError};
+use crate::node::response::budget::ResponseBudget;
+use crate::node::space::{Defragmenter, Retention, SpaceKeeper};
+use crate::platform::{Clock, Platform, Runtime, Transport};
+use crate::quota::Quota;
+use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
+use crate::raft::storage::snapshot::load_applied;
+use crate::raft::types::AsyncRuntime;
+use crate::raft::{
+    Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplies, StateMachine,
+    StateMachineShared, force_single_voter, runtime,
+};
+use crate::trace::Event;
+use crate::watch::WatchOptions;
+
+/// A member's files, once they are known to belong together.
+struct Opened {
+    start: Bootstrap,
+    state: Arc<Applier>,
+    log: LogStore,
+    shared: Arc<StateMachineShared>,
+    healing: Arc<Healing>,
+    stop: Arc<StopSignal>,
+    former_promise: Option<Duration>,
+    runtime: Runtime,
+}
+
+impl Node {
+    /// Opens the member's data, or makes it, and starts its Raft group and tasks. `R` is tokio in
+    /// the server, and the step executor in all other hosts.
+    pub async fn start<R: AsyncRuntime>(
+        config: NodeConfig,
+        platform: Arc<dyn Platform>,
+    ) -> Result<Arc<Node>, StartError> {
+        let disk = platform.disk();
+        let is_empty = disk.list().is_ok_and(|names| names.is_empty());
+        let opened = open::<R>(&config, &platform).await;
+        if opened.is_err() && is_empty && !crate::wal::is_on(&*disk)? {
+            Backend::remove_first(&*disk)?;
+        }
+        let opened: Opened = opened?;
+        let Opened { start, state, log, shared, healing, stop, former_promise, .. } = &opened;
+        let members = &state.members;
+        let forced =
+            config.force_new_cluster && force_new_cluster::<R>(log, start, &state.backend).await?;
+        let comparison = Arc::new(opened.comparison(&config, &platform, forced));
+        let seeds = if forced { seed_alone(&config, start.identity, members) } else { Vec::new() };
+        let below = platform.transport();
+        let transport: Arc<dyn Transport> = match config.trusts_disks {
+            true => below,
+            false => Arc::new(ComparingTransport { comparison: comparison.clone(), below }),
+        };
+        let reported = healing.clone();
+        let host = ConsensusHost {
+            members: members.clone(),
+            transport: transport.clone(),
+            own: start.identity,
+            on_removed: removed_handler(stop),
+            on_damage: Arc::new(move |fatal| _ = reported.report(fatal)),
+            snapshot_reader: config.streams_catch_up.then(|| shared.worker.clone()),
+            meters: shared.meters.clone(),
+            clock: shared.clock.clone(),
+            trace: platform.trace(),
+        };
+        let step_keys = config.limits.step_keys;
+        let (log_end, entries) = (log.durable_end(), log.entry_reader());
+        let machine =
+            StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
+        let options = consensus_options(&config, *former_promise);
+        let consensus = Consensus::<R>::start(host, options, log.clone(), machine).await?;
+        if !start.form.is_empty() {
+            consensus.initialize(start.form.clone()).await?;
+        }
+        shared.command_ids.begin_at(platform.random());
+        let former_promise = *former_promise;
+        let lost_cluster = Arc::new(LostCluster { has_members: AtomicBool::new(forced), seeds });
+        let parts = Parts { consensus: Arc::new(consensus), comparison, transport, lost_cluster };
+        let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
+        node.begin().await;
+        leader_lease::shorten(&node.handles, former_promise);
+        Ok(node)
+    }
+
+    /// Starts the node's own tasks. A single voter elects itself at once.
+    async fn begin(&self) {
+        let Handles { identity, state, consensus, shared, trace, .. } = &self.handles;
+        trace.emit(|| Event::Started {
+            member: identity.member_id,
+            applied: shared.applied.get(),
+            revision: state.store.current_revision(),
+        });
+        if consensus.status().voters.iter().eq([&identity.member_id]) {
+            consensus.elect().await;
+        }
+        spawn::spawn_all(self);
+    }
+}
+
+/// What a start makes after it has opened the files.
+struct Parts {
+    consensus: Arc<dyn RaftGroup>,
+    comparison: Arc<Comparison>,
+    transport: Arc<dyn Transport>,
+    lost_cluster: Arc<LostCluster>,
+}
+
+async fn open<R: AsyncRuntime>(
+    config: &NodeConfig,
+    platform: &Arc<dyn Platform>,
+) -> Result<Opened, StartError> {
+    let disk = platform.disk();
+    let (clock, runtime) = (Clock::of(platform), runtime::<R>());
+    let stop = Arc::new(StopSignal::default());
+    let backend = open_backend(config, platform)?;
+    let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
+    let start =
+        bootstrap::bootstrap(runtime, config, &**platform, &clock, &backend, &members).await?;
+    let file = || MemberFile::of(start.identity, &backend, &members);
+    // A member that still has its log can apply it again.
+    if start.directory == Directory::Wiped && !crate::wal::is_on(&*disk)? {
+        return Err(MissingState::wiped(file()?));
+    }
+    let is_to_be_replaced = disk.open(REPLACE_FILE, false).is_ok();
+    if is_to_be_replaced && !config.force_new_cluster {
+        return Err(MissingState::requested(file()?));
+    }
+    let healing = Healing::new(config, platform, &members, &stop);
+    // A repair at this start needs the file. An existing one is replaced only when the log has
+    // shown that the database is this member's.
+    let is_own = start.directory == Directory::Own;
+    if config.self_healing && is_own && MemberFile::load(&*disk).is_none() {
+        file()?.store(&members, &*disk)?;
+    }
+    let state = Arc::new(open_applier(config, &**platform, &backend, &members)?);
+    let shared = Arc::new(shared(config, platform, &healing));
+    let log = open_log::<R>(config, platform, &shared, &start, &state).await?;
+
+    let former_promise = start.store(config, &backend)?;
+    if is_to_be_replaced {
+        let failed = |source| Fatal::Io { action: "remove", file: REPLACE_FILE.into(), source };
+        disk.remove(REPLACE_FILE).map_err(failed)?;
+    }
+    if config.self_healing {
+        log.keep_end_file()?;
+        file()?.store(&members, &*disk)?;
+    }
+    backend.remove_older()?;
+    log.enter_first_term(&backend).await?;
+    Ok(Opened { start, state, log, shared, healing, stop, former_promise, runtime })
+}
+
+impl Opened {
+    fn comparison(
+        &self,
+        config: &NodeConfig,
+        platform: &Arc<dyn Platform>,
+        is_forced: bool,
+    ) -> Comparison {
+        let own = self.start.identity;
+        let listed = self.state.members.list().into_iter().map(|member| member.id);
+        let lost: BTreeSet<u64> = listed.filter(|id| *id != own.member_id).collect();
+        let is_new = self.start.directory == Directory::Empty && self.log.is_new();
+        Comparison::new(ComparisonHost {
+            runtime: self.runtime,
+            own,
+            members: self.state.members.clone(),
+            lineage: self.state.lineage.clone(),
+            platform: platform.clone(),
+            election_timeout: config.election_timeout,
+            lost: is_forced.then_some(lost),
+            newness: if is_new { Newness::New } else { Newness::HasData },
+        })
+    }
+
+    fn into_handles(
+        self,
+        config: Arc<NodeConfig>,
+        platform: Arc<dyn Platform>,
+        Parts { consensus, comparison, transport, lost_cluster }: Parts,
+    ) -> Handles {
+        let leadership = Arc::new(Leadership::default());
+        let space = self.space_keeper(&config, &platform, &leadership, &transport);
+        let Opened { start, state, log, shared, healing, stop, runtime, .. } = self;
+        let hand_over = HandOver {
+            runtime,
+            own_id: start.identity.member_id,
+            consensus: consensus.clone(),
+            leadership: leadership.clone(),
+            clock: shared.clock.clone(),
+            election_timeout: config.election_timeout,
+        };
+        let source = Source {
+            healing: healing.clone(),
+            backend: state.backend.clone(),
+            alarms: state.alarms.clone(),
+            shared: shared.clone(),
+            chunk_bytes: config.limits.snapshot_chunk_bytes,
+            transfers: Arc::default(),
+        };
+        Handles {
+            runtime,
+            identity: start.identity,
+            response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
+            meters: shared.meters.clone(),
+            clock: shared.clock.clone(),
+            trace: platform.trace(),
+            spawner: Spawner { runtime, stop: stop.clone() },
+            hand_over: Arc::new(hand_over),
+            state,
+            lost_cluster,
+            leadership,
+            platform,
+            transport,
+            config,
+            consensus,
+            log,
+            shared,
+            healing,
+            source: Arc::new(source),
+            space: Arc::new(space),
+            comparison,
+            stop,
+        }
+    }
+
+    fn space_keeper(
+        &self,
+        config: &Arc<NodeConfig>,
+        platform: &Arc<dyn Platform>,
+        leadership: &Arc<Leadership>,
+        transport: &Arc<dyn Transport>,
+    ) -> SpaceKeeper {
+        let retention = Retention {
+            store: self.state.store.clone(),
+            hub: self.state.hub.clone(),
+            backend: self.state.backend.clone(),
+            quota: self.state.quota.clone(),
+            alarms: self.state.alarms.clone(),
+            clock: self.shared.clock.clone(),
+            state: Default::default(),
+        };
+        let defragmenter = Defragmenter {
+            runtime: self.runtime,
+            retention: Arc::new(retention),
+            requests: Arc::default(),
+            backend: self.state.backend.clone(),
+            store: self.state.store.clone(),
+            worker: self.shared.worker.clone(),
+            healing: self.healing.clone(),
+            stop: self.stop.clone(),
+            meters: self.shared.meters.clone(),
+            clock: self.shared.clock.clone(),
+        };
+        SpaceKeeper {
+            runtime: self.runtime,
+            own_id: self.start.identity.member_id,
+            defragmenter,
+            quota: self.state.quota.clone(),
+            alarms: self.state.alarms.clone(),
+            members: self.state.members.clone(),
+            leadership: leadership.clone(),
+            transport: transport.clone(),
+            platform: platform.clone(),
+            clock: self.shared.clock.clone(),
+            config: config.clone(),
+            turn: Default::default(),
+        }
+    }
+}
+
+fn open_backend(config: &NodeConfig, platform: &Arc<dyn Platform>) -> Result<Arc<Backend>, Fatal> {
+    if config.self_healing
+        && let Some(file) = MemberFile::load(&*platform.disk())
+    {
+        file.check_files(config, platform.disk())?;
+    }
+    check_database(platform.disk(), &config.wal)?;
+    let backend = Arc::new(Backend::open_beside_older(platform.disk(), config.backend_options())?);
+    if config.bootstrap_defrag_threshold > 0 {
+        Store::finish_compaction(&backend)?;
+        defragment_at_start(&backend, config.bootstrap_defrag_threshold)?;
+    }
+    Ok(backend)
+}
+
+/// Defragments the backend if at least `threshold` bytes of its file are unused.
+fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
+    let (size, in_use) = (backend.size(), backend.size_in_use());
+    if size - in_use < threshold {
+        crate::log!(
+            info,
+            current_db_size_bytes = size,
+            current_db_size_in_use_bytes = in_use,
+            bootstrap_defrag_threshold_bytes = threshold,
+            "Skipping defragmentation"
+        );
+        return Ok(());
+    }
+    match backend.defragment() {
+        Ok(()) => crate::log!(
+            info,
+            current_db_size_bytes_diff = size - backend.size().min(size),
+            current_db_size_bytes = backend.size(),
+            "finished defragmentation"
+        ),
+        Err(DefragmentError::Fatal(fatal)) => return Err(fatal),
+        Err(error) => crate::log!(warn, %error, "failed to defragment"),
+    }
+    Ok(())
+}
+
+/// Opens the state in the backend. Fails if a newer release may have written it.
+fn open_applier(
+    config: &NodeConfig,
+    platform: &dyn Platform,
+    backend: &Arc<Backend>,
+    members: &Arc<Members>,
+) -> Result<Applier, StartError> {
+    let quota = Quota::new(config.quota_backend_bytes);
+    let watch = WatchOptions {
+        max_request_bytes: config.max_request_bytes,
+        ring_revisions: config.limits.watch_ring_revisions,
+        ring_bytes: config.limits.watch_ring_bytes,
+        batch_bytes: config.limits.watch_batch_bytes,
+        largest_response_bytes: config.limits.largest_response_bytes,
+        largest_revision_events: config.limits.largest_revision_events,
+        step_keys: config.limits.step_keys,
+    };
+    let keys = match Loaded::of_checkpoint(&**backend, |part| platform.index_checkpoint(part))? {
+        Some(keys) => keys,
+        None => Loaded::of(&**backend)?,
+    };
+    let applier = Applier::with_keys(keys, backend.clone(), members.clone(), quota, watch)?;
+    bootstrap::check_version(&applier.version)?;
+    Ok(applier)
+}
+
+async fn open_log<R: AsyncRuntime>(
+    config: &NodeConfig,
+    platform: &Arc<dyn Platform>,
+    shared: &StateMachineShared,
+    start: &Bootstrap,
+    Applier { backend, members, .. }: &Applier,
+) -> Result<LogStore, StartError> {
+    let host = LogHost {
+        disk: platform.disk(),
+        worker: platform.worker("wal"),
+        reader: config.streams_catch_up.then(|| platform.worker("wal-reader")),
+        clock: shared.clock.clone(),
+        on_fatal: shared.on_fatal.clone(),
+        trace: platform.trace(),
+    };
+    let MemberIdentity { cluster_id, member_id } = start.identity;
+    let (owner, cache_bytes) = (LogOwner { cluster_id, member_id }, config.limits.log_cache_bytes);
+    let options = LogOptions {
+        wal: config.wal.clone(),
+        owner,
+        cache_bytes,
+        is_only_member: members.list().len() == 1,
+        keeps_page_cache: config.backup_log_bytes > 0,
+        defers_won_votes: config.tolerates_slowness,
+        ..LogOptions::default()
+    };
+    // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that
+    // was defragmented since.
+    let is_overwritten = options.is_only_member
+        && Backend::has_older(&*host.disk)?
+        && crate::wal::is_on(&*host.disk)?;
+    let log =
+        LogStore::open_beside(backend, host, options, config.force_new_cluster || is_overwritten)?;
+    if is_overwritten && log.ends_before(backend)? {
+        crate::log!(
+            error,
+            "older files were copied over the data directory; the member continues with its newest \
+             database"
+        );
+        force_new_cluster::<R>(&log, start, backend).await?;
+    }
+    Ok(log)
+}
+
+/// Makes this member the only voter. Returns false if there is no log and no state to do that with.
+async fn force_new_cluster<R: AsyncRuntime>(
+    log: &LogStore,
+    start: &Bootstrap,
+    backend: &Backend,
+) -> Result<bool, StartError> {
+    let member_id = start.identity.member_id;
+    let (applied, _) = load_applied(backend)?;
+    let forced = force_single_voter::<R>(log, member_id, applied)
+        .await
+        .map_err(|source| Fatal::Io { action: "append to", file: "the log".to_owned(), source })?;
+    if forced {
+        crate::log!(
+            warn,
+            local_member_id = format!("{member_id:x}"),
+            "forced a new cluster of this member alone"
+        );
+    }
+    Ok(forced)
+}
+
+/// Makes this member the only seed; returns the other initial members that the log has not
+/// recorded.
+fn seed_alone(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Vec<Member> {
+    let mut lost = members.unrecorded_seeds();
+    lost.retain(|member| member.id != own.member_id);
+    members.seed(vec![bootstrap::member_alone(config, own, members)], true);
+    lost
+}
+
+fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> ConsensusOptions {
+    ConsensusOptions {
+        commit_apply_gap: config.limits.commit_apply_gap,
+        apply_backlog: config.limits.apply_backlog,
+        heartbeat_interval: config.heartbeat_interval,
+        election_timeout: config.election_timeout,
+        election_spread: config.election_spread,
+        redraws_election_timeout: config.redraws_election_timeout,
+        tolerates_slowness: config.tolerates_slowness,
+        awaits_vote_sync: config.awaits_vote_sync,
+        earliest_resend: config.earliest_resend,
+        commit_notice_delay: config.commit_notice_delay,
+        snapshot_count: config.snapshot_count,
+        snapshot_catchup_entries: config.snapshot_catchup_entries,
+        keeps_log_for_lagging: config.keeps_log_for_lagging,
+        pre_vote: config.pre_vote,
+        may_be_wiped: !config.bootstrap_patience.is_zero(),
+        trusts_disks: config.trusts_disks,
+        former_promise,
+        window_bytes: config.limits.replication_window_bytes,
+        payload_entries: config.limits.payload_entries,
+        separates_terms: config.limits.separates_terms,
+        snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
+        snapshot_log_bytes: match u64::try_from(config.quota_backend_bytes) {
+            Ok(quota @ 1..) => {
+                config.limits.snapshot_log_bytes.min(quota.max(config.wal.segment_bytes))
+            }
+            _ => config.limits.snapshot_log_bytes,
+        },
+        catchup_log_bytes: match u64::try_from(config.quota_backend_bytes) {
+            // Two segments may consist mostly of purged entries and unused space.
+            Ok(quota @ 1..) => CATCHUP_LOG_BYTES.min(quota + 2 * config.wal.segment_bytes),
+            _ => CATCHUP_LOG_BYTES,
+        },
+    }
+}
+
+fn shared(
+    config: &NodeConfig,
+    platform: &Arc<dyn Platform>,
+    healing: &Arc<Healing>,
+) -> StateMachineShared {
+    let healing = healing.clone();
+    StateMachineShared {
+        applied: Default::default(),
+        forwarded: Default::default(),
+        command_ids: Default::default(),
+        worker: platform.worker("backend"),
+        on_fatal: Arc::new(move |fatal| healing.fail(fatal)),
+        trace: platform.trace(),
+        slow: SlowApplies::new(config.warning_apply_duration),
+        meters: Arc::default(),
+        clock: Clock::of(platform),
+    }
+}
+
+fn removed_handler(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {
+    let stop = stop.clone();
+    Arc::new(move || stop.stop(StopReason::Removed))
+}

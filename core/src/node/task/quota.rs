@@ -1,0 +1,107 @@
+//! Rejects writes during an alarm or above the backend's quota, and raises NOSPACE. MNT-02.
+
+use std::sync::Arc;
+
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::AlarmType;
+use crate::api::etcdserverpb::alarm_request::AlarmAction;
+use crate::auth::Identity;
+use crate::backend::Backend;
+use crate::cluster::{Alarms, MemberIdentity};
+use crate::error::Error;
+use crate::node::handles::Handles;
+use crate::node::leader::tracker::LeaderTracker;
+use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
+use crate::node::request_path::read_index::Reader;
+use crate::node::space::SpaceKeeper;
+use crate::quota::{Quota, put_cost};
+
+/// Checks writes against alarms and the quota.
+pub struct QuotaGuard {
+    leader: Arc<LeaderTracker>,
+    reader: Arc<Reader>,
+    proposer: Arc<Proposer>,
+    alarms: Arc<Alarms>,
+    backend: Arc<Backend>,
+    quota: Arc<Quota>,
+    identity: MemberIdentity,
+    space: Arc<SpaceKeeper>,
+}
+
+impl QuotaGuard {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
+        Arc::new(QuotaGuard {
+            leader: path.leader.clone(),
+            reader: path.reader.clone(),
+            proposer: path.proposer.clone(),
+            alarms: handles.state.alarms.clone(),
+            backend: handles.state.backend.clone(),
+            quota: handles.state.quota.clone(),
+            identity: handles.identity,
+            space: handles.space.clone(),
+        })
+    }
+
+    /// The error with which this member would reject even the smallest put, because of an alarm or
+    /// its quota. Raises no alarm.
+    pub fn put_refusal(&self) -> Option<Error> {
+        let cost = put_cost(&pb::PutRequest::default());
+        let fits = self.quota.admits(self.backend.size(), cost);
+        self.alarm_refusal().or((!fits).then_some(Error::NoSpace))
+    }
+
+    fn alarm_refusal(&self) -> Option<Error> {
+        match self.alarms.is_raised(AlarmType::Corrupt) {
+            true => Some(Error::Corrupt),
+            false => self.alarms.is_raised(AlarmType::Nospace).then_some(Error::NoSpace),
+        }
+    }
+
+    /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
+    pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
+        if let Some(refusal) = self.alarm_refusal() {
+            // The alarm may have ended in an entry that this member has not applied. The write is
+            // not simply proposed, because refused writes would fill the log of a full disk.
+            Box::pin(self.reader.linearize()).await.map_err(|_| refusal)?;
+            self.alarm_refusal().map_or(Ok(()), Err)?;
+        }
+        if self.quota.admits(self.backend.size(), cost)
+            || Box::pin(self.space.wait_for_room(cost)).await
+        {
+            return Ok(());
+        }
+        // If there is no leader to raise the alarm, the request is rejected all the same.
+        let _ = self.raise_no_space().await;
+        Err(Error::NoSpace)
+    }
+
+    async fn raise_no_space(&self) -> Result<(), Error> {
+        let (quota, size) = (self.quota.bytes(), self.backend.size());
+        crate::log!(warn, quota, size, "message exceeded backend quota; raising alarm");
+        let raise = pb::AlarmRequest {
+            action: AlarmAction::Activate as i32,
+            member_id: self.identity.member_id,
+            alarm: AlarmType::Nospace as i32,
+        };
+        self.proposer.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await.map(|_| ())
+    }
+
+    /// Raises the alarm when this member has applied a write that exceeds its own quota: the member
+    /// that received the write may have a larger one. MNT-02.
+    pub(in crate::node) async fn watch_quota(self: Arc<Self>) {
+        loop {
+            self.quota.exceeded.notified().await;
+            if self.space.wait_for_room(put_cost(&pb::PutRequest::default())).await {
+                continue;
+            }
+            while !self.alarms.is_raised(AlarmType::Nospace) && self.raise_no_space().await.is_err()
+            {
+                if self.leader.pause_for_leader().await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}
