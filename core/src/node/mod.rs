@@ -1,14 +1,27 @@
 //! A running member. [`Node`] starts its parts, stops them, and hands them out to the host.
 //!
 //! Each part is a struct with one job. It holds only the handles that it uses, and never the node.
-//! The layers, from the bottom:
+//!
+//! The modules form layers, listed from the bottom. Each uses only the rows above it in this table,
+//! and imports from the module that defines an item, not from the re-exports of this file.
+//! `xtask/tests/source/layers.rs` checks both.
 //!
 //! | layer | content |
 //! |---|---|
-//! | `handles` | the host, Raft, the log and the replicated state |
-//! | `request_path` | proposals, linearizable reads, authentication, membership, calls to peers |
-//! | `service`, `task` | one struct for each of etcd's services, and for each background task |
-//! | `api` | etcd's API as methods of [`Node`] |
+//! | `config`, `version` | the member's configuration; the etcd versions of this release |
+//! | `failure` | the stop signal, the policy for storage failures, errors for peers |
+//! | `leader`, `response` | leader tracking and transfer; long responses and their memory budget |
+//! | `divergence`, `space` | divergence detection; defragmentation and history retention |
+//! | `repair` | scrubbing, and the repair of corrupt files from peers |
+//! | `handles` | the host, Raft, the log, the replicated state and the parts listed so far |
+//! | `peers`, `bootstrap` | calls to peers, probes, the cluster clock; the identity of a member |
+//! | `request_path` | proposals, forwarding, linearizable reads, authentication, member changes |
+//! | `replication` | the receivers of entries, snapshots and forwarded writes; commit stalls |
+//! | `task` | one struct for each background task |
+//! | `host` | reports, inspection, backup and hibernation for the host |
+//! | `service` | one struct for each of etcd's services, and one for requests from peers |
+//! | [`Node`] | owns the parts |
+//! | `start`, `api` | opens the files and spawns the tasks; etcd's API as methods of [`Node`] |
 //!
 //! The tasks run on the runtime on which [`Node::start`] was called. Requests may come from any
 //! thread, and run on it.

@@ -1,5 +1,5 @@
-//! Checks that the modules directly under `server/src` and `web/src` form layers, and therefore no
-//! import cycle, and that the types of `web` stay small and within their layer.
+//! Checks that the modules directly under `server/src`, `web/src` and `core/src/node` form layers,
+//! and therefore no import cycle, and that the types of `web` stay small and within their layer.
 
 use std::collections::BTreeMap;
 
@@ -38,6 +38,23 @@ const WEB: &Layers = &[
     &["words"],
     &["model", "icon", "shapes"],
 ];
+/// Described in `core/src/node/mod.rs`, which defines `Node`.
+const NODE: &Layers = &[
+    &["start", "api"],
+    &["Node"],
+    &["service"],
+    &["host"],
+    &["task"],
+    &["replication"],
+    &["request_path"],
+    &["peers", "bootstrap"],
+    &["handles"],
+    &["repair"],
+    &["divergence", "space"],
+    &["leader", "response"],
+    &["failure"],
+    &["config", "version"],
+];
 /// The crate's root, and the files of the server's binary.
 const NO_LAYER: [&str; 4] = ["lib", "main", "allocator", "memory_functions"];
 /// Of one type, in all its `impl` blocks, with those of traits.
@@ -64,6 +81,13 @@ fn sources(directory: &str) -> Vec<Source> {
     let sources: Vec<_> = below.collect();
     assert!(!sources.is_empty(), "{directory} has no sources");
     sources
+}
+
+/// Rewrites the files of `core/src/node` as if it were a crate, without its root and its tests.
+fn node_as_crate(sources: impl IntoIterator<Item = Source>) -> Vec<Source> {
+    let parts = sources.into_iter().filter(|it| !matches!(it.module(), "mod" | "tests"));
+    let rewrite = |text: &str| text.replace("crate::", "core::").replace("core::node::", "crate::");
+    parts.map(|Source { path, text }| Source { path, text: rewrite(&text) }).collect()
 }
 
 fn layer_of(layers: &Layers, module: &str) -> Option<usize> {
@@ -174,6 +198,7 @@ fn modules_import_only_from_lower_layers() {
     let faults = [
         wrong_imports(SERVER, &sources("server/src")),
         wrong_imports(WEB, &sources("web/src")),
+        wrong_imports(NODE, &node_as_crate(sources("core/src/node"))),
         wrong_console_imports(&sources("web/console/src")),
     ];
     assert!(faults.concat().is_empty(), "\n{}", faults.concat().join("\n"));
@@ -197,6 +222,13 @@ fn each_rule_fails_on_a_bad_example() {
     assert_eq!(wrong_imports(WEB, &upward).len(), 3);
     let sideways = wrong_imports(SERVER, &[file("rpc/kv", "use crate::console::Page;")]);
     assert_eq!(sideways, ["rpc/kv: `crate::console` is no module of a lower layer"]);
+    let node = node_as_crate([
+        file("task/role", "use crate::node::leader::state::Leadership;\nuse crate::raft::Role;"),
+        file("leader/state", "use crate::node::task::role::RoleMonitor;"),
+        file("space/mod", "use super::repair::Source;"),
+        file("host/report", "use crate::node::NodeConfig;"),
+    ]);
+    assert_eq!(wrong_imports(NODE, &node).len(), 3);
     let console = file("app", "use coracle_web::control::A;\nuse coracle_web::cluster_view::B;");
     assert_eq!(wrong_console_imports(&[console]).len(), 1);
 
