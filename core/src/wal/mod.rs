@@ -48,7 +48,7 @@ pub use record::{Batch, Kind, Position};
 pub use recovery::{Recovered, Visit};
 pub(crate) use segment::set_aside;
 pub use segment::{Located, Segments};
-use segment::{create_segment, io_error, remove_segment, segment_numbers};
+use segment::{corrupt, create_segment, io_error, remove_segment, segment_numbers};
 
 /// The only format that this code writes and reads.
 const FORMAT: u32 = 1;
@@ -157,6 +157,7 @@ impl Wal {
             if std::mem::take(&mut wal.is_segment_ended) || (full && wal.end > wal.start_end) {
                 wal.rotate(&state())?;
             }
+            assert!(wal.durable_to > 0, "a record follows a start that is not durable");
             wal.append(batch)
         })
     }
@@ -234,8 +235,10 @@ impl Wal {
         if self.durable_to < self.end {
             self.sync_newest()?;
         }
+        assert_eq!(self.durable_to, self.end, "only the newest segment may have a torn tail");
         let previous_end = self.end;
-        let next = create_segment(&*self.disk, self.newest + 1)?;
+        let exhausted = || corrupt(self.newest, 0u64, "the segment's number is impossibly high");
+        let next = create_segment(&*self.disk, self.newest.checked_add(1).ok_or_else(exhausted)?)?;
         self.segments.insert(next.number, next.file.clone());
         self.newest = next.number;
         self.file = next.file;
@@ -256,6 +259,8 @@ impl Wal {
     }
 
     fn append(&mut self, batch: &mut Batch) -> Result<(), Fatal> {
+        assert!(!self.failed, "a write after a failure");
+        assert!(self.end <= self.zeroed_to, "the records end beyond the preallocated space");
         let (start, end) = (self.end, self.end + batch.len() as u64);
         if u32::try_from(end).is_err() {
             return Err(Fatal::Invariant(format!("a batch of {} bytes", batch.len())));
@@ -273,6 +278,7 @@ impl Wal {
     /// Writes zeroes from `from` to the next step, but not beyond the segment's size limit. With
     /// `sparse`, it only extends the file, which also reads as zeroes.
     fn zero_ahead(&mut self, from: u64, sparse: bool) -> Result<(), Fatal> {
+        assert!(from >= self.end, "zeroes would overwrite records");
         let step = self.options.preallocate_bytes.max(1);
         let to = from.next_multiple_of(step).min(self.options.segment_bytes).max(from);
         self.zeroed_to = to;
@@ -291,6 +297,7 @@ impl Wal {
     }
 
     fn sync_newest(&mut self) -> Result<(), Fatal> {
+        assert!(!self.failed, "a sync after a failure");
         self.file.sync().map_err(|error| io_error("sync", self.newest, error))?;
         self.durable_to = self.end;
         self.segments.note_durable(self.newest, self.end);

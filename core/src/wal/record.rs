@@ -140,6 +140,7 @@ impl Batch {
         let start = self.bytes.len();
         self.bytes.resize(start + HEADER_BYTES, 0);
         write(&mut self.bytes);
+        assert!(self.bytes.len() >= start + HEADER_BYTES, "a payload must only be appended");
         let length = self.bytes.len() - start - HEADER_BYTES;
         self.bytes.resize(start + record_bytes(length), 0);
         self.records.push(Pending { kind, start, length });
@@ -174,9 +175,13 @@ impl Batch {
     /// Completes the headers for a batch at `base` in `segment`. The caller has checked that the
     /// batch's end fits into 32 bits.
     pub(super) fn seal(&mut self, segment: u64, base: u64, durable_to: u64) -> &[u8] {
+        assert!(durable_to <= base, "more is durable than was written");
+        assert!(base.is_multiple_of(ALIGNMENT as u64), "a batch is misaligned");
+        assert!(base + self.len() as u64 <= u64::from(u32::MAX), "an offset exceeds 32 bits");
         (self.segment, self.base) = (segment, base);
         for record in &self.records {
             let offset = base + record.start as u64;
+            assert_eq!(record.kind == Kind::Start, offset == 0, "a start is first, and only first");
             let end = record.start + record_bytes(record.length);
             let (header, payload) = self.bytes[record.start..end].split_at_mut(HEADER_BYTES);
             header[0..4].copy_from_slice(&(record.length as u32).to_le_bytes());

@@ -155,6 +155,9 @@ fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
             format!("a record is invalid, but the one at {witness} proves that it was durable");
         return Err(corrupt(number, tail.end, detail));
     }
+    assert!(tail.end <= length, "the records end beyond the file");
+    let rewritten_to = tail.durable_to + unconfirmed.len() as u64;
+    assert_eq!(rewritten_to, tail.end, "the unconfirmed records must be the last ones");
     let dirty = tail.dirty_to.saturating_sub(tail.end);
     if dirty > 0 {
         let (file, offset) = (segment_name(number), tail.end);

@@ -54,7 +54,8 @@ impl Segments {
     }
 
     pub(super) fn note_durable(&self, number: u64, end: u64) {
-        self.ends.lock().insert(number, end);
+        let before = self.ends.lock().insert(number, end);
+        assert!(before.unwrap_or(0) <= end, "a segment's durable end moved back");
     }
 
     /// Checks the next durable records on the medium, and advances `at`, a segment and an offset.
@@ -111,12 +112,20 @@ impl Segments {
     }
 
     pub(super) fn insert(&self, number: u64, file: Arc<dyn File>) {
-        self.files.write().insert(number, file);
+        let mut files = self.files.write();
+        // Opening the log inserts the newest segment twice.
+        let newest = files.keys().next_back().copied().unwrap_or(number);
+        assert!(number >= newest, "segments are added in order");
+        assert!(number - newest <= 1, "segment numbers have no gaps");
+        files.insert(number, file);
     }
 
     pub(super) fn remove(&self, number: u64) {
         self.ends.lock().remove(&number);
-        self.files.write().remove(&number);
+        let mut files = self.files.write();
+        assert_eq!(files.keys().next(), Some(&number), "only the oldest segment is removed");
+        assert!(files.len() > 1, "the newest segment is never removed");
+        files.remove(&number);
     }
 }
 

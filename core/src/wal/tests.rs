@@ -350,3 +350,65 @@ fn synced_records_leave_the_page_cache_in_whole_steps_in_each_segment() {
         commit(&mut wal, &[]);
     }
 }
+
+#[test]
+fn a_segment_with_the_highest_number_has_no_successor() {
+    let mut start = Batch::default();
+    start.push(Kind::Start, |buffer| buffer.extend([1, 0, 0, 0, 0, 0, 0, 0]));
+    let disk = disk_with(&[("wal-ffffffffffffffff", start.seal(u64::MAX, 0, 0))]);
+    let (mut wal, _) = open(&disk).unwrap();
+    wal.end_segment();
+    let written = wal.write(&mut Batch::default(), Vec::new);
+    assert!(matches!(written, Err(Fatal::Corrupt { .. })));
+}
+
+/// The checksums are correct, so only recovery's own checks protect the assertions.
+#[test]
+fn any_claim_of_durability_and_any_truncation_is_an_error_or_a_usable_log() {
+    let disk = MemoryDisk::default();
+    let (mut wal, _) = open(&disk).unwrap();
+    let last = commit(&mut wal, &[b"one", b"two"])[1];
+    let whole = contents(&disk, FIRST);
+    let truncated = (0..whole.len()).map(|length| whole[..length].to_vec());
+    let forged = (0..200).chain([u32::MAX]).map(|claim| {
+        let mut batch = Batch::default();
+        batch.push(Kind::Entry, |buffer| buffer.extend(b"two"));
+        let mut record = batch.seal(1, last.offset.into(), 0).to_vec();
+        record[8..12].copy_from_slice(&claim.to_le_bytes());
+        let place = [1, u64::from(last.offset)].map(u64::to_le_bytes).concat();
+        let header_crc = crc32c::crc32c_append(crc32c::crc32c(&place), &record[..12]);
+        let payload_crc = crc32c::crc32c_append(header_crc, &record[record::HEADER_BYTES..]);
+        record[12..20].copy_from_slice(&[header_crc, payload_crc].map(u32::to_le_bytes).concat());
+        [&whole[..last.offset as usize], &record].concat()
+    });
+    for bytes in truncated.chain(forged) {
+        match open(&disk_with(&[(FIRST, &bytes)])) {
+            Ok((mut wal, records)) => {
+                assert!([b"one".as_slice(), b"two"].starts_with(&entries(&records)));
+                commit(&mut wal, &[b"more"]);
+            }
+            Err(error) => assert!(matches!(error, Fatal::Corrupt { .. }), "{error}"),
+        }
+    }
+}
+
+#[test]
+#[should_panic(expected = "a start is first, and only first")]
+fn writing_a_start_within_a_segment_panics() {
+    let (mut wal, _) = open(&MemoryDisk::default()).unwrap();
+    let mut batch = Batch::default();
+    batch.push(Kind::Start, |_| {});
+    wal.write(&mut batch, Vec::new).unwrap();
+}
+
+#[test]
+#[should_panic(expected = "more is durable than was written")]
+fn claiming_unwritten_bytes_as_durable_panics() {
+    Batch::default().seal(1, 32, 36);
+}
+
+#[test]
+#[should_panic(expected = "the newest segment is never removed")]
+fn removing_the_newest_segment_panics() {
+    open(&MemoryDisk::default()).unwrap().0.segments().remove(1);
+}

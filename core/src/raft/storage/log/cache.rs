@@ -25,6 +25,9 @@ impl Cache {
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
+        if let Some(last) = self.entries.back() {
+            assert_eq!(entry.log_id.index, last.log_id.index + 1, "cached entries are consecutive");
+        }
         self.bytes += entry_bytes(&entry);
         self.entries.push_back(entry);
     }

@@ -86,6 +86,7 @@ impl Index {
     /// Adds the entry `id`, which [`accepts`](Index::accepts) must allow.
     pub(super) fn append(&mut self, id: LogId, position: Option<Position>) {
         assert!(self.accepts(id.index), "entry {} would leave a hole", id.index);
+        assert!(self.purged.map(|it| it.index) < Some(id.index), "a purged entry is appended");
         if self.slots.is_empty() {
             self.first = id.index;
         }

@@ -60,10 +60,35 @@ impl Replay {
             return Err("the segment's state is not that of the segments before it".to_owned());
         }
         if !self.started {
+            if base.last.map(|id| id.index) < base.purged.map(|id| id.index) {
+                return Err("the segment's state ends before its last purged entry".to_owned());
+            }
             self.base = base;
             self.index = Index::without_entries(base.purged, base.last);
             self.started = true;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::platform::MemoryDisk;
+    use crate::raft::types::{CommittedLeaderId, LogId};
+
+    #[test]
+    fn a_log_that_ends_before_its_purged_entries_is_corrupt() {
+        let id = |index| Some(LogId { leader_id: CommittedLeaderId::new(1), index });
+        for (last, is_valid) in [(None, false), (id(4), false), (id(5), true)] {
+            let (disk, options) = (Arc::new(MemoryDisk::default()), WalOptions::default());
+            let state = LogBase { purged: id(5), last, ..LogBase::default() }.encode();
+            Wal::open(disk.clone(), options.clone(), &state, &mut |_| Ok(())).unwrap();
+            let opened = open(disk, options, LogOwner::default());
+            assert_eq!(
+                opened.err().map(|it| matches!(it, Fatal::Corrupt { .. })),
+                (!is_valid).then_some(true)
+            );
+        }
     }
 }

@@ -90,7 +90,9 @@ impl Writer {
         counters.count_sync(took, count);
         crate::logging::report_sync(took);
         let entries = self.batch.positions().filter(|(kind, _)| *kind == Kind::Entry);
+        let appended = ids.len();
         let placed: Vec<_> = ids.into_iter().zip(entries.map(|(_, position)| position)).collect();
+        assert_eq!(placed.len(), appended, "each appended entry has a record");
         for (id, position) in &placed {
             let highest = self.highest.entry(position.segment).or_default();
             *highest = id.index.max(*highest);
