@@ -77,7 +77,7 @@ struct DatabaseFile {
 /// The format of a file whose cluster uses `protocol`, if that is newer than the oldest. A release
 /// knows the formats up to that of its newest protocol.
 fn format_of(protocol: u64) -> u64 {
-    protocol + VALUE_FILE_FORMAT - u64::from(protocol::OLDEST)
+    protocol.saturating_add(VALUE_FILE_FORMAT) - u64::from(protocol::OLDEST)
 }
 
 fn definition(bucket: Bucket) -> Definition {
@@ -420,7 +420,7 @@ impl Database {
         let is_first_value = file.values.file().is_none();
         let large = layer.entries(Bucket::Key).values().flatten();
         let large: Vec<_> = large.filter(|value| value.len() >= file.large_value_bytes).collect();
-        file.values.reclaim();
+        file.values.reclaim()?;
         let added = file.values.write(&large, || self.locators())?;
         if matches!(durability, redb::Durability::Immediate) {
             file.values.sync()?;
@@ -437,6 +437,9 @@ impl Database {
             if is_first_value && !added.is_empty() {
                 write.open_table(ABOUT)?.insert(HAS_VALUE_FILE, &1_u64.to_le_bytes()[..])?;
                 raise_format(&write, VALUE_FILE_FORMAT)?;
+            }
+            if matches!(durability, redb::Durability::Immediate) {
+                assert!(file.values.is_synced(), "a value must be durable before its locator");
             }
             removed = file.write_layer(&write, layer, added, &mut size)?;
             size.commit(packed);
@@ -547,6 +550,7 @@ impl DatabaseFile {
                 }
                 let is_large = bucket == Bucket::Key && value.len() >= self.large_value_bytes;
                 let locator = is_large.then(|| added.next()).flatten().map(|at| at.encode());
+                assert_eq!(locator.is_some(), is_large, "a large value has no locator");
                 let (mark, record) = match &locator {
                     Some(locator) => (LOCATOR_MARK, &locator[..]),
                     None => (0, &value[..]),
@@ -558,6 +562,7 @@ impl DatabaseFile {
                 size.add(bucket, key, value.len());
             }
         }
+        assert_eq!(added.len(), 0, "a written value is not referenced");
         if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::KEY) {
             let protocol = protocol[..].try_into().map_or(0, u64::from_le_bytes);
             raise_format(write, format_of(protocol))?;

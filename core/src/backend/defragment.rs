@@ -86,6 +86,9 @@ impl Backend {
             *writing = Some(copy);
             return Ok(true);
         }
+        if copy.restorer.is_ok() {
+            assert_eq!(copy.bucket, Bucket::ALL.len(), "a copy ends before the last bucket");
+        }
         drop(database);
         let copied = self.finish_copy(copy.restorer.map_err(DefragmentError::Aborted)?)?;
         // The copy equals the file; only pending writes are not in either.

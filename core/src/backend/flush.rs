@@ -30,6 +30,7 @@ impl Backend {
             if state.pending.is_empty() {
                 return Ok(());
             }
+            assert!(state.flushing.is_none(), "a flush begins before the last one has ended");
             let layer = Arc::new(std::mem::take(&mut state.pending));
             state.flushing = Some(layer.clone());
             (layer, state.database.clone())
@@ -42,6 +43,7 @@ impl Backend {
         self.remember(&layer);
         let flushed = {
             let mut state = self.state_mut();
+            assert!(Arc::ptr_eq(&state.database, &database), "the database changed during a flush");
             state.database = Arc::new(committed);
             state.flushing.take()
         };

@@ -43,6 +43,8 @@ mod fence;
 mod files;
 mod flush;
 mod found;
+#[cfg(test)]
+mod invariant_tests;
 mod layer;
 mod open;
 mod options;

@@ -50,6 +50,7 @@ impl Recent {
             let Some(oldest) = self.entries.pop_front() else { break };
             self.bytes -= oldest.key.len() + length(&oldest.value) + ENTRY_OVERHEAD;
         }
+        assert_eq!(self.entries.is_empty(), self.bytes == 0, "the cache's size is miscounted");
     }
 
     /// The value of `key`, if the cache has it; `Some(None)` if it was deleted.

@@ -19,6 +19,7 @@ pub(super) fn remove_all(
     mut keys: &[&Bytes],
     mut removed: impl FnMut(&Bytes, &[u8]),
 ) -> Result<(), redb::Error> {
+    assert!(keys.is_sorted(), "the keys to remove must ascend");
     while !keys.is_empty() {
         let (run, rest) = keys.split_at(run_length(table, &keys[..keys.len().min(RUN_KEYS)])?);
         let mut pending = run.iter().peekable();

@@ -40,7 +40,10 @@ impl Restorer {
     /// Creates a new file. No other file may be created on the disk meanwhile; see
     /// [`Backend::restorer`](super::Backend::restorer).
     pub(crate) fn create(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Restorer, Fatal> {
-        let number = files::highest(&*disk)? + 1;
+        let number = files::highest(&*disk)?.checked_add(1).ok_or_else(|| {
+            let detail = "its number is impossibly high".to_owned();
+            Fatal::Corrupt { file: files::name(u64::MAX), offset: 0, detail }
+        })?;
         let database = Database::create(disk.clone(), number, options);
         let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
         let stage_bytes = options.pending_bytes.min(STAGE_BYTES);
@@ -174,6 +177,8 @@ impl Restorer {
     }
 
     pub(crate) fn complete(mut self) -> Result<(), Fatal> {
+        assert!(self.partial.is_empty(), "a database is completed within a frame");
+        assert!(self.own.is_empty(), "a database is completed without the member's records");
         let Some(database) = self.database.take() else {
             return Err(Fatal::Invariant("a restorer finishes once".into()));
         };

@@ -38,6 +38,8 @@ const HOLES: u64 = 7;
 
 /// The files may take twice the size and this many bytes, before the size follows them.
 const DISK_SLACK: u64 = 16 << 20;
+/// No store reaches this size, and sums of such sizes do not overflow.
+const RECORDED_MAX: u64 = 1 << 56;
 
 /// The simulated size, and the changes since the last [`Size::commit`].
 #[derive(Clone, Default)]
@@ -135,6 +137,8 @@ impl Size {
 
     /// The record for the database, with which [`Size::from_record`] continues.
     pub(super) fn record(&self) -> Vec<u8> {
+        assert_eq!(self.added, 0, "a size is recorded with uncommitted additions");
+        assert_eq!(self.removed, 0, "a size is recorded with uncommitted removals");
         let last: u64 = self.last.iter().map(|(_, bytes)| bytes).sum();
         let leaves = self.leaves + self.last_leaf;
         let fields = [self.stored + last, leaves, self.others, self.holes, self.total];
@@ -145,6 +149,9 @@ impl Size {
     pub(super) fn from_record(record: &[u8]) -> Option<Size> {
         let (fields, []) = record.as_chunks::<8>() else { return None };
         let fields = <[[u8; 8]; 5]>::try_from(fields).ok()?.map(u64::from_le_bytes);
+        if fields.iter().any(|field| *field > RECORDED_MAX) {
+            return None;
+        }
         let [stored, leaves, others, holes, total] = fields;
         Some(Size { stored, leaves, others, holes, total, ..Size::default() })
     }

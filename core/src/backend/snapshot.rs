@@ -167,6 +167,7 @@ impl Iterator for Chunks {
         }
         let payload = chunk.len() - FRAME_HEADER;
         if payload == 0 {
+            assert_eq!(bucket, Bucket::ALL.len(), "a snapshot ends before the last bucket");
             return Some(Ok(self.end()));
         }
         self.position = Some((bucket, from));

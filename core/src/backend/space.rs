@@ -19,10 +19,11 @@ impl FreeSpace {
         used.sort_unstable();
         let mut space = FreeSpace::default();
         for (offset, length) in used {
+            assert!(offset >= space.end, "used extents overlap");
             if offset > space.end {
                 space.insert(space.end, offset - space.end);
             }
-            space.end = space.end.max(offset + length);
+            space.end = offset + length;
         }
         space
     }
@@ -31,10 +32,12 @@ impl FreeSpace {
     /// What is left of a large gap usually is the best fit for the next value too, so the values of
     /// a commit are mostly adjacent.
     pub(super) fn allocate(&mut self, length: u64) -> u64 {
+        assert!(length > 0, "an extent is never empty");
         let Some(&(gap, offset)) = self.by_length.range((length, 0)..).next() else {
             self.end += length;
             return self.end - length;
         };
+        assert!(offset + gap < self.end, "a gap reaches the end of the values");
         self.remove(offset, gap);
         if gap > length {
             self.insert(offset + length, gap - length);
@@ -42,8 +45,17 @@ impl FreeSpace {
         offset
     }
 
+    /// Whether none of these bytes is free.
+    pub(super) fn is_allocated(&self, offset: u64, length: u64) -> bool {
+        let end = offset + length;
+        let last_gap = self.by_offset.range(..end).next_back();
+        end <= self.end && last_gap.is_none_or(|(start, gap)| start + gap <= offset)
+    }
+
     /// Makes allocated bytes free, and joins them with the gaps beside them.
     pub(super) fn free(&mut self, mut offset: u64, length: u64) {
+        assert!(length > 0, "an extent is never empty");
+        assert!(self.is_allocated(offset, length), "an extent is freed twice");
         let mut end = offset + length;
         if let Some((&before, &gap)) = self.by_offset.range(..offset).next_back()
             && before + gap == offset
@@ -62,12 +74,14 @@ impl FreeSpace {
     }
 
     fn insert(&mut self, offset: u64, length: u64) {
-        self.by_offset.insert(offset, length);
+        let replaced = self.by_offset.insert(offset, length);
+        assert_eq!(replaced, None, "two gaps have one offset");
         self.by_length.insert((length, offset));
     }
 
     fn remove(&mut self, offset: u64, length: u64) {
-        self.by_offset.remove(&offset);
+        let removed = self.by_offset.remove(&offset);
+        assert_eq!(removed, Some(length), "a removed gap must exist");
         self.by_length.remove(&(length, offset));
     }
 }

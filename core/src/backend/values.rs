@@ -27,6 +27,8 @@ use crate::sync::Mutex;
 const RUN_BYTES: usize = 256 << 10;
 /// A value of this many bytes is written by itself, which costs less than copying it.
 const WRITE_ALONE_BYTES: usize = 32 << 10;
+/// No file reaches this offset, and adding lengths to it does not overflow.
+const OFFSET_MAX: u64 = 1 << 62;
 
 /// Where a value is in the file of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +57,14 @@ impl Locator {
         (self.offset, self.length.into())
     }
 
+    /// Whether [`ValueFile::write`] could have returned it.
+    fn is_valid(&self) -> bool {
+        self.length > 0 && self.offset <= OFFSET_MAX
+    }
+
     /// Offset, length and checksum, in little-endian bytes.
     pub(super) fn encode(&self) -> [u8; 16] {
+        assert!(self.is_valid(), "a locator is stored that could not be read back");
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.offset.to_le_bytes());
         bytes[8..12].copy_from_slice(&self.length.to_le_bytes());
@@ -65,11 +73,12 @@ impl Locator {
     }
 
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Locator> {
-        (bytes.len() == 16).then(|| Locator {
+        let locator = (bytes.len() == 16).then(|| Locator {
             offset: bytes.get_u64_le(),
             length: bytes.get_u32_le(),
             checksum: bytes.get_u32_le(),
-        })
+        });
+        locator.filter(Locator::is_valid)
     }
 
     /// The value in `file`; `None` if it cannot be read or is damaged.
@@ -111,6 +120,8 @@ pub(super) struct Epoch(Arc<()>);
 pub(super) struct ValueFile {
     disk: Arc<dyn Disk>,
     name: String,
+    /// The number of the database file, which has the locators.
+    number: u64,
     /// Unset until the database has had a large value.
     file: OnceLock<Arc<dyn File>>,
     space: Mutex<Space>,
@@ -130,7 +141,7 @@ impl ValueFile {
     /// The values of database file `number`, which has none so far.
     pub(super) fn new(disk: Arc<dyn Disk>, number: u64) -> ValueFile {
         let name = files::values(number);
-        ValueFile { disk, name, file: OnceLock::new(), space: Mutex::default() }
+        ValueFile { disk, name, number, file: OnceLock::new(), space: Mutex::default() }
     }
 
     /// Opens the file of a database whose format says that there is one.
@@ -158,6 +169,9 @@ impl ValueFile {
         if values.is_empty() {
             return Ok(Vec::new());
         }
+        if let Some(value) = values.iter().find(|value| u32::try_from(value.len()).is_err()) {
+            return Err(Fatal::Invariant(format!("a value of {} bytes", value.len())));
+        }
         let mut space = self.space();
         let Space { free, retired, is_unsynced } = &mut *space;
         *is_unsynced = true;
@@ -166,7 +180,7 @@ impl ValueFile {
             None => {
                 let stored = stored()?;
                 let used = stored.iter().chain(retired.iter().flat_map(|(_, values)| values));
-                free.insert(FreeSpace::around(used.map(Locator::extent).collect()))
+                free.insert(self.space_around(used.map(Locator::extent).collect())?)
             }
         };
         let locators = values.iter().map(|value| Locator {
@@ -176,6 +190,20 @@ impl ValueFile {
         });
         let written = self.created().and_then(|file| write_runs(file, locators.zip(values)));
         written.map_err(|error| files::failed("writing", &self.name, error))
+    }
+
+    /// The free space around the `used` extents. Fails if they overlap.
+    fn space_around(&self, mut used: Vec<(u64, u64)>) -> Result<FreeSpace, Fatal> {
+        used.sort_unstable();
+        match used.windows(2).find(|pair| pair[0].0 + pair[0].1 > pair[1].0) {
+            Some(pair) => Err(self.corrupt_locator(pair[1].0, "overlaps another one")),
+            None => Ok(FreeSpace::around(used)),
+        }
+    }
+
+    /// Whether all written values are durable.
+    pub(super) fn is_synced(&self) -> bool {
+        self.file().is_none() || !self.space().is_unsynced
     }
 
     pub(super) fn sync(&self) -> Result<(), Fatal> {
@@ -210,14 +238,19 @@ impl ValueFile {
     }
 
     /// Frees the space of removed values that no reader can reach any more.
-    pub(super) fn reclaim(&self) {
+    pub(super) fn reclaim(&self) -> Result<(), Fatal> {
         let Space { free, retired, .. } = &mut *self.space();
         while let Some((_, values)) = retired.pop_front_if(|(epoch, _)| epoch.upgrade().is_none()) {
             let Some(free) = free else { continue };
             for (offset, length) in values.iter().map(Locator::extent) {
+                // These locators were read from the database.
+                if !free.is_allocated(offset, length) {
+                    return Err(self.corrupt_locator(offset, "is in free space"));
+                }
                 free.free(offset, length);
             }
         }
+        Ok(())
     }
 
     /// Checks these values on the medium.
@@ -308,6 +341,8 @@ impl ValueFile {
     /// Reads adjacent values into `buffer`, which has their length, and checks them.
     fn read_run(&self, run: &[Locator], buffer: &mut [u8]) -> Result<(), Fatal> {
         let offset = run.first().map_or(0, |first| first.offset);
+        let end = run.last().map_or(0, Locator::end);
+        assert_eq!(offset + buffer.len() as u64, end, "a run must fill its buffer exactly");
         let file = self.file().ok_or_else(|| self.corrupt(0, "the file is missing"))?;
         file.read_exact_at(offset, buffer).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => self.corrupt(offset, "a value is truncated"),
@@ -324,6 +359,12 @@ impl ValueFile {
 
     fn corrupt(&self, offset: u64, detail: &str) -> Fatal {
         Fatal::Corrupt { file: self.name.clone(), offset, detail: detail.to_owned() }
+    }
+
+    /// The error for a locator that contradicts the others. The database is corrupt, not this file.
+    fn corrupt_locator(&self, offset: u64, fault: &str) -> Fatal {
+        let detail = format!("its value at offset {offset} of {} {fault}", self.name);
+        Fatal::Corrupt { file: files::name(self.number), offset: 0, detail }
     }
 
     fn space(&self) -> MutexGuard<'_, Space> {
@@ -355,6 +396,7 @@ fn write_runs<'a>(
     let (mut locators, mut run, mut start) = (Vec::new(), Vec::new(), 0);
     for (locator, value) in values {
         locators.push(locator);
+        assert_eq!(locator.length(), value.len(), "a value must fill its extent exactly");
         if value.len() >= WRITE_ALONE_BYTES {
             file.write_at(locator.offset, value)?;
             continue;
