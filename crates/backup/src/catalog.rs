@@ -214,6 +214,8 @@ impl Catalog {
 
     /// The periods of which every moment can be restored. Each begins with a snapshot.
     pub fn periods(&self) -> Vec<Span> {
+        assert!(self.snapshots.is_sorted(), "a catalog's snapshots must be sorted");
+        assert!(self.logs.is_sorted(), "a catalog's logs must be sorted");
         let (mut periods, mut logs) = (Vec::<Span>::new(), self.logs.iter().peekable());
         for &from in &self.snapshots {
             if periods.last().is_none_or(|last| last.to.index < from.index) {

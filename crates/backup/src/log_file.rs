@@ -18,14 +18,23 @@ use crate::format::{HEADER, Span};
 pub(crate) struct Encoder {
     buffer: Vec<u8>,
     checksum: u32,
+    /// The index of the last command that was written, and of the file's last one.
+    index: u64,
+    last: u64,
 }
 
 impl Encoder {
     pub(crate) fn new(span: Span) -> Encoder {
-        Encoder { buffer: HEADER.into(), checksum: crc32c(span.name().as_bytes()) }
+        let (index, last) = (span.from.index, span.to.index);
+        assert!(index < last, "a log must advance the backup");
+        Encoder { buffer: HEADER.into(), checksum: crc32c(span.name().as_bytes()), index, last }
     }
 
     pub(crate) fn push(&mut self, index: u64, command: &[u8]) {
+        assert!(index > self.index, "the indexes in a log must ascend");
+        assert!(index <= self.last, "a command is beyond its log's span");
+        assert!(command.len() <= PEER_MESSAGE_BYTES, "a command is too long to be read back");
+        self.index = index;
         let start = self.buffer.len();
         self.buffer.extend(index.to_le_bytes());
         self.buffer.extend((command.len() as u32).to_le_bytes());
@@ -75,7 +84,10 @@ impl Decoder {
         self.checksum =
             [&index[..], &length, &command].into_iter().fold(self.checksum, crc32c_append);
         ensure!(self.read()? == self.checksum.to_le_bytes(), "checksum mismatch");
-        self.index = u64::from_le_bytes(index);
+        let index = u64::from_le_bytes(index);
+        ensure!(index > self.index, "entry {index} follows entry {}", self.index);
+        ensure!(index <= self.last, "entry {index} is beyond the last one in its name");
+        self.index = index;
         Ok(Some((self.index, decode(command.into())?)))
     }
 
@@ -87,5 +99,74 @@ impl Decoder {
             }
             read => Ok(read.map(|()| bytes)?),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+    use crate::format::{End, Position};
+
+    fn span(from: u64, to: u64) -> Span {
+        let at = |index| Position { index, ..Position::default() };
+        Span { from: at(from), to: at(to) }
+    }
+
+    /// A log of the entries 11 to 14 with correct checksums, whatever the `indexes` are.
+    fn forged(indexes: &[u64]) -> Vec<u8> {
+        let mut encoder = Encoder::new(span(10, 14));
+        for index in indexes {
+            (encoder.index, encoder.last) = (0, u64::MAX);
+            encoder.push(*index, &[]);
+        }
+        encoder.take().into()
+    }
+
+    fn indexes_in(file: Vec<u8>) -> Result<Vec<u64>> {
+        let mut decoder = Decoder::new(span(10, 14), Box::new(Cursor::new(file)))?;
+        std::iter::from_fn(|| decoder.command().transpose()).map(|it| Ok(it?.0)).collect()
+    }
+
+    /// Every truncation of `file`, and every flip of one bit.
+    fn corruptions(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+        let flipped = (0..file.len() * 8).map(|bit| {
+            let mut file = file.to_vec();
+            file[bit / 8] ^= 1 << (bit % 8);
+            file
+        });
+        flipped.chain((0..file.len()).map(|length| file[..length].to_vec()))
+    }
+
+    #[test]
+    fn every_truncation_and_bit_flip_of_a_log_or_a_marker_is_detected() {
+        let log = forged(&[11, 13, 14]);
+        assert_eq!(indexes_in(log.clone()).unwrap(), [11, 13, 14]);
+        assert!(corruptions(&log).all(|file| indexes_in(file).is_err()));
+        let marker = End::default().encode().unwrap();
+        assert!(corruptions(&marker).all(|file| End::decode(&file).unwrap().is_none()));
+    }
+
+    #[test]
+    fn indexes_out_of_order_or_outside_the_span_are_errors() {
+        for indexes in [&[10, 14][..], &[12, 12, 14], &[13, 12, 14], &[11, 15], &[u64::MAX], &[11]]
+        {
+            assert!(indexes_in(forged(indexes)).is_err(), "{indexes:?}");
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "the indexes in a log must ascend")]
+    fn writing_an_entry_twice_panics() {
+        let mut encoder = Encoder::new(span(10, 14));
+        encoder.push(11, &[]);
+        encoder.push(11, &[]);
+    }
+
+    #[test]
+    #[should_panic(expected = "a log must advance the backup")]
+    fn writing_an_empty_span_panics() {
+        Encoder::new(span(10, 10));
     }
 }

@@ -115,7 +115,8 @@ impl Claimant {
         source.describe(&mut end);
         // If the log no longer tells, only a cluster that had a backup can have written a history.
         let is_foreign = |position: Position| {
-            let is_purged = source.commands(position.index..position.index + 1).is_empty();
+            let is_purged =
+                source.commands(position.index..position.index.saturating_add(1)).is_empty();
             self.writer.is_foreign(position) || (is_purged && former.sequence == 0)
         };
         relate(&end, Some(History(former.last_history())), others, is_foreign)
@@ -274,6 +275,7 @@ fn predecessor<'a>(others: &'a [Catalog], notes: &[Earlier]) -> Option<&'a Catal
 /// The last of the sorted `markers`, with the later snapshots of the others. Those may follow a
 /// gap that only their own marker knows.
 pub(super) fn merge(markers: &[End]) -> End {
+    assert!(markers.is_sorted_by_key(|end| end.position), "the markers must be sorted");
     let Some((last, others)) = markers.split_last() else { return End::default() };
     let mut end = last.clone();
     let first = end.snapshots.first().map_or(0, |snapshot| snapshot.position.index);

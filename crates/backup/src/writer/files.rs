@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_api::humanize::humanize_bytes;
 use coracle_core::apply::decode;
+use coracle_core::limits::PEER_MESSAGE_BYTES;
 use coracle_core::snapshot::Piece;
 use coracle_core::timeline::is_backed_up;
 
@@ -50,8 +51,11 @@ impl Writer {
                 !commands.is_empty(),
                 "the destination cannot keep up with the clients' writes"
             );
+            let wanted = rest.end - rest.start;
+            assert!(commands.len() as u64 <= wanted, "the log returned more than the range");
             for (command, index) in commands.into_iter().zip(&mut rest) {
                 if decode(command.clone()).is_ok_and(|decoded| is_backed_up(&decoded)) {
+                    ensure!(command.len() <= PEER_MESSAGE_BYTES, "entry {index} is too long");
                     encoder.push(index, &command);
                 }
             }
@@ -97,6 +101,7 @@ impl Writer {
         } else {
             self.put_encoded(&name, encoding, &mut pieces)?;
         }
+        assert!(exported.export.is_none(), "a snapshot was stored without its checksum");
         self.state().counts.snapshots += 1;
         let (revision, size) = (position.revision, humanize_bytes(exported.bytes));
         self.source

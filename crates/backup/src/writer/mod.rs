@@ -321,7 +321,7 @@ impl Writer {
     /// history, the one that is behind always finds that.
     fn is_foreign(&self, position: Position) -> bool {
         let source = &self.source;
-        match source.commands(position.index..position.index + 1).pop() {
+        match source.commands(position.index..position.index.saturating_add(1)).pop() {
             _ if position == Position::default() => false,
             Some(command) => !decode(command).is_ok_and(|command| command.id == position.command),
             None => source.position().is_some_and(|own| own.index < position.index),

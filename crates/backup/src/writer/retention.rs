@@ -10,12 +10,12 @@ use anyhow::Result;
 use coracle_api::go::format_duration;
 
 use super::Options;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, is_before};
 use crate::destination::Destination;
 use crate::format::Snapshot;
 
 /// At least so many snapshots are kept, with all commands after them.
-const KEPT_SNAPSHOTS: usize = 3;
+pub(super) const KEPT_SNAPSHOTS: usize = 3;
 
 /// What another member says about its `--backup-retention`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,8 +97,10 @@ pub(super) fn delete_before(
     let logs = catalog.logs.iter().filter(|log| log.to.index <= kept.index);
     let names = snapshots.map(|snapshot| catalog.snapshot_name(*snapshot));
     let mut files = 0;
-    let deleted = (names.chain(logs.map(|log| catalog.log_name(*log))))
-        .try_for_each(|name| destination.remove(&name).map(|()| files += 1));
+    let deleted = (names.chain(logs.map(|log| catalog.log_name(*log)))).try_for_each(|name| {
+        assert!(is_before(&name, index), "a file that the retention needs would be deleted");
+        destination.remove(&name).map(|()| files += 1)
+    });
     if files > 0 {
         tracing::info!(history = %catalog.history, files, before = %kept,
             retention = describe(retention_millis), "deleted expired files of the backup");

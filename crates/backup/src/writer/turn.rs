@@ -129,6 +129,7 @@ impl Turn {
     }
 
     pub(super) fn put_log(&mut self, writer: &Writer) -> Result<()> {
+        assert!(!self.end.snapshots.is_empty(), "a log must follow a snapshot");
         let from = self.end.position;
         if let Some(to) = writer.source.position().filter(|to| to.index > from.index) {
             let stored = writer.put_log(self.history, &self.end.encoding, Span { from, to });
@@ -141,10 +142,14 @@ impl Turn {
 
     /// Writes the end marker, tells the other members, and deletes older markers.
     pub(super) fn store(&mut self, writer: &Writer, own: &mut MarkerName) -> Result<()> {
+        assert!(!self.end.snapshots.is_empty(), "progress is reported without a snapshot");
         writer.source.describe(&mut self.end);
         if self.stored.as_ref().is_none_or(|stored| stored.end != self.end) {
             self.put_marker(writer, own)?;
         }
+        let stored = self.stored.as_ref().expect("the marker was stored above, or earlier");
+        assert_eq!(stored.end.position, self.end.position, "the mark must match the marker");
+        assert!(!self.markers.contains(&stored.name), "the current marker would be deleted");
         let saved = (!self.is_broken).then(|| self.end.position.into());
         let keep_from = self.end.position.index;
         let is_told = writer.source.mark().is_some_and(|mark| mark.saved == saved);

@@ -126,6 +126,10 @@ impl Upkeep {
             && let Some(now) = source.trusted_time()
             && let Some(needed) = retention::oldest_needed(snapshots, now, self.options())
         {
+            assert!(
+                snapshots.len() - needed >= retention::KEPT_SNAPSHOTS,
+                "too few snapshots stay"
+            );
             snapshots.drain(..needed);
             self.oldest = snapshots[0].position.index;
         }
@@ -249,6 +253,7 @@ impl Upkeep {
     }
 
     fn spawn(&mut self, job: impl FnOnce(&Writer) -> Done + Send + 'static) {
+        assert!(self.job.is_none(), "only one job runs at a time");
         let writer = self.writer.clone();
         let timed = move || {
             let began = writer.source.monotonic();
