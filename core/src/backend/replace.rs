@@ -51,6 +51,8 @@ impl Backend {
         let mut writing = self.writing.lock();
         // A copy of the current file is no longer needed.
         drop(writing.take());
+        // The layer of a failed flush stays visible, and would hide the restored values.
+        self.check_not_failed()?;
         let newest = files::newest_complete(&*self.disk)?;
         let Some(number) = newest.filter(|number| *number > self.state().database.number()) else {
             return Err(Fatal::Invariant("there is no restored database to adopt".into()));

@@ -632,6 +632,17 @@ fn a_power_loss_at_any_sync_leaves_the_last_flush_or_the_next() {
 }
 
 #[test]
+fn no_snapshot_is_adopted_after_a_failed_flush() {
+    let disk = FaultyDisk::default();
+    let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
+    put(&backend, "a", "1");
+    disk.inject(Fault::WriteError, 0);
+    backend.flush().unwrap_err();
+    let error = replace_with_restored(&backend).unwrap_err();
+    assert!(error.to_string().contains("an earlier failure"), "{error}");
+}
+
+#[test]
 fn after_a_failed_write_or_sync_nothing_is_flushed_again() {
     for (fault, seed) in [Fault::WriteError, Fault::DiskFull, Fault::SyncError]
         .into_iter()
