@@ -22,21 +22,22 @@ use super::options::{ConsensusOptions, config};
 use super::storage::log::{LogStore, RaftLog};
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
-use super::workarounds::keep_elections_of_seeds;
+use super::workarounds::preserve_seeded_elections;
 use crate::apply::{Outcome, Reply};
 use crate::sync::Mutex;
 
 /// What a proposal waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Awaited {
+pub enum WaitFor {
     /// The result of applying the entry on this member.
     Apply,
-    /// Only its commit, which no backlog delays. The outcome is then [`Reply::Empty`].
+    /// Only the entry's commit, which an apply backlog does not delay. The outcome is then
+    /// [`Reply::Empty`].
     Commit,
 }
 
 /// A proposal's log index and outcome.
-pub(super) type Proposed = Result<(u64, Outcome), ProposeError>;
+pub(super) type ProposalResult = Result<(u64, Outcome), ProposeError>;
 type Responder<R> = ProgressResponder<TypeConfig<R>, ClientWriteResult<TypeConfig<R>>>;
 
 /// The Raft group of one member.
@@ -45,9 +46,9 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) own_id: u64,
     pub(super) context: Arc<Context<R>>,
     pub(super) metrics: Metrics<R>,
-    pub(super) writes: WriteGate,
-    /// Changes when the leader's process is found to have ended.
-    pub(super) leader_ended: Mutex<WatchSenderOf<TypeConfig<R>, ()>>,
+    pub(super) write_gate: WriteGate,
+    /// Signalled when the leader's process is found to have exited.
+    pub(super) leader_exited: Mutex<WatchSenderOf<TypeConfig<R>, ()>>,
     pub(super) apply_progress: Box<dyn Fn() -> ApplyProgress + Send + Sync>,
 }
 
@@ -59,7 +60,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         log: LogStore,
         state_machine: StateMachine,
     ) -> Result<Consensus<R>, ConsensusError> {
-        let own_id = host.own.member_id;
+        let own_id = host.identity.member_id;
         assert_ne!(own_id, NO_MEMBER);
         let context = Arc::new(Context::new(host, options, log.clone())?);
         let config = Arc::new(config(&options, &context.timeouts));
@@ -68,15 +69,15 @@ impl<R: AsyncRuntime> Consensus<R> {
         let (network, log) = (NetworkFactory(context.clone()), RaftLog::<R>::new(log));
         let raft = Raft::new(own_id, config, network, log, state_machine);
         let raft = raft.await.map_err(ConsensusError::openraft)?;
-        keep_elections_of_seeds::<R>(heartbeat_millis);
+        preserve_seeded_elections::<R>(heartbeat_millis);
         let metrics = context.metrics.get_or_init(|| raft.metrics()).clone();
         context.state().recovery.start(context.now());
-        let writes = WriteGate::default();
-        let leader_ended = Mutex::new(TypeConfig::<R>::watch_channel(()).0);
-        Ok(Consensus { raft, own_id, context, metrics, writes, leader_ended, apply_progress })
+        let write_gate = WriteGate::default();
+        let leader_exited = Mutex::new(TypeConfig::<R>::watch_channel(()).0);
+        Ok(Consensus { raft, own_id, context, metrics, write_gate, leader_exited, apply_progress })
     }
 
-    /// Forms a new cluster of `voters`. Every voter may call this, with the same set.
+    /// Bootstraps a new cluster of `voters`. Every voter may call this, with the same set.
     pub async fn initialize(&self, voters: BTreeSet<u64>) -> Result<(), ConsensusError> {
         match self.raft.initialize(Membership::new_with_defaults(vec![voters], [])).await {
             Ok(()) => Ok(()),
@@ -87,38 +88,43 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Proposes an encoded command on the leader.
-    pub async fn propose(&self, command: Bytes, awaited: Awaited) -> Proposed {
-        let entering = self.writes.enter().ok_or(ProposeError::NotAccepted)?;
-        let (responder, proposed) = responder::<R>(awaited);
+    pub async fn propose(&self, command: Bytes, wait_for: WaitFor) -> ProposalResult {
+        let permit = self.write_gate.enter().ok_or(ProposeError::NotAccepted)?;
+        let (responder, proposed) = responder::<R>(wait_for);
         self.raft
             .client_write_ff(ProposedCommand(command), Some(responder))
             .await
             .map_err(|_| ProposeError::Stopped)?;
-        drop(entering);
+        drop(permit);
         proposed.await
     }
 
-    /// The same, but only if this member leads in `term`.
-    pub async fn propose_in_term(&self, term: u64, command: Bytes, awaited: Awaited) -> Proposed {
-        let entering = self.writes.enter().ok_or(ProposeError::NotAccepted)?;
-        let (responder, proposed) = responder::<R>(awaited);
+    /// Proposes an encoded command, but only if this member is the leader in `term`.
+    pub async fn propose_in_term(
+        &self,
+        term: u64,
+        command: Bytes,
+        wait_for: WaitFor,
+    ) -> ProposalResult {
+        let permit = self.write_gate.enter().ok_or(ProposeError::NotAccepted)?;
+        let (responder, proposed) = responder::<R>(wait_for);
         let write = self.raft.write(ProposedCommand(command)).responder(responder);
         write.with_leader(term).await.map_err(|_| ProposeError::Stopped)?;
-        drop(entering);
+        drop(permit);
         proposed.await
     }
 
-    /// Appends the next membership on the way to these voters and learners. Returns when it is in
-    /// effect, without waiting for its commit, which may need a member that has not started.
+    /// Appends the next membership entry towards the given voters and learners. Returns when it is
+    /// in effect, without waiting for its commit, which may need a member that has not started.
     ///
-    /// A difference of one voter takes one entry (Raft's dissertation, section 4.1). A larger one,
-    /// which older releases may leave behind, takes a joint membership first.
+    /// A change of one voter takes one entry (the Raft dissertation, section 4.1). A larger change,
+    /// which older releases may leave behind, goes through joint consensus.
     pub async fn append_membership(
         &self,
         voters: BTreeSet<u64>,
         learners: BTreeSet<u64>,
     ) -> Result<(), ConsensusError> {
-        let _entering = self.writes.enter().ok_or(ConsensusError::Transferring)?;
+        let _permit = self.write_gate.enter().ok_or(ConsensusError::Transferring)?;
         let mut metrics = self.raft.server_metrics();
         let last = metrics.borrow_and_update().membership_config.clone();
         let configs = match last.membership().get_joint_config().as_slice() {
@@ -146,19 +152,21 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Stops Raft. The log and the state are not changed.
     pub async fn shutdown(&self) {
-        // This would report a panic in Raft's main task, after which the process ends anyway.
+        // An error would report a panic in Raft's main task, after which the process exits anyway.
         let _ = self.raft.shutdown().await;
     }
 }
 
 /// The responder for a proposal, and the future that it completes.
-fn responder<R: AsyncRuntime>(awaited: Awaited) -> (Responder<R>, impl Future<Output = Proposed>) {
-    let (responder, committed, applied) = match awaited {
-        Awaited::Apply => {
+fn responder<R: AsyncRuntime>(
+    wait_for: WaitFor,
+) -> (Responder<R>, impl Future<Output = ProposalResult>) {
+    let (responder, committed, applied) = match wait_for {
+        WaitFor::Apply => {
             let (responder, applied) = Responder::<R>::complete_only();
             (responder, None, applied)
         }
-        Awaited::Commit => {
+        WaitFor::Commit => {
             let (responder, committed, applied) = Responder::<R>::new();
             (responder, Some(committed), applied)
         }

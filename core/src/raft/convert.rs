@@ -21,7 +21,7 @@ use super::types::{
 };
 use crate::api::coraclepb as pb;
 
-/// What is wrong with a message that no correct member writes.
+/// An error for a message that no correct member would write, with the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {0}")]
 pub struct Malformed(pub &'static str);
@@ -54,7 +54,7 @@ impl From<pb::Vote> for Vote {
     }
 }
 
-/// The message for a membership, with the `log_id` of its entry if it comes from one.
+/// Encodes a membership, with the `log_id` of its entry if it has one.
 pub fn membership_message(membership: &Membership, log_id: Option<LogId>) -> pb::Membership {
     let configs = membership.get_joint_config().iter();
     pb::Membership {

@@ -1,4 +1,4 @@
-//! Why Raft cannot carry out a proposal, a peer's request, or a call of the node.
+//! Errors for proposals, peer requests and the node's calls into Raft.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use crate::error::Code;
 /// Why a proposal has no outcome.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ProposeError {
-    /// It was rejected before it was appended, so it may be tried again.
+    /// The proposal was rejected before it was appended, so it is safe to retry.
     NotAccepted,
-    /// It may have been appended and may become committed, so it must not be tried again.
+    /// The proposal may have been appended and may still commit, so it must not be retried.
     Unknown,
     /// Raft has stopped on this member, and did not accept the proposal.
     Stopped,
 }
 
-/// Why a member does not carry out another member's request. Members of all releases recognise
-/// these errors by their texts.
+/// Why a member rejects another member's request. Members of all releases recognise these errors by
+/// their message strings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// The sender was removed.
@@ -34,20 +34,20 @@ pub enum PeerError {
     Repairing,
     #[error("the two members have different data")]
     Differs,
-    /// The sender must repeat its message with the terms of more entries.
+    /// The sender must retry with a lineage summary that covers the terms of more entries.
     #[error("it has not compared its data with the sender's yet")]
     NeedsTerms,
-    /// The member is still storing the first copy of a snapshot's chunk.
+    /// The member is still storing an earlier copy of this snapshot chunk.
     #[error("this chunk is being worked on")]
     ChunkInProgress,
     #[error("no majority has answered this member in time")]
     NoMajority,
-    /// A snapshot's transfer must begin again.
+    /// The snapshot transfer must restart.
     #[error("{0}")]
     SnapshotAborted(&'static str),
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// The text of an error of openraft or the disk.
+    /// The message of an openraft or disk error.
     #[error("{0}")]
     Failed(String),
 }
@@ -57,7 +57,7 @@ impl PeerError {
         PeerError::Failed(cause.to_string())
     }
 
-    /// The error as members send it to each other.
+    /// Encodes the error for the peer protocol.
     pub(crate) fn to_wire(&self) -> Status {
         let code = match self {
             PeerError::Removed => Code::FailedPrecondition,
@@ -74,7 +74,7 @@ impl PeerError {
     }
 }
 
-/// Why Raft does not start, or does not change its membership.
+/// Why Raft failed to start, or to change its membership.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusError {
     #[error(

@@ -1,4 +1,4 @@
-//! What the rest of the node uses of Raft, without the type of the host's runtime.
+//! The interface through which the rest of the node uses Raft, with the runtime's type erased.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -8,21 +8,22 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft::AsyncRuntime;
 
-use super::consensus::Proposed;
+use super::consensus::ProposalResult;
 use super::{
-    Awaited, Consensus, ConsensusError, Evidence, LogRoom, PeerError, Progress, ProposeError,
-    RaftStatus, Role,
+    Consensus, ConsensusError, LeadershipEvidence, LogSpace, PeerError, ProposeError, RaftProgress,
+    RaftStatus, Role, WaitFor,
 };
 use crate::api::coraclepb as pb;
 use crate::backend::Restorer;
 use crate::platform::Runtime;
 
-/// The timers and tasks of `R`.
+/// Returns the type-erased timers and task spawner of runtime `R`.
 pub fn runtime<R: AsyncRuntime>() -> Runtime {
     Runtime { sleep: |duration| Box::pin(R::sleep(duration)), spawn: |task| drop(R::spawn(task)) }
 }
 
-/// Declares [`RaftGroup`], and implements each method by the one of [`Consensus`] with its name.
+/// Declares [`RaftGroup`], and implements each method by delegating to the [`Consensus`] method of
+/// the same name.
 macro_rules! raft_group {
     (
         $(fn $plain:ident($($argument:ident: $type:ty),*) -> $result:ty;)*
@@ -49,22 +50,22 @@ raft_group! {
     // State.
     fn status() -> RaftStatus;
     fn role() -> Role;
-    fn progress() -> Progress;
+    fn progress() -> RaftProgress;
     fn committed() -> u64;
     fn voters() -> BTreeSet<u64>;
     fn has_applied_this_term() -> bool;
     fn quorum_silence() -> Duration;
     fn may_read_alone(applied: u64) -> bool;
     fn term_following(leader: u64) -> Option<u64>;
-    fn note_confirmed() -> ();
-    fn note_commit_stall(is_stalled: bool) -> ();
-    fn note_ended(member: u64) -> ();
+    fn record_read_confirmed() -> ();
+    fn set_commit_stalled(is_stalled: bool) -> ();
+    fn on_member_exited(member: u64) -> ();
     fn expedite_notices(member: u64) -> ();
 
-    // Requests of this member.
-    async fn propose(command: Bytes, awaited: Awaited) -> Proposed;
-    async fn propose_in_term(term: u64, command: Bytes, awaited: Awaited) -> Proposed;
-    async fn read_index(evidence: Evidence) -> Result<u64, ProposeError>;
+    // Local requests.
+    async fn propose(command: Bytes, awaited: WaitFor) -> ProposalResult;
+    async fn propose_in_term(term: u64, command: Bytes, awaited: WaitFor) -> ProposalResult;
+    async fn read_index(evidence: LeadershipEvidence) -> Result<u64, ProposeError>;
     async fn append_membership(voters: BTreeSet<u64>, learners: BTreeSet<u64>)
         -> Result<(), ConsensusError>;
     async fn wait_applied(index: u64) -> ();
@@ -75,12 +76,12 @@ raft_group! {
     async fn snapshot_if_log_grew(written: &'a mut u64) -> ();
     async fn shutdown() -> ();
 
-    // Messages of other members.
+    // Messages from peers.
     async fn append_entries(message: pb::AppendEntries)
         -> Result<pb::AppendEntriesResponse, PeerError>;
     async fn vote(request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError>;
     async fn pre_vote(request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError>;
-    async fn take_over(message: pb::TransferLeader) -> Result<(), PeerError>;
+    async fn accept_leadership(message: pb::TransferLeader) -> Result<(), PeerError>;
     async fn install_received(last: pb::SnapshotChunk, received: Restorer)
         -> Result<pb::Vote, PeerError>;
     async fn measure_links(leader: u64, request: pb::MeasureLinks)
@@ -88,11 +89,11 @@ raft_group! {
 
     // Background tasks.
     async fn follow_role(on_role: &'a (dyn Fn(Role) + Sync)) -> ();
-    async fn lead(on_resigned: &'a (dyn Fn() + Sync)) -> ();
-    async fn hold_elections(random: &'a (dyn Fn() -> u64 + Sync)) -> ();
+    async fn lead(on_step_down: &'a (dyn Fn() + Sync)) -> ();
+    async fn run_election_timer(random: &'a (dyn Fn() -> u64 + Sync)) -> ();
     async fn compare_logs() -> ();
     async fn purge_log(
         backlog: &'a (dyn Fn() -> Option<(u64, u64)> + Sync),
-        room: &'a (dyn Fn() -> Option<LogRoom> + Sync)
+        room: &'a (dyn Fn() -> Option<LogSpace> + Sync)
     ) -> ();
 }

@@ -15,15 +15,15 @@ use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::context::Context;
 use super::error::PeerError;
-use super::replication::acknowledged::Refusals;
-use super::replication::append::Append;
-use super::replication::followers::Contact;
-use super::replication::pipeline::{Pipeline, Report};
+use super::replication::acknowledged::RejectionBackoff;
+use super::replication::append::AppendMessage;
+use super::replication::followers::FollowerContact;
+use super::replication::pipeline::{Pipeline, ReplicationReport};
 use super::replication::snapshot::OutgoingSnapshot;
-use super::replication::window::Window;
+use super::replication::window::SendWindow;
 use super::storage::snapshot::RaftSnapshot;
 use super::types::{TypeConfig, Vote};
-use super::well_formed::check_response;
+use super::validation::check_response;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
@@ -34,7 +34,7 @@ const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(super) type RpcResult<R, T> = Result<T, RPCError<TypeConfig<R>>>;
 
-/// Another member. Its URLs are looked up for every message, because they may change.
+/// A handle to another member. Its URLs are looked up for every message, because they may change.
 pub(super) struct Peer<R: AsyncRuntime> {
     pub context: Arc<Context<R>>,
     pub id: u64,
@@ -48,23 +48,23 @@ impl<R: AsyncRuntime> Clone for Peer<R> {
 
 impl<R: AsyncRuntime> Context<R> {
     pub(super) fn peer(self: &Arc<Self>, id: u64) -> Peer<R> {
-        assert_ne!(id, self.host.own.member_id, "a member sends no messages to itself");
+        assert_ne!(id, self.host.identity.member_id, "a member sends no messages to itself");
         Peer { context: self.clone(), id }
     }
 }
 
 impl<R: AsyncRuntime> Peer<R> {
-    pub(super) fn with_contact<T>(&self, access: impl FnOnce(&mut Contact) -> T) -> T {
+    pub(super) fn with_contact<T>(&self, access: impl FnOnce(&mut FollowerContact) -> T) -> T {
         let context = &self.context;
         access(context.state().followers.contact(self.id, context.now(), &context.timeouts))
     }
 
-    /// Whether the member answers a request that changes nothing there.
-    pub(super) async fn answers(self) -> bool {
-        self.call(Request::Members(pb::Members {}), self.context.timeouts.answer).await.is_ok()
+    /// Whether the member responds to a read-only probe.
+    pub(super) async fn probe(self) -> bool {
+        self.call(Request::Members(pb::Members {}), self.context.timeouts.response).await.is_ok()
     }
 
-    /// Sends a request. An error in the answer is returned as an error.
+    /// Sends a request, and converts an error response into a transport error.
     pub(super) async fn call(
         &self,
         request: Request,
@@ -88,15 +88,15 @@ impl<R: AsyncRuntime> Peer<R> {
             )));
         };
         let target = self.context.host.members.target(member);
-        let request = pb::PeerRequest::of(request);
-        let answer = self.context.host.transport.call(target, request, timeout).await;
-        // A request that is abandoned early and repeated is not a failure yet. The node counts
-        // members that do not answer at all, through its probes.
-        if !matches!(answer, Ok(_) | Err(TransportError::Timeout(_))) {
+        let request = pb::PeerRequest::new(request);
+        let reply = self.context.host.transport.call(target, request, timeout).await;
+        // A request that times out early and is retried is not a failure yet. The node's probes
+        // count members that do not respond at all.
+        if !matches!(reply, Ok(_) | Err(TransportError::Timeout(_))) {
             self.context.host.meters.peer(self.id).send_failures.add(1);
         }
-        let answer = answer?;
-        let response = answer.response;
+        let reply = reply?;
+        let response = reply.response;
         if let Some(Err(malformed)) = response.as_ref().map(check_response) {
             return Err(TransportError::Broken(malformed.to_string()));
         }
@@ -116,7 +116,7 @@ impl<R: AsyncRuntime> Peer<R> {
         match error {
             TransportError::Timeout(timeout) => RPCError::Timeout(Timeout {
                 action,
-                id: self.context.host.own.member_id,
+                id: self.context.host.identity.member_id,
                 target: self.id,
                 timeout,
             }),
@@ -134,16 +134,16 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
     type Network = Network<R>;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Network<R> {
-        let round_trip = self.0.state().followers.votes.get(&target).map(|answer| answer.took);
+        let round_trip = self.0.state().followers.votes.get(&target).map(|reply| reply.took);
         Network {
             peer: self.0.peer(target),
-            window: Window::new(
+            window: SendWindow::new(
                 round_trip.unwrap_or_default(),
                 self.0.options.tolerates_slowness,
                 &self.0.timeouts,
             ),
-            has_refused_tail: false,
-            refusals: Refusals::default(),
+            has_rejected_tail: false,
+            rejections: RejectionBackoff::default(),
             failed_transfers: 0,
         }
     }
@@ -152,11 +152,12 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
 /// The connection of one of openraft's tasks to one member.
 pub(super) struct Network<R: AsyncRuntime> {
     pub peer: Peer<R>,
-    pub window: Window,
-    /// Whether openraft has to search for the last entry that the member has.
-    pub has_refused_tail: bool,
-    pub refusals: Refusals,
-    /// The number of failed snapshot transfers in a row.
+    pub window: SendWindow,
+    /// Whether the member has rejected the tail of the log, so that openraft has to search for the
+    /// last common entry.
+    pub has_rejected_tail: bool,
+    pub rejections: RejectionBackoff,
+    /// The number of consecutive failed snapshot transfers.
     pub failed_transfers: u32,
 }
 
@@ -167,11 +168,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<R, BoxStream<'s, Report<R>>>>
+    ) -> BoxFuture<'s, RpcResult<R, BoxStream<'s, ReplicationReport<R>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
     {
-        let messages = input.map(|request| Append {
+        let messages = input.map(|request| AppendMessage {
             vote: request.vote,
             previous: request.prev_log_id,
             entries: request.entries,
@@ -185,7 +186,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         &mut self,
         _rpc: AppendEntriesRequest<TypeConfig<R>>,
         _option: RPCOption,
-    ) -> Report<R> {
+    ) -> ReplicationReport<R> {
         unreachable!("only openraft's default `stream_append` calls this")
     }
 
@@ -194,7 +195,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        self.peer.ask_for_vote(rpc, false).await
+        self.peer.request_vote(rpc, false).await
     }
 
     // openraft's default implementation grants every pre-vote, which would make it useless.
@@ -203,7 +204,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        self.peer.ask_for_vote(rpc, true).await
+        self.peer.request_vote(rpc, true).await
     }
 
     async fn full_snapshot(
@@ -221,6 +222,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
     }
 }
 
-pub(super) fn unexpected<R: AsyncRuntime>(what: &str) -> RPCError<TypeConfig<R>> {
-    RPCError::Network(NetworkError::from_string(what))
+pub(super) fn unexpected<R: AsyncRuntime>(message: &str) -> RPCError<TypeConfig<R>> {
+    RPCError::Network(NetworkError::from_string(message))
 }

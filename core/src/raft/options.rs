@@ -11,71 +11,82 @@ use super::timeouts::Timeouts;
 pub struct ConsensusOptions {
     pub heartbeat_interval: Duration,
     pub election_timeout: Duration,
-    /// See [`NodeConfig::election_spread`](crate::node::NodeConfig::election_spread).
+    /// Upper bound on the random part of election timeouts; see
+    /// [`NodeConfig::election_spread`](crate::node::NodeConfig::election_spread).
     pub election_spread: Option<Duration>,
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1).
     pub redraws_election_timeout: bool,
-    /// See [`NodeConfig::tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness).
+    /// Whether to distinguish slow members from failed ones (rules 22 to 24); see
+    /// [`NodeConfig::tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness).
     pub tolerates_slowness: bool,
-    /// See [`NodeConfig::awaits_vote_sync`](crate::node::NodeConfig::awaits_vote_sync).
+    /// Whether an election timeout waits for a vote that is being synced (rule 7); see
+    /// [`NodeConfig::awaits_vote_sync`](crate::node::NodeConfig::awaits_vote_sync).
     pub awaits_vote_sync: bool,
-    /// See [`NodeConfig::earliest_resend`](crate::node::NodeConfig::earliest_resend).
+    /// Minimum delay before unacknowledged entries are resent; see
+    /// [`NodeConfig::earliest_resend`](crate::node::NodeConfig::earliest_resend).
     pub earliest_resend: Duration,
     /// How long a commit notice may wait for the next entries (rule 14).
     pub commit_notice_delay: Duration,
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
-    /// See [`NodeConfig::keeps_log_for_lagging`](crate::node::NodeConfig::keeps_log_for_lagging).
+    /// Whether to retain extra log for members that are down or lagging; see
+    /// [`NodeConfig::keeps_log_for_lagging`](crate::node::NodeConfig::keeps_log_for_lagging).
     pub keeps_log_for_lagging: bool,
-    /// See [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).
+    /// The log growth that triggers a raft snapshot; see
+    /// [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).
     pub snapshot_log_bytes: u64,
     pub pre_vote: bool,
-    /// Whether a new log may have replaced a lost one, so that rule 8 applies to it too.
+    /// Whether an empty log may be the result of a wiped disk, so that rule 8 applies to it too.
     pub may_be_wiped: bool,
-    /// Whether the member has certainly forgotten no vote, so that it need not ask for terms.
+    /// Whether the member cannot have forgotten a vote, so that it need not query the voters'
+    /// terms.
     pub trusts_disks: bool,
-    /// If this member promises leases: the longest promise that it may have made before its start.
-    pub former_promise: Option<Duration>,
-    /// Unanswered entries for one member, in bytes.
+    /// Set if this member promises leader leases: the longest promise that it may have made before
+    /// it started.
+    pub previous_lease_promise: Option<Duration>,
+    /// Maximum bytes of unacknowledged entries in flight to one member.
     pub window_bytes: usize,
-    /// Entries in one message to a follower.
+    /// Maximum number of entries in one message to a follower.
     pub payload_entries: u64,
-    /// See [`Limits::separates_terms`](crate::node::Limits::separates_terms).
+    /// Whether a message ends before the first entry of the leader's own term; see
+    /// [`Limits::separates_terms`](crate::node::Limits::separates_terms).
     pub separates_terms: bool,
-    /// One chunk of a snapshot for another member, in bytes.
+    /// The size of one chunk of a raft snapshot, in bytes.
     pub snapshot_chunk_bytes: usize,
     /// The log may grow to this size for a member that catches up after a snapshot, however full
     /// the disk is, and for entries that wait to be applied.
     pub catchup_log_bytes: u64,
-    /// See [`MAX_COMMIT_APPLY_GAP`](crate::limits::MAX_COMMIT_APPLY_GAP).
+    /// The apply backlog above which client writes are rejected; see
+    /// [`MAX_COMMIT_APPLY_GAP`](crate::limits::MAX_COMMIT_APPLY_GAP).
     pub commit_apply_gap: u64,
-    /// See [`MAX_APPLY_BACKLOG`](crate::limits::MAX_APPLY_BACKLOG).
+    /// The apply backlog above which all new entries are rejected; see
+    /// [`MAX_APPLY_BACKLOG`](crate::limits::MAX_APPLY_BACKLOG).
     pub apply_backlog: u64,
 }
 
 impl ConsensusOptions {
-    /// Whether a leader may answer reads by this member's promise not to vote (rule 17).
-    pub(super) fn keeps_leases(&self) -> bool {
-        self.former_promise.is_some()
+    /// Whether a leader may serve reads based on this member's promise not to vote (rule 17).
+    pub(super) fn uses_leader_leases(&self) -> bool {
+        self.previous_lease_promise.is_some()
     }
 }
 
-/// openraft's options.
+/// Builds openraft's configuration.
 pub(super) fn config(options: &ConsensusOptions, timeouts: &Timeouts) -> Config {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: "coracle".to_owned(),
-        // openraft uses this as the time limit for answers to heartbeats. The heartbeats themselves
-        // come from `Consensus::lead`.
+        // openraft uses this as the timeout for heartbeat responses. The heartbeats themselves come
+        // from `Consensus::lead`.
         heartbeat_interval: millis(timeouts.longest_round_trip),
-        // Elections come from `Consensus::hold_elections`.
+        // Elections come from `Consensus::run_election_timer`.
         enable_elect: false,
         // The length of openraft's lease. Votes bypass it (`workarounds.rs`).
         election_timeout_max: millis(timeouts.openraft_lease),
         // How long a successor waits for its last entry. openraft also counts later votes.
-        election_timeout_min: millis(timeouts.answer),
+        election_timeout_min: millis(timeouts.response),
         max_payload_entries: options.payload_entries,
-        // With 0, openraft would make snapshots endlessly, without new entries.
+        // With 0, openraft would build snapshots endlessly, without new entries.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
         // Purges come from `Consensus::purge_log`.
         max_in_snapshot_log_to_keep: u64::MAX,

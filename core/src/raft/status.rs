@@ -26,10 +26,10 @@ pub struct RaftStatus {
     pub committed: u64,
     pub voters: BTreeSet<u64>,
     pub learners: BTreeSet<u64>,
-    /// Whether the last change of the membership is committed, so that the next one may be made.
-    pub membership_settled: bool,
-    /// Whether the current membership is joint, as after a leader that stopped in the middle of a
-    /// change.
+    /// Whether the last membership change is committed, so that the next one may be made.
+    pub membership_committed: bool,
+    /// Whether the current membership is joint, for example because a leader stopped in the middle
+    /// of a change.
     pub membership_joint: bool,
     /// On the leader: the last log index that each member has stored.
     pub matched: BTreeMap<u64, u64>,
@@ -44,9 +44,9 @@ pub struct Role {
     pub state: trace::Role,
 }
 
-/// The numbers that change with every entry.
+/// The log indexes that advance with every entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct RaftProgress {
     pub last_log_index: u64,
     pub committed: u64,
 }
@@ -55,7 +55,7 @@ pub struct Progress {
 pub(super) struct RoleWatch<R: AsyncRuntime> {
     receiver: WatchReceiverOf<TypeConfig<R>, RaftServerMetrics<TypeConfig<R>>>,
     /// The metrics that [`RoleWatch::changed`] compares with.
-    seen: RaftServerMetrics<TypeConfig<R>>,
+    last_seen: RaftServerMetrics<TypeConfig<R>>,
     context: Arc<Context<R>>,
 }
 
@@ -63,9 +63,9 @@ impl<R: AsyncRuntime> RoleWatch<R> {
     /// The current role. A later [`RoleWatch::changed`] waits for a newer one.
     pub(super) fn role(&mut self) -> Role {
         self.metrics();
-        let metrics = &self.seen;
+        let metrics = &self.last_seen;
         let term = metrics.vote.leader_id.term;
-        if self.context.state().followers.has_resigned(term) {
+        if self.context.state().followers.has_stepped_down(term) {
             return Role { term, leader: None, is_leader: false, state: trace::Role::Follower };
         }
         Role {
@@ -83,18 +83,18 @@ impl<R: AsyncRuntime> RoleWatch<R> {
 
     /// The current role and memberships. A later [`RoleWatch::changed`] waits for newer ones.
     pub(super) fn metrics(&mut self) -> &RaftServerMetrics<TypeConfig<R>> {
-        self.seen = self.receiver.borrow_and_update().clone();
-        &self.seen
+        self.last_seen = self.receiver.borrow_and_update().clone();
+        &self.last_seen
     }
 
     /// Waits for a change; returns false if Raft has stopped.
     pub(super) async fn changed(&mut self) -> bool {
         while self.receiver.changed().await.is_ok() {
             let current = self.receiver.borrow_and_update();
-            // On a follower, this time changes with each message of the leader.
-            self.seen.last_leader_contact = current.last_leader_contact;
-            if self.seen != *current {
-                self.seen = current.clone();
+            // Ignore this timestamp: on a follower, it changes with every message from the leader.
+            self.last_seen.last_leader_contact = current.last_leader_contact;
+            if self.last_seen != *current {
+                self.last_seen = current.clone();
                 return true;
             }
         }
@@ -105,21 +105,21 @@ impl<R: AsyncRuntime> RoleWatch<R> {
 impl<R: AsyncRuntime> Consensus<R> {
     pub fn status(&self) -> RaftStatus {
         let status = status(&self.metrics.borrow_watched());
-        match self.context.state().followers.has_resigned(status.term) {
+        match self.context.state().followers.has_stepped_down(status.term) {
             true => RaftStatus { leader: None, is_leader: false, ..status },
             false => status,
         }
     }
 
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> RaftProgress {
         let metrics = self.metrics.borrow_watched();
-        Progress {
+        RaftProgress {
             last_log_index: metrics.last_log_index.unwrap_or(0),
             committed: metrics.local_committed.map_or(0, |log_id| log_id.index),
         }
     }
 
-    /// The members that vote, by the last membership in this member's log.
+    /// The voters of the last membership in this member's log.
     pub fn voters(&self) -> BTreeSet<u64> {
         self.context.voters()
     }
@@ -129,7 +129,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.metrics.borrow_watched().local_committed.map_or(0, |log_id| log_id.index)
     }
 
-    /// How many committed entries openraft has not seen applied.
+    /// The number of committed entries that openraft has not seen applied yet.
     pub(super) fn backlog(&self) -> u64 {
         let metrics = self.metrics.borrow_watched();
         let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
@@ -172,13 +172,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// On the leader: for how long a quorum's answers were overdue at its last heartbeat.
+    /// On the leader: how long a quorum's responses were overdue at the last heartbeat.
     pub fn quorum_silence(&self) -> Duration {
         self.context.state().followers.quorum_silence
     }
 
     /// Sets whether this member, as the leader, tells its followers that it cannot commit.
-    pub fn note_commit_stall(&self, is_stalled: bool) {
+    pub fn set_commit_stalled(&self, is_stalled: bool) {
         self.context.state().followers.cannot_commit = is_stalled;
     }
 
@@ -198,8 +198,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Watches role and membership.
     pub(super) fn watch_role(&self) -> RoleWatch<R> {
         let mut receiver = self.raft.server_metrics();
-        let seen = receiver.borrow_and_update().clone();
-        RoleWatch { receiver, seen, context: self.context.clone() }
+        let last_seen = receiver.borrow_and_update().clone();
+        RoleWatch { receiver, last_seen, context: self.context.clone() }
     }
 }
 
@@ -220,7 +220,7 @@ fn status<R: AsyncRuntime>(metrics: &RaftMetrics<TypeConfig<R>>) -> RaftStatus {
         running: metrics.running_state.is_ok(),
         last_log_index: metrics.last_log_index.unwrap_or(0),
         committed: metrics.local_committed.map_or(0, |log_id| log_id.index),
-        membership_settled: metrics.membership_config.log_id()
+        membership_committed: metrics.membership_config.log_id()
             == metrics.committed_membership_config.log_id(),
         membership_joint: membership.get_joint_config().len() > 1,
         matched: matched.collect(),

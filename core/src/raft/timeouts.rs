@@ -1,71 +1,75 @@
-//! All waits that follow from the heartbeat interval and the election timeout.
+//! All timeouts that are derived from the heartbeat interval and the election timeout.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use super::error::ConsensusError;
 
-/// The waits of one member. The numbers of the rules are those in [the parent module](super).
+/// The Raft timeouts of one member. Rule numbers refer to [the parent module](super).
 #[derive(Clone, Debug)]
 pub(super) struct Timeouts {
     /// The interval of a leader's heartbeats.
     pub heartbeat: Duration,
-    /// *T*. A member that has heard a leader grants no vote for this long (rule 4).
+    /// The election timeout, *T*. A member that has heard from a leader grants no vote for this
+    /// long (rule 4).
     pub election: Duration,
 
-    /// How long a voter waits for a leader before it stands (rule 1).
+    /// How long a voter waits for a leader before it campaigns (rule 1).
     pub campaign: Range<Duration>,
-    /// The narrower wait for a leader that has gone silent. Later attempts use `campaign`, which
-    /// is also a candidate's deadline.
+    /// The narrower timeout range for a leader that has gone silent. Later attempts use `campaign`,
+    /// which is also a candidate's deadline.
     pub leader_loss: Range<Duration>,
-    /// The shorter wait after a start and after a lost election.
+    /// The shorter timeout range after startup and after a lost election.
     pub early_campaign: Range<Duration>,
-    /// Added to that after a start, so that an existing leader can connect.
+    /// Added to `early_campaign` after startup, so that an existing leader can connect.
     pub first_campaign: Duration,
-    /// How often a candidate counts the answers.
+    /// How often a candidate counts the votes.
     pub poll: Duration,
-    /// The time limit for the answer to a pre-vote or a probe. Where a round trip takes longer, no
+    /// The timeout for the response to a pre-vote or a probe. If a round trip takes longer, no
     /// leader can be elected.
-    pub answer: Duration,
-    /// The time limit for a vote, which also waits for the voter's disk.
+    pub response: Duration,
+    /// The timeout for a vote request, which also waits for the voter's disk.
     pub vote: Duration,
 
-    /// How often a restarted member asks for the ends of the other logs (rule 8).
+    /// How often a restarted member queries the other voters for their last log ids (rule 8).
     pub compare_logs: Duration,
-    /// How long it refuses candidates in favour of a longer log.
+    /// How long a restarted member rejects candidates in favour of a longer log (rule 8).
     pub longest_log_veto: Duration,
 
-    /// The longest pause before an unanswered heartbeat or probe is repeated.
-    pub repeat: Duration,
-    /// The longest round trip with which a leader keeps leading (rule 9).
+    /// The maximum delay before an unacknowledged heartbeat or probe is resent.
+    pub resend: Duration,
+    /// The longest round trip that a leader tolerates without stepping down (rule 9).
     pub longest_round_trip: Duration,
-    pub resign_without_quorum: Duration,
-    /// A leader hands over if its log makes no progress for this long (rule 10).
+    pub quorum_loss: Duration,
+    /// A leader transfers leadership if its log makes no progress for this long (rule 10).
     pub log_stall: Duration,
-    /// After this time without progress, the leader's disk counts as hung if the others are faster.
+    /// After this time without progress, the leader's disk counts as hung if the other voters are
+    /// faster.
     pub hung_disk: Duration,
-    /// A log whose write takes longer counts as hung, however slow the others are.
+    /// A log whose write takes longer than this counts as hung, however slow the other voters are.
     pub longest_sync: Duration,
-    /// openraft's leader refuses writes if no majority has answered for this long.
+    /// openraft's leader rejects writes if no majority has responded for this long.
     pub openraft_lease: Duration,
     /// How long the log is kept for a silent member, which may be installing a snapshot.
     pub snapshot_silence: Duration,
 
-    /// A leader pipelines fewer messages if their answers take longer, and a follower waits no
-    /// longer for one that was overtaken (rule 14).
+    /// The congestion threshold. A leader pipelines fewer messages if their responses take longer,
+    /// and a follower waits at most this long for a reordered message (rule 14).
     pub congestion: Duration,
-    /// The pause between the campaigns of two voters whose leader has ended (rule 18).
+    /// The delay between the campaigns of two voters whose leader has exited (rule 18).
     pub failover_stagger: Duration,
-    /// How long a voter waits to find for itself that the leader has ended.
+    /// How long a voter waits for its own evidence that the leader has exited.
     pub failover_notice: Duration,
     /// How often a leader checks the speed of its links (rule 20).
     pub link_check: Duration,
-    /// A change of the leader must save at least this much of each write's time.
+    /// The minimum latency per write that a leadership transfer must save (rule 20).
     pub link_margin: Duration,
-    /// How long a measurement of the others' links counts, and the first pause between hand-overs.
-    pub link_memory: Duration,
-    /// For how long a member that has handed over because of its links does not stand.
-    pub stand_back: Duration,
+    /// How long a measurement of the other voters' links stays valid; also the initial backoff
+    /// between leadership transfers.
+    pub link_measurement_ttl: Duration,
+    /// How long a member does not campaign after it has transferred leadership because of slow
+    /// links.
+    pub campaign_holdoff: Duration,
 }
 
 impl Timeouts {
@@ -82,13 +86,13 @@ impl Timeouts {
             early_campaign: election / 5..election,
             first_campaign: election * 3 / 10,
             poll: (election / 20).max(Duration::from_millis(1)),
-            answer: election * 2,
+            response: election * 2,
             vote: election * 2,
             compare_logs: election / 2,
             longest_log_veto: election * 10,
-            repeat: election / 4,
+            resend: election / 4,
             longest_round_trip: election * 5,
-            resign_without_quorum: election * 2,
+            quorum_loss: election * 2,
             log_stall: election * 2,
             hung_disk: election * 5,
             longest_sync: election * 5,
@@ -99,25 +103,25 @@ impl Timeouts {
             failover_notice: election / 4,
             link_check: election * 2,
             link_margin: (election / 30).max(Duration::from_millis(35)),
-            link_memory: election * 30,
-            stand_back: election * 5,
+            link_measurement_ttl: election * 30,
+            campaign_holdoff: election * 5,
         };
         timeouts.assert_order();
         Ok(timeouts)
     }
 
-    /// Narrows the random part of each wait before a campaign to at most `spread`.
+    /// Narrows the random part of each election timeout to at most `spread`.
     pub(super) fn with_spread(mut self, spread: Duration) -> Timeouts {
         for wait in [&mut self.campaign, &mut self.leader_loss, &mut self.early_campaign] {
             wait.end = wait.end.min(wait.start + spread);
         }
-        // A coarser poll would round narrow waits to the same value.
+        // A coarser poll interval would round narrow timeouts to the same value.
         self.poll = Duration::from_millis(1);
         self
     }
 
-    /// Waits for any sync with which a request can still succeed: requests time out after 5 s and
-    /// two election timeouts.
+    /// Tolerates any sync that is fast enough for a request to succeed: requests time out after 5 s
+    /// plus two election timeouts.
     pub(super) fn with_slow_syncs(mut self) -> Timeouts {
         self.longest_sync += Duration::from_secs(5);
         // A vote takes two syncs, and may queue behind a third.
@@ -126,33 +130,33 @@ impl Timeouts {
     }
 
     fn assert_order(&self) {
-        // A follower gets several heartbeats before it stands.
-        assert!(self.heartbeat.max(self.repeat) * 2 < self.campaign.start);
+        // A follower gets several heartbeats before it campaigns.
+        assert!(self.heartbeat.max(self.resend) * 2 < self.campaign.start);
         // The other voters may have heard the leader slightly later, and must be free to vote.
         assert!(self.election < self.campaign.start);
         assert_eq!(self.leader_loss.start, self.campaign.start);
         assert!(self.early_campaign.end <= self.campaign.start);
-        // A candidate gives up before its requests do.
-        assert!(self.campaign.end <= self.answer);
-        // The end of a log is asked for again before the last answer is too old.
-        assert!(self.compare_logs < self.answer);
+        // A candidate gives up before its requests time out.
+        assert!(self.campaign.end <= self.response);
+        // A voter's last log id is queried again before its previous response goes stale.
+        assert!(self.compare_logs < self.response);
         // The member with the longest log gets several attempts.
         assert!(self.campaign.end * 2 < self.longest_log_veto);
-        // A leader tries to hand over before it resigns.
+        // A leader tries to transfer leadership before it steps down.
         assert!(self.log_stall < self.hung_disk);
-        // A leader resigns before openraft refuses its writes.
-        assert!(self.longest_round_trip * 2 + self.resign_without_quorum <= self.openraft_lease);
-        // Heartbeats that queue behind entries arrive before a follower stands.
+        // A leader steps down before openraft rejects its writes.
+        assert!(self.longest_round_trip * 2 + self.quorum_loss <= self.openraft_lease);
+        // Heartbeats that queue behind entries arrive before a follower campaigns.
         assert!(self.congestion * 2 < self.campaign.start);
-        // A delayed answer to a pre-vote still counts.
+        // A delayed response to a pre-vote still counts.
         assert!(self.failover_notice < self.campaign.start);
-        // The others get two attempts before a leader with slow links stands again.
-        assert!(self.campaign.end * 2 < self.stand_back);
+        // The other voters get two attempts before a former leader with slow links campaigns again.
+        assert!(self.campaign.end * 2 < self.campaign_holdoff);
     }
 
     /// etcd's defaults: heartbeats every 100 ms, and an election timeout of a second.
     #[cfg(test)]
-    pub(super) fn of_etcd() -> Timeouts {
+    pub(super) fn etcd_defaults() -> Timeouts {
         Timeouts::new(Duration::from_millis(100), Duration::from_secs(1)).unwrap().with_slow_syncs()
     }
 }
@@ -162,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_accepted_timeouts_are_in_order() {
+    fn valid_timeouts_keep_their_ordering_invariants() {
         let millis = Duration::from_millis;
         for (heartbeat, election, is_accepted) in
             [(1, 3, false), (1, 4, true), (100, 201, false), (100, 202, true), (1, 50_000, true)]
@@ -172,10 +176,10 @@ mod tests {
     }
 
     #[test]
-    fn a_spread_narrows_the_waits_and_never_widens_them() {
+    fn a_spread_narrows_the_election_timeouts_and_never_widens_them() {
         let millis = Duration::from_millis;
         for (spread, campaign_end, early_end) in [(0, 1_100, 200), (5_000, 2_000, 1_000)] {
-            let timeouts = Timeouts::of_etcd().with_spread(millis(spread));
+            let timeouts = Timeouts::etcd_defaults().with_spread(millis(spread));
             timeouts.assert_order();
             assert_eq!(timeouts.campaign, millis(1_100)..millis(campaign_end));
             assert_eq!(timeouts.early_campaign, millis(200)..millis(early_end));

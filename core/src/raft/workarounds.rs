@@ -1,7 +1,7 @@
-//! Calls that make openraft do something for which it has no function.
+//! Workarounds for operations that openraft has no API for.
 //!
-//! Each relies on how openraft works inside. Its test shows both that openraft still needs it and
-//! that it still works, so an update of openraft that changes either makes the test fail.
+//! Each relies on openraft's internals. Its test shows both that the workaround is still needed and
+//! that it still works, so an openraft update that changes either makes the test fail.
 
 #[cfg(test)]
 mod tests;
@@ -14,30 +14,30 @@ use openraft::{AsyncRuntime, LinearizerOption};
 use rand::RngExt;
 
 use super::network::Peer;
-use super::replication::append::Append;
+use super::replication::append::AppendMessage;
 use super::types::{CommittedLeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use super::{Consensus, PeerError, ProposeError};
 
-/// Draws the random duration that the openraft of earlier releases drew at each start, for a timer
-/// that it no longer has.
+/// Draws and discards the random duration that the openraft version of earlier releases drew at
+/// startup, for a timer that it no longer has.
 ///
-/// openraft and the election timer take their numbers from one sequence. Without this draw, each
-/// seed of the laboratory would elect other leaders, but links, lessons and homework name nodes by
-/// their numbers. The range determines how many numbers the draw takes.
-pub(super) fn keep_elections_of_seeds<R: AsyncRuntime>(openraft_heartbeat_millis: u64) {
+/// openraft and the election timer share one random sequence. Without this draw, each seed of the
+/// laboratory would elect different leaders, but links, lessons and homework name nodes by their
+/// numbers. The range determines how many numbers the draw consumes.
+pub(super) fn preserve_seeded_elections<R: AsyncRuntime>(openraft_heartbeat_millis: u64) {
     let period = Duration::from_millis((openraft_heartbeat_millis.saturating_mul(13) / 64).max(1));
     R::thread_rng().random_range(period..period * 2);
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Votes by Raft's rules alone.
+    /// Handles a vote request by plain Raft rules, bypassing openraft's leader lease.
     ///
     /// openraft has one lease for two purposes: its followers grant no vote during it, and its
     /// leader accepts no write after it. Slow links need a long one, and elections a short one. So
     /// the lease is long, rule 4 replaces it for votes, and each request is marked as a leadership
     /// transfer by the leader that this member follows, for which openraft ignores the lease.
     ///
-    /// If this member begins to follow another leader at this moment, openraft refuses the vote.
+    /// If this member starts to follow another leader concurrently, openraft rejects the vote.
     pub(super) async fn vote_ignoring_lease(
         &self,
         vote: Vote,
@@ -49,21 +49,22 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.raft.vote(request).await.map_err(PeerError::failed)
     }
 
-    /// The same for a pre-vote, where that mark has no effect. openraft's answer has the vote and
-    /// the end of the log, from which the decision follows.
+    /// Handles a pre-vote request, bypassing openraft's leader lease. The transfer flag has no
+    /// effect on pre-votes, so the decision is recomputed from the vote and the last log id in
+    /// openraft's response.
     pub(super) async fn pre_vote_ignoring_lease(
         &self,
         vote: Vote,
         last_log_id: Option<LogId>,
     ) -> Result<VoteResponse<TypeConfig<R>>, PeerError> {
         let request = VoteRequest::new(vote, last_log_id);
-        let mut answer = self.raft.pre_vote(request).await.map_err(PeerError::failed)?;
-        answer.vote_granted = last_log_id >= answer.last_log_id && vote >= answer.vote;
-        Ok(answer)
+        let mut response = self.raft.pre_vote(request).await.map_err(PeerError::failed)?;
+        response.vote_granted = last_log_id >= response.last_log_id && vote >= response.vote;
+        Ok(response)
     }
 
-    /// Ends openraft's lease, during which it asks for no pre-votes, by reporting a transfer of the
-    /// leadership to no member. Returns `None` if Raft has stopped.
+    /// Ends openraft's leader lease, during which it requests no pre-votes, by reporting a
+    /// leadership transfer to no member. Returns `None` if Raft has stopped.
     pub(super) async fn end_lease(&self) -> Option<()> {
         let transfer = TransferLeaderRequest::new(self.current_vote().into(), NO_MEMBER, None);
         self.raft.handle_transfer_leader(transfer).await.ok()?.ok()
@@ -81,7 +82,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             let (vote, last_log_id) = (Vote::new(term, NO_MEMBER), Some(longest));
             let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
             match self.raft.vote(request).await {
-                // A leader's message was ahead in openraft's queue, and has begun another lease.
+                // A leader's message was ahead in openraft's queue, and has started a new lease.
                 Ok(VoteResponse { vote: own, .. })
                     if own.leader_id.term < term && leadership_transfer_from != Some(own) =>
                 {
@@ -92,15 +93,16 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// If openraft takes this member for the leader: its term and commit index, or the first entry
-    /// of its term if that is later. Another leader may exist.
+    /// Returns the read index if openraft considers this member the leader: its term and commit
+    /// index, or the first entry of its term if that is later. Leadership is not confirmed, so
+    /// another leader may exist.
     ///
-    /// openraft's own confirmation of reads always takes a round of its heartbeats, of which each
-    /// member has one at a time, and knows neither a follower's request nor promises. So this call
-    /// accepts answers of any age within openraft's lease, and rules 15 to 17 confirm the leader.
+    /// openraft's own read confirmation always takes a heartbeat round, with only one heartbeat in
+    /// flight per member, and uses neither a follower's request nor lease promises. So this call
+    /// accepts responses of any age within openraft's lease, and rules 15 to 17 confirm the leader.
     pub(super) async fn unconfirmed_read_index(&self) -> Result<LogId, ProposeError> {
-        let any_answers = LinearizerOption::new(Some(self.context.timeouts.openraft_lease), true);
-        match self.raft.get_read_log_id(any_answers).await {
+        let any_age = LinearizerOption::new(Some(self.context.timeouts.openraft_lease), true);
+        match self.raft.get_read_log_id(any_age).await {
             Ok((read, _)) => Ok(*read.log_id()),
             Err(RaftError::APIError(_)) => Err(ProposeError::NotAccepted),
             Err(RaftError::Fatal(_)) => Err(ProposeError::Stopped),
@@ -109,13 +111,14 @@ impl<R: AsyncRuntime> Consensus<R> {
 }
 
 impl<R: AsyncRuntime> Peer<R> {
-    /// The entries that this member probably lacks, in place of a new leader's first `message`.
+    /// Builds a message with the entries that this peer probably lacks, to send instead of a new
+    /// leader's first `message`.
     ///
-    /// If a member refuses the leader's first entry, openraft searches the whole log for the last
-    /// common one by halving it, with a round trip and up to a megabyte for each step. The paper
-    /// begins at the end, where the logs usually agree. If the member accepts this message, the
-    /// pipeline answers all steps itself.
-    pub(super) fn tail_instead_of(&self, message: &Append) -> Option<Append> {
+    /// If a member rejects the leader's first entry, openraft does a binary search of the whole log
+    /// for the last common entry, with a round trip and up to a megabyte for each step. The Raft
+    /// paper starts at the end, where the logs usually agree. If the member accepts this message,
+    /// the pipeline responds to all steps of the search locally.
+    pub(super) fn tail_instead_of(&self, message: &AppendMessage) -> Option<AppendMessage> {
         let (context, vote, commit) = (&self.context, message.vote, message.commit);
         let before_last = context.log.last_log_id()?.index.checked_sub(1)?;
         let after = {
@@ -123,14 +126,14 @@ impl<R: AsyncRuntime> Peer<R> {
             if state.acknowledged.last(self.id, vote).is_some() {
                 return None;
             }
-            let answer = state.followers.votes.get(&self.id);
-            answer.map_or(before_last, |answer| answer.last_index.min(before_last))
+            let response = state.followers.votes.get(&self.id);
+            response.map_or(before_last, |response| response.last_index.min(before_last))
         };
         if message.previous.is_some_and(|previous| after < previous.index) {
             return None;
         }
         let (previous, entries) =
             context.log.read_after(vote, after, context.options.payload_entries)?;
-        Some(Append { vote, previous: Some(previous), entries, commit, is_pipelined: false })
+        Some(AppendMessage { vote, previous: Some(previous), entries, commit, is_pipelined: false })
     }
 }

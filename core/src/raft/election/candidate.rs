@@ -1,4 +1,4 @@
-//! Stands for election when this member hears no leader.
+//! Campaigns when this member does not hear from a leader.
 
 use std::time::Duration;
 
@@ -9,45 +9,48 @@ use openraft::network::RPCTypes;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, ServerState};
 
-use super::ballot::{Answer, Ballot};
-use super::timer::{Failover, Next};
+use super::ballot::{Ballot, VoteOutcome};
+use super::timer::{Failover, NextCampaign};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::raft::Consensus;
 use crate::raft::network::{Peer, RpcResult, unexpected};
-use crate::raft::replication::followers::VoteAnswer;
+use crate::raft::replication::followers::VoterInfo;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::trace::Event;
 
-/// How the wait before a campaign ends.
-enum Silence {
-    /// No leader was heard, or its process has ended.
-    Long,
+/// How the wait for the election timeout ends.
+enum TimerOutcome {
+    /// No leader was heard, or its process has exited.
+    Expired,
     /// A leader was heard during the wait.
-    Broken,
+    LeaderHeard,
     RaftStopped,
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Stands for election whenever this voter hears no leader, until Raft stops. `random`
-    /// determines the waits.
-    pub async fn hold_elections(&self, random: &(dyn Fn() -> u64 + Sync)) {
+    /// Campaigns whenever this voter does not hear from a leader, until Raft stops. `random`
+    /// randomizes the election timeouts.
+    pub async fn run_election_timer(&self, random: &(dyn Fn() -> u64 + Sync)) {
         let (context, options) = (&self.context, self.context.options);
-        let mut next =
-            Next::after_start(options.pre_vote, options.keeps_leases(), &context.timeouts);
+        let mut next = NextCampaign::after_start(
+            options.pre_vote,
+            options.uses_leader_leases(),
+            &context.timeouts,
+        );
         loop {
-            if next != Next::AtOnce {
+            if next != NextCampaign::Immediately {
                 let wait = next.wait(random(), &context.timeouts);
                 let millis = wait.as_millis() as u64;
                 context.host.trace.emit(|| Event::ElectionTimeout { millis });
-                match self.wait_for_silence(wait, next, random).await {
-                    Silence::Long => {}
-                    Silence::Broken => {
-                        next = Next::AfterSilence;
+                match self.wait_for_election_timeout(wait, next, random).await {
+                    TimerOutcome::Expired => {}
+                    TimerOutcome::LeaderHeard => {
+                        next = NextCampaign::AfterSilence;
                         continue;
                     }
-                    Silence::RaftStopped => return,
+                    TimerOutcome::RaftStopped => return,
                 }
             }
             let is_failover = context.state().timer.is_failing_over();
@@ -59,16 +62,19 @@ impl<R: AsyncRuntime> Consensus<R> {
             if is_failover {
                 state.timer.end_failover();
                 // The other voters may still hear the leader.
-                next = Next::AfterSilence;
+                next = NextCampaign::AfterSilence;
             }
         }
     }
 
     /// Starts an election at once, unless another leader may rely on this member's promise.
     pub async fn elect(&self) {
-        self.leave_resigned_term().await;
-        let (voter, keeps_leases) = (self.voter(), self.context.options.keeps_leases());
-        if keeps_leases && (voter.hears_leader || voter.keeps_promise) && self.voters().len() > 1 {
+        self.leave_stepped_down_term().await;
+        let (voter, uses_leader_leases) = (self.voter(), self.context.options.uses_leader_leases());
+        if uses_leader_leases
+            && (voter.hears_leader || voter.keeps_promise)
+            && self.voters().len() > 1
+        {
             return;
         }
         // Fails only if Raft has stopped, which is reported elsewhere.
@@ -76,65 +82,66 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Waits until no leader was heard for `wait`, or for the timeout drawn for the current leader.
-    async fn wait_for_silence(
+    async fn wait_for_election_timeout(
         &self,
         wait: Duration,
-        next: Next,
+        next: NextCampaign,
         random: &(dyn Fn() -> u64 + Sync),
-    ) -> Silence {
+    ) -> TimerOutcome {
         let (context, mut roles) = (&self.context, self.watch_role());
-        let mut leader_ended = self.leader_ended.lock().subscribe();
+        let mut leader_exited = self.leader_exited.lock().subscribe();
         let begun = context.state().timer.reset_at;
         let (mut drawn_for_term, mut leader_wait) = (None, None);
         loop {
-            let (stands, leads) = {
+            let (may_campaign, leads) = {
                 let metrics = roles.metrics();
-                (self.may_stand(metrics), metrics.state == ServerState::Leader)
+                (self.may_campaign(metrics), metrics.state == ServerState::Leader)
             };
-            if !stands {
+            if !may_campaign {
                 if !roles.changed().await {
-                    return Silence::RaftStopped;
+                    return TimerOutcome::RaftStopped;
                 }
                 if leads {
-                    // After it steps down, it waits like a member that has just heard a leader.
+                    // After stepping down, a leader waits like a member that has just heard from
+                    // one.
                     context.state().timer.reset(context.now());
                 }
                 continue;
             }
             let failover = context.state().timer.failover();
-            if let Some(Failover::Replaces(leader)) = failover {
-                self.wait_for_turn(leader).await;
+            if let Some(Failover::Replacing(leader)) = failover {
+                self.wait_for_failover_slot(leader).await;
                 if context.knows_other_logs() && context.state().timer.is_failing_over() {
-                    return Silence::Long;
+                    return TimerOutcome::Expired;
                 }
             }
             if failover.is_some() {
                 context.state().timer.end_failover();
             }
             let timer = context.state().timer;
-            if timer.reset_at != begun && next != Next::AfterSilence {
-                return Silence::Broken;
+            if timer.reset_at != begun && next != NextCampaign::AfterSilence {
+                return TimerOutcome::LeaderHeard;
             }
-            // With one draw for all leaders, the losers of elections would keep the long timeouts.
+            // Redraw for each leader, or the losers of elections would keep their long timeouts.
             let term = timer.term_heard_after(begun);
             if context.options.redraws_election_timeout && term != drawn_for_term {
                 drawn_for_term = term;
-                let next = Next::after_leader(context.options.pre_vote);
+                let next = NextCampaign::after_leader(context.options.pre_vote);
                 leader_wait = term.map(|_| next.wait(random(), &context.timeouts));
             }
             let wait = leader_wait.unwrap_or(wait);
             let deadline = timer.deadline(wait).max(self.deadline_after_vote(wait));
             let remaining = deadline.saturating_sub(context.now());
             if remaining.is_zero() && context.knows_other_logs() {
-                return Silence::Long;
+                return TimerOutcome::Expired;
             }
             let sleep = self.next_sleep(remaining);
             let latest = context.now() + sleep + context.timeouts.heartbeat;
-            // The loop finds out which of the two has ended the wait.
-            let _ = R::timeout(sleep, leader_ended.changed()).await;
+            // The loop checks whether the timer or the leader's exit ended the wait.
+            let _ = R::timeout(sleep, leader_exited.changed()).await;
             if context.options.tolerates_slowness {
                 let now = context.now();
-                context.state().timer.note_pause(now.saturating_sub(latest), now);
+                context.state().timer.record_pause(now.saturating_sub(latest), now);
             }
         }
     }
@@ -143,17 +150,18 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn next_sleep(&self, remaining: Duration) -> Duration {
         let (options, timeouts) = (&self.context.options, &self.context.timeouts);
         if options.tolerates_slowness && !remaining.is_zero() {
-            // A pause of this process shows only if it outlasts the sleep (rule 23).
-            remaining.min(timeouts.repeat)
+            // A pause of this process is detected only if it outlasts the sleep (rule 23).
+            remaining.min(timeouts.resend)
         } else if options.redraws_election_timeout {
-            // A new leader does not end the sleep, and its timeout may be shorter.
+            // A new leader does not interrupt the sleep, and the timeout drawn for it may be
+            // shorter.
             remaining.clamp(timeouts.poll, timeouts.election)
         } else {
             remaining.max(timeouts.poll)
         }
     }
 
-    /// Rule 22.
+    /// The earliest time to campaign after this member's last vote write (rule 22).
     fn deadline_after_vote(&self, wait: Duration) -> Duration {
         let context = &self.context;
         if !context.options.tolerates_slowness {
@@ -163,37 +171,38 @@ impl<R: AsyncRuntime> Consensus<R> {
         context.state().timer.deadline_after_vote(write, wait, &context.timeouts)
     }
 
-    /// Whether this member does not lead, and is a voter by the last or the committed membership
-    /// (rule 3).
-    fn may_stand(&self, metrics: &RaftServerMetrics<TypeConfig<R>>) -> bool {
+    /// Whether this member is not the leader, and is a voter by the last or the committed
+    /// membership (rule 3).
+    fn may_campaign(&self, metrics: &RaftServerMetrics<TypeConfig<R>>) -> bool {
         let committed = metrics.committed_membership_config.membership().voter_ids();
         let mut voters = metrics.membership_config.membership().voter_ids().chain(committed);
         metrics.state != ServerState::Leader && voters.any(|voter| voter == self.own_id)
     }
 
-    /// Has openraft ask for votes. Returns `None` if Raft has stopped.
-    async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<Next> {
+    /// Runs one campaign through openraft, and returns when to start the next. Returns `None` if
+    /// Raft has stopped.
+    async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<NextCampaign> {
         let context = &self.context;
         let reset_at = context.state().timer.reset_at;
         self.await_pending_votes().await;
         if context.state().timer.reset_at != reset_at {
-            return Some(Next::AfterSilence);
+            return Some(NextCampaign::AfterSilence);
         }
         let pre_vote = context.options.pre_vote || context.state().timer.needs_pre_vote();
         crate::log!(info, "{:x} is starting a new election at term {}", self.own_id, self.term());
         let begun = context.now();
         context.state().timer.reset(begun);
-        let deadline = begun + Next::AfterSilence.wait(random(), &context.timeouts);
-        self.recall_term(&pb::Vote { node_id: self.own_id, ..Default::default() }).await;
+        let deadline = begun + NextCampaign::AfterSilence.wait(random(), &context.timeouts);
+        self.recover_term(&pb::Vote { node_id: self.own_id, ..Default::default() }).await;
         self.end_lease().await?;
-        let refused_term = context.state().timer.refused_term;
-        if !pre_vote && refused_term > self.term() {
-            self.enter_term_without_voting(refused_term).await;
+        let rejected_term = context.state().timer.rejected_term;
+        if !pre_vote && rejected_term > self.term() {
+            self.enter_term_without_voting(rejected_term).await;
         }
         self.await_pending_votes().await;
-        // A leader that was heard meanwhile relies on this member.
+        // A leader that was heard in the meantime relies on this member not to campaign.
         if context.state().timer.reset_at != begun || self.voter().hears_leader {
-            return Some(Next::AfterSilence);
+            return Some(NextCampaign::AfterSilence);
         }
         let is_recovering = !context.state().recovery.has_all_committed_entries();
         self.raft.trigger().elect(pre_vote || is_recovering).await.ok()?;
@@ -216,45 +225,45 @@ impl<R: AsyncRuntime> Consensus<R> {
         begun: Duration,
         mut deadline: Duration,
         random: &(dyn Fn() -> u64 + Sync),
-    ) -> Next {
+    ) -> NextCampaign {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (mut round, mut wait) = (None, deadline - begun);
         while context.now() < deadline.max(self.deadline_after_vote(wait)) {
             R::sleep(timeouts.poll).await;
-            let stands = self.may_stand(&self.raft.server_metrics().borrow_watched());
+            let may_campaign = self.may_campaign(&self.raft.server_metrics().borrow_watched());
             let is_outdated = round.is_some_and(|(term, _)| self.term() > term);
             let state = context.state();
-            if !stands || state.timer.reset_at != begun {
-                return Next::AfterSilence;
+            if !may_campaign || state.timer.reset_at != begun {
+                return NextCampaign::AfterSilence;
             }
             if state.ballot.is_lost() || is_outdated {
                 crate::log!(warn, "no leader was elected; {}", state.ballot.describe());
                 let took = context.since(begun).saturating_sub(timeouts.poll);
-                return Next::after_defeat(state.ballot.lacks_entries(), took, timeouts);
+                return NextCampaign::after_defeat(state.ballot.lacks_entries(), took, timeouts);
             }
-            // After the pre-vote, the vote has a time limit of its own.
+            // After the pre-vote, the vote gets its own timeout.
             if state.ballot.round() != round {
                 round = state.ballot.round();
-                wait = Next::AfterSilence.wait(random(), timeouts);
+                wait = NextCampaign::AfterSilence.wait(random(), timeouts);
                 deadline = context.now() + wait;
             }
         }
         crate::log!(warn, "no leader was elected in time; {}", context.state().ballot.describe());
-        Next::AtOnce
+        NextCampaign::Immediately
     }
 }
 
 impl<R: AsyncRuntime> Peer<R> {
-    /// Asks for a vote, and records the answer in the ballot.
-    pub(in crate::raft) async fn ask_for_vote(
+    /// Requests a vote or pre-vote from this peer, and records the response in the ballot.
+    pub(in crate::raft) async fn request_vote(
         &self,
         rpc: VoteRequest<TypeConfig<R>>,
         pre_vote: bool,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
         let (context, term) = (&self.context, rpc.vote.leader_id.term);
-        assert_eq!(rpc.vote.leader_id.voted_for, context.host.own.member_id);
+        assert_eq!(rpc.vote.leader_id.voted_for, context.host.identity.member_id);
         assert!(!rpc.vote.committed, "a leader asks for no votes");
-        context.state().ballot.asked(term, pre_vote, self.id);
+        context.state().ballot.record_request(term, pre_vote, self.id);
         let message = pb::VoteRequest {
             vote: Some(rpc.vote.into()),
             last_log_id: rpc.last_log_id.map(Into::into),
@@ -262,19 +271,21 @@ impl<R: AsyncRuntime> Peer<R> {
             leader_ended: context.state().timer.is_failing_over(),
         };
         let request = if pre_vote { Request::PreVote(message) } else { Request::Vote(message) };
-        let (mut answer, may_lead) =
+        let (mut response, may_lead) =
             join(self.vote_call(term, request), context.may_elect(&message)).await;
         if pre_vote && context.state().timer.failover() == Some(Failover::Yielded) {
-            answer = Err(unexpected("this member supports another candidate"));
+            response = Err(unexpected("this member supports another candidate"));
         }
-        let noted = match &answer {
-            _ if !may_lead => Answer::MayLackEntries,
-            Ok(answer) if answer.vote_granted => Answer::Granted,
-            Ok(answer) => Answer::refused(&answer.vote, answer.last_log_id, rpc.last_log_id),
-            Err(error) => Answer::Failed(error.to_string()),
+        let outcome = match &response {
+            _ if !may_lead => VoteOutcome::MayLackEntries,
+            Ok(response) if response.vote_granted => VoteOutcome::Granted,
+            Ok(response) => {
+                VoteOutcome::from_rejection(&response.vote, response.last_log_id, rpc.last_log_id)
+            }
+            Err(error) => VoteOutcome::Failed(error.to_string()),
         };
-        context.state().ballot.answered(term, pre_vote, self.id, noted);
-        if may_lead { answer } else { Err(unexpected("another voter may have newer entries")) }
+        context.state().ballot.record_outcome(term, pre_vote, self.id, outcome);
+        if may_lead { response } else { Err(unexpected("another voter may have newer entries")) }
     }
 
     async fn vote_call(
@@ -284,26 +295,26 @@ impl<R: AsyncRuntime> Peer<R> {
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
         let (context, start) = (&self.context, self.context.now());
         let is_vote = matches!(request, Request::Vote(_));
-        let limit = if is_vote { context.timeouts.vote } else { context.timeouts.answer };
-        context.state().followers.votes.retain(|_, answer| answer.term == term);
-        let answer = self.call(request, limit).await;
-        let answer = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
-        let (Response::Vote(answer) | Response::PreVote(answer)) = answer else {
+        let limit = if is_vote { context.timeouts.vote } else { context.timeouts.response };
+        context.state().followers.votes.retain(|_, response| response.term == term);
+        let response = self.call(request, limit).await;
+        let response = response.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
+        let (Response::Vote(response) | Response::PreVote(response)) = response else {
             return Err(unexpected("not the answer to a vote request"));
         };
-        if let Some(last) = answer.last_log_id {
+        if let Some(last) = response.last_log_id {
             let mut took = context.since(start);
             if context.options.tolerates_slowness {
-                // This becomes the time limit for the first entries, which may be lost.
+                // This duration sets the timeout for the first entries, which may be lost.
                 took = took.min(context.timeouts.longest_round_trip);
             }
-            let known = VoteAnswer { term, last_index: last.index, took };
-            context.state().followers.votes.insert(self.id, known);
+            let vote_info = VoterInfo { term, last_index: last.index, took };
+            context.state().followers.votes.insert(self.id, vote_info);
         }
         Ok(VoteResponse {
-            vote: answer.vote.ok_or_else(|| unexpected("an answer without a vote"))?.into(),
-            vote_granted: answer.granted,
-            last_log_id: answer.last_log_id.map(LogId::from),
+            vote: response.vote.ok_or_else(|| unexpected("an answer without a vote"))?.into(),
+            vote_granted: response.granted,
+            last_log_id: response.last_log_id.map(LogId::from),
         })
     }
 }

@@ -1,5 +1,5 @@
-//! Measures the links between the voters for [`link_speed`](super::link_speed), and hands the
-//! leadership over if the leader's are bad.
+//! Measures the links between the voters for [`link_speed`](super::link_speed), and transfers
+//! leadership if the leader's links are slow.
 
 use std::time::Duration;
 
@@ -9,47 +9,50 @@ use futures_util::future::{join_all, ready};
 use futures_util::stream::FuturesUnordered;
 use openraft::AsyncRuntime;
 
-use super::link_speed::{Rival, Survey};
+use super::link_speed::{LinkMeasurement, VoterLinks};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::humanize::humanize_duration;
 use crate::limits::MAX_PING_BYTES;
-use crate::raft::replication::followers::Load;
+use crate::raft::replication::followers::LinkLoad;
 use crate::raft::{Consensus, PeerError};
 
-/// How many pings in a row must be late. One may be lost, or may have to open a connection.
-const PINGS: u32 = 3;
+/// How many consecutive pings must be late. A single ping may be lost, or may have to open a
+/// connection.
+const SLOW_PINGS_REQUIRED: u32 = 3;
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Runs as long as this member leads. It sends nothing while a majority answers quickly.
+    /// Monitors the leader's links for as long as this member leads. Sends nothing while a majority
+    /// responds quickly.
     pub(super) async fn watch_links(&self, term: u64) {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
-        let mut survey = None;
+        let mut measurement = None;
         loop {
             R::sleep(timeouts.link_check).await;
             let Some(load) = self.take_load() else { continue };
             if load.wait < timeouts.link_margin
-                || !context.state().links.may_hand_over(context.now())
-                || self.better_leader(load, &mut survey).await.is_none()
+                || !context.state().link_transfers.may_transfer(context.now())
+                || self.find_faster_leader(load, &mut measurement).await.is_none()
             {
                 continue;
             }
-            // The fault must last, and the others' links may have become worse too.
+            // Measure again: the fault must persist, and the other voters' links may have degraded
+            // too.
             R::sleep(timeouts.link_check).await;
-            let Some(Load { bytes, .. }) = self.take_load() else { continue };
-            let load = Load { bytes: bytes.max(load.bytes), ..load };
-            survey = None;
-            if let Some(rival) = self.better_leader(load, &mut survey).await {
-                self.yield_to(term, rival, load).await;
+            let Some(LinkLoad { bytes, .. }) = self.take_load() else { continue };
+            let load = LinkLoad { bytes: bytes.max(load.bytes), ..load };
+            measurement = None;
+            if let Some(candidate) = self.find_faster_leader(load, &mut measurement).await {
+                self.transfer_to_faster_voter(term, candidate, load).await;
             }
         }
     }
 
-    /// The longest wait for a majority and the backlog since the last call. `None` unless a
-    /// majority of others answers.
-    fn take_load(&self) -> Option<Load> {
-        let ((quorum, others), now) = (self.contact_with_voters(), self.context.now());
+    /// Returns the longest wait for a majority, and the backlog, since the last call. `None` unless
+    /// a majority of other voters responds.
+    fn take_load(&self) -> Option<LinkLoad> {
+        let ((quorum, others), now) = (self.quorum_status(), self.context.now());
         let mut loads = Vec::new();
         let mut bytes = 0;
         for (id, contact) in &mut self.context.state().followers.contacts {
@@ -61,56 +64,68 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
         loads.sort_unstable();
         let wait = *loads.get(quorum.needed.checked_sub(1)?)?;
-        // All messages may share one uplink, as do a rival's pings to the other followers.
+        // All messages may share one uplink, as do a candidate's pings to the other followers.
         let bytes = bytes.checked_div(quorum.others - 1)?;
-        (quorum.answering >= quorum.majority).then_some(Load { wait, bytes })
+        (quorum.responsive >= quorum.majority).then_some(LinkLoad { wait, bytes })
     }
 
-    /// A voter whose links would carry `load` much faster.
-    async fn better_leader(&self, load: Load, survey: &mut Option<Survey>) -> Option<Rival> {
+    /// Returns a voter whose links would carry `load` much faster, if there is one.
+    async fn find_faster_leader(
+        &self,
+        load: LinkLoad,
+        measurement: &mut Option<LinkMeasurement>,
+    ) -> Option<VoterLinks> {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let bytes = load.bytes.min(MAX_PING_BYTES);
-        if !survey.is_some_and(|survey| survey.is_valid(bytes, context.now(), timeouts)) {
-            let mut best = self.best_rival(bytes).await;
+        if !measurement
+            .is_some_and(|measurement| measurement.is_valid(bytes, context.now(), timeouts))
+        {
+            let mut best = self.fastest_voter(bytes).await;
             if best.is_none() {
-                // The others' links may be too narrow for that size, and still much better.
-                best = self.best_rival(bytes / 16).await;
+                // The other voters' links may lack the bandwidth for that size, and still be much
+                // better.
+                best = self.fastest_voter(bytes / 16).await;
             }
-            *survey = Some(Survey { best, at: context.now(), bytes });
+            *measurement = Some(LinkMeasurement { best, at: context.now(), bytes });
         }
-        let rival = survey.as_ref()?.best?;
-        if load.wait <= rival.limit(load.bytes, timeouts) {
+        let candidate = measurement.as_ref()?.best?;
+        if load.wait <= candidate.slow_threshold(load.bytes, timeouts) {
             return None;
         }
-        // The answers to entries also wait for the followers' disks, and those to pings do not.
-        let bytes = bytes.min(rival.bytes);
-        let limit = rival.limit(load.bytes + bytes, timeouts);
+        // Unlike pings, entries also wait for the followers' disks, so confirm with pings.
+        let bytes = bytes.min(candidate.bytes);
+        let limit = candidate.slow_threshold(load.bytes + bytes, timeouts);
         // A ping that fails at once says nothing about speed. A connection that loses large packets
         // breaks after some time, which may be less than the limit.
         let early = if context.options.tolerates_slowness { timeouts.link_margin } else { limit };
-        for _ in 0..PINGS {
+        for _ in 0..SLOW_PINGS_REQUIRED {
             let begun = context.now();
             let took = self.ping_majority(self.own_id, bytes, limit).await;
             if took.is_some() || context.since(begun) < early {
                 return None;
             }
         }
-        Some(rival)
+        Some(candidate)
     }
 
-    async fn best_rival(&self, bytes: usize) -> Option<Rival> {
-        let ask = |id: u64| async move {
+    async fn fastest_voter(&self, bytes: usize) -> Option<VoterLinks> {
+        let measure = |id: u64| async move {
             let request = Request::MeasureLinks(pb::MeasureLinks { bytes: bytes as u64 });
             let limit = self.context.timeouts.longest_round_trip;
-            let answer = self.context.peer(id).call(request, limit).await;
-            let Ok(Response::MeasureLinks(times)) = answer else { return None };
+            let response = self.context.peer(id).call(request, limit).await;
+            let Ok(Response::MeasureLinks(times)) = response else { return None };
             let round_trip = Duration::from_micros(times.empty_micros).min(limit);
             let padded = Duration::from_micros(times.padded_micros).min(limit);
-            Some(Rival { id, round_trip, transfer: padded.saturating_sub(round_trip), bytes })
+            Some(VoterLinks {
+                id,
+                round_trip,
+                transfer_time: padded.saturating_sub(round_trip),
+                bytes,
+            })
         };
         let others = self.voters().into_iter().filter(|id| *id != self.own_id);
-        let rivals = join_all(others.map(ask)).await.into_iter().flatten();
-        rivals.min_by_key(|rival| rival.round_trip + rival.transfer)
+        let candidates = join_all(others.map(measure)).await.into_iter().flatten();
+        candidates.min_by_key(|candidate| candidate.round_trip + candidate.transfer_time)
     }
 
     /// Tells `leader` how fast this member reaches a majority without it.
@@ -128,8 +143,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         Ok(pb::LinkTimes { padded_micros, empty_micros })
     }
 
-    /// The time until enough voters other than `leader` have answered to make a majority with this
-    /// member.
+    /// Measures the time until enough voters other than `leader` have responded to a ping to form a
+    /// majority with this member.
     async fn ping_majority(&self, leader: u64, bytes: usize, limit: Duration) -> Option<Duration> {
         let (voters, begun) = (self.voters(), self.context.now());
         let (needed, padding) = (voters.len() / 2, Bytes::from(vec![0; bytes]));
@@ -139,28 +154,30 @@ impl<R: AsyncRuntime> Consensus<R> {
         };
         let others = voters.into_iter().filter(|id| ![leader, self.own_id].contains(id));
         let pings: FuturesUnordered<_> = others.map(ping).collect();
-        let answers = pings.filter_map(ready).take(needed).count().await;
-        (answers == needed).then(|| self.context.since(begun))
+        let responses = pings.filter_map(ready).take(needed).count().await;
+        (responses == needed).then(|| self.context.since(begun))
     }
 
-    async fn yield_to(&self, term: u64, rival: Rival, load: Load) {
-        if self.writes.is_paused() {
+    async fn transfer_to_faster_voter(&self, term: u64, candidate: VoterLinks, load: LinkLoad) {
+        if self.write_gate.is_paused() {
             return;
         }
-        let (context, _paused) = (&self.context, self.writes.pause());
+        let (context, _paused) = (&self.context, self.write_gate.pause());
         crate::log!(
             warn,
             majority_answered_in = humanize_duration(load.wait),
-            between_the_others = humanize_duration(rival.round_trip + rival.transfer),
+            between_the_others = humanize_duration(candidate.round_trip + candidate.transfer_time),
             "{:x} hands over its leadership since its links are much slower than the others'",
             self.own_id
         );
-        context.state().links.note_hand_over(context.now(), &context.timeouts);
-        // A narrow link may need minutes for the backlog. The longest of the other logs can win
-        // without those entries, which are not committed.
-        let last = self.complete_log_of(rival.id).await;
-        let Some(successor) = last.map(|_| rival.id).or_else(|| self.successor()) else { return };
-        context.state().timer.stands_back_until = context.now() + context.timeouts.stand_back;
-        self.ask_to_take_over(term, successor, last).await;
+        context.state().link_transfers.record_transfer(context.now(), &context.timeouts);
+        // A low-bandwidth link may need minutes for the backlog. The voter with the longest log can
+        // win without those entries, which are not committed.
+        let last = self.catch_up_successor(candidate.id).await;
+        let Some(successor) = last.map(|_| candidate.id).or_else(|| self.successor()) else {
+            return;
+        };
+        context.state().timer.no_campaign_until = context.now() + context.timeouts.campaign_holdoff;
+        self.send_transfer_request(term, successor, last).await;
     }
 }

@@ -1,5 +1,5 @@
-//! Asks the other voters for their terms and the ends of their logs, which
-//! [`recovery`](super::recovery) needs.
+//! Queries the other voters for their terms and last log ids, which [`recovery`](super::recovery)
+//! needs.
 
 use std::sync::Arc;
 
@@ -14,37 +14,38 @@ use crate::platform::{PeerTarget, TransportError};
 use crate::raft::Consensus;
 use crate::raft::context::Context;
 use crate::raft::types::LogId;
-use crate::raft::well_formed::check_response;
+use crate::raft::validation::check_response;
 
-/// For how many polls a candidate's request waits for missing answers.
-const POLLS: u32 = 5;
+/// How many poll intervals a candidate's request waits for the other voters' responses.
+const MAX_POLLS: u32 = 5;
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Asks until this member is known to have all committed entries.
+    /// Queries the other voters periodically, until this member is known to have all committed
+    /// entries.
     pub async fn compare_logs(&self) {
         let context = &self.context;
         while !context.state().recovery.has_all_committed_entries() {
             for voter in context.other_voters() {
-                drop(R::spawn(context.clone().ask_for_end(context.host.members.target(voter))));
+                drop(R::spawn(context.clone().query_log_end(context.host.members.target(voter))));
             }
             R::sleep(context.timeouts.compare_logs).await;
         }
     }
 
-    /// Must precede a vote for `sender`, or an acknowledgement to it: waits for the other voters'
-    /// answers, and enters the highest term among them.
-    pub(in crate::raft) async fn recall_term(&self, sender: &pb::Vote) {
+    /// Waits for the other voters' responses, and enters the highest term among them. Must be
+    /// called before voting for `sender` or acknowledging its entries.
+    pub(in crate::raft) async fn recover_term(&self, sender: &pb::Vote) {
         let context = &self.context;
         if context.options.trusts_disks {
             return;
         }
-        let mut answered = context.answered.lock().subscribe();
+        let mut log_end_reported = context.log_end_reported.lock().subscribe();
         while !context.knows_other_logs() {
-            // The loop finds out which of the two has ended the wait.
-            let _ = R::timeout(context.timeouts.poll, answered.changed()).await;
+            // The loop checks whether a response or the timer ended the wait.
+            let _ = R::timeout(context.timeouts.poll, log_end_reported.changed()).await;
         }
         let term = context.state().recovery.forgotten_term(sender.node_id);
-        // A leader of that term needs no vote.
+        // A sender in a later term, or the elected leader of that term, makes this unnecessary.
         let is_passed = sender.term > term || (sender.term == term && sender.committed);
         if !is_passed && term > context.log.term() {
             self.enter_term_without_voting(term).await;
@@ -53,7 +54,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 }
 
 impl<R: AsyncRuntime> Context<R> {
-    /// Whether this member can already tell which logs are longer than its own.
+    /// Whether this member already knows which voters' logs are longer than its own.
     pub(super) fn knows_other_logs(&self) -> bool {
         let others: Vec<u64> = self.other_voters().map(|voter| voter.id).collect();
         self.state().recovery.knows_logs(&others, self.now(), &self.timeouts)
@@ -66,7 +67,7 @@ impl<R: AsyncRuntime> Context<R> {
         }
         let candidate = request.vote.unwrap_or_default().node_id;
         let end = request.last_log_id.map(LogId::from);
-        for _ in 0..POLLS {
+        for _ in 0..MAX_POLLS {
             let mut others: Vec<u64> = self.other_voters().map(|voter| voter.id).collect();
             others.retain(|id| *id != candidate);
             let verdict = self.state().recovery.may_elect(end, &others, self.now(), &self.timeouts);
@@ -78,36 +79,38 @@ impl<R: AsyncRuntime> Context<R> {
         false
     }
 
-    /// The member table may be behind the log, so it decides only until openraft has read the log.
+    /// The other voters. The member table may lag behind the log, so it is only authoritative until
+    /// openraft has read the log.
     fn other_voters(&self) -> impl Iterator<Item = Member> {
         let voters = self.voters();
         self.host.members.list().into_iter().filter(move |member| {
             let votes = voters.contains(&member.id) || (voters.is_empty() && !member.is_learner);
-            votes && member.id != self.host.own.member_id
+            votes && member.id != self.host.identity.member_id
         })
     }
 
-    /// Asks by a pre-vote for term 0, which changes nothing at the voter.
-    async fn ask_for_end(self: Arc<Self>, voter: PeerTarget) {
+    /// Queries the voter's last log id with a pre-vote for term 0, which has no effect on the
+    /// voter.
+    async fn query_log_end(self: Arc<Self>, voter: PeerTarget) {
         let id = voter.id;
-        let vote = pb::Vote { node_id: self.host.own.member_id, ..Default::default() };
-        let question = pb::VoteRequest { vote: Some(vote), ..Default::default() };
-        let request = pb::PeerRequest::of(Request::PreVote(question));
-        let answer = match self.host.transport.call(voter, request, self.timeouts.answer).await {
+        let vote = pb::Vote { node_id: self.host.identity.member_id, ..Default::default() };
+        let probe = pb::VoteRequest { vote: Some(vote), ..Default::default() };
+        let request = pb::PeerRequest::new(Request::PreVote(probe));
+        let reply = match self.host.transport.call(voter, request, self.timeouts.response).await {
             Ok(pb::PeerResponse { response: Some(it), .. }) if check_response(&it).is_err() => {
                 return;
             }
-            Ok(pb::PeerResponse { response: Some(Response::PreVote(answer)), .. }) => Some(answer),
+            Ok(pb::PeerResponse { response: Some(Response::PreVote(reply)), .. }) => Some(reply),
             Ok(_) | Err(TransportError::Timeout(_)) => return,
             Err(TransportError::Refused(_)) => None,
-            // A member that refuses connections counts as one without entries.
+            // A member that cannot be connected to counts as having no entries.
             Err(_) => Some(pb::VoteResponse::default()),
         };
-        match answer {
-            Some(answer) => self.state().recovery.note_answer(id, &answer, self.now()),
-            None => self.state().recovery.note_foreign(id, self.now()),
+        match reply {
+            Some(reply) => self.state().recovery.record_response(id, &reply, self.now()),
+            None => self.state().recovery.record_foreign_voter(id, self.now()),
         }
-        // Fails if no message waits.
-        let _ = self.answered.lock().send(());
+        // Fails if no task is waiting.
+        let _ = self.log_end_reported.lock().send(());
     }
 }

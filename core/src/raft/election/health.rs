@@ -2,101 +2,103 @@
 
 use std::time::Duration;
 
-use crate::raft::replication::followers::Contact;
+use crate::raft::replication::followers::FollowerContact;
 use crate::raft::timeouts::Timeouts;
 
-/// How many times longer than the others the leader must take for a write of its log (rule 22).
-const LOG_FACTOR: u32 = 3;
-/// The same for its state, whose flush takes several syncs.
-const STATE_FACTOR: u32 = 6;
+/// A log write counts as stalled only if it takes this many times longer than on the other voters
+/// (rule 22).
+const LOG_STALL_FACTOR: u32 = 3;
+/// The corresponding factor for the state machine, whose flush takes several syncs.
+const APPLY_STALL_FACTOR: u32 = 6;
 
-/// The voters at one moment, as the leader sees them.
+/// A point-in-time summary of the voters, as the leader sees them.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Quorum {
+pub(super) struct QuorumStatus {
     pub majority: usize,
-    /// How many others make a majority together with the leader.
+    /// How many other voters form a majority together with the leader.
     pub needed: usize,
     pub others: usize,
-    /// How many of the others answer.
-    pub answering: usize,
-    /// How many of those cannot call the leader.
-    pub cut_off: usize,
-    /// For how long a majority's answers are overdue.
+    /// How many of the other voters respond.
+    pub responsive: usize,
+    /// How many of the responsive voters cannot call the leader.
+    pub cannot_call: usize,
+    /// How long a majority's responses have been overdue.
     pub silence: Duration,
     /// How long a majority without the leader takes to store entries. Silent voters count as fast,
-    /// because they may only be cut off from the leader.
+    /// because they may merely be isolated from the leader.
     pub majority_store_time: Duration,
-    /// How long the fastest of those that answer takes.
+    /// How long the fastest responsive voter takes to store entries.
     pub best_store_time: Duration,
 }
 
-impl Quorum {
-    /// `others` are in the order of their silence. A leader that is being removed is not among the
-    /// `voters`.
-    pub(super) fn count(
+impl QuorumStatus {
+    /// Summarizes the contacts with the `others`, which are sorted by how long they have been
+    /// silent. A leader that is being removed is not counted in `voters`.
+    pub(super) fn from_contacts(
         voters: usize,
-        others: &[(u64, Contact)],
+        others: &[(u64, FollowerContact)],
         now: Duration,
         timeouts: &Timeouts,
-    ) -> Quorum {
+    ) -> QuorumStatus {
         assert!((others.len()..=others.len() + 1).contains(&voters));
         let majority = voters / 2 + 1;
         let needed = (majority - (voters - others.len())).min(others.len());
         let contacts = others.iter().map(|(_, contact)| contact);
-        let answering = contacts.filter(|contact| contact.silence(now) < timeouts.election);
-        // Over a slow link, a follower takes a late answer for a missing one. So its report counts
-        // only together with that of a follower with a fast link.
-        let reports = answering.clone().filter(|one| one.cannot_call);
+        let responsive = contacts.filter(|contact| contact.silence(now) < timeouts.election);
+        // Over a slow link, a follower mistakes a late response for a lost one. So its report
+        // counts only if a follower with a fast link reports the same.
+        let reports = responsive.clone().filter(|one| one.cannot_call);
         let is_credible = reports.clone().any(|one| one.round_trip < timeouts.election);
         let mut store_times: Vec<_> =
-            answering.clone().map(|one| one.store_time.get(now)).collect();
+            responsive.clone().map(|one| one.store_time.estimate(now)).collect();
         store_times.sort_unstable();
         let best_store_time = store_times.first().copied().unwrap_or_default();
         let slowest_needed = majority.checked_sub(others.len() - store_times.len() + 1);
-        let majority_store_time = slowest_needed.and_then(|place| store_times.get(place));
-        Quorum {
+        let majority_store_time = slowest_needed.and_then(|position| store_times.get(position));
+        QuorumStatus {
             majority_store_time: majority_store_time.copied().unwrap_or_default(),
             best_store_time,
             majority,
             needed,
             others: others.len(),
-            answering: answering.count(),
-            cut_off: if is_credible { reports.count() } else { 0 },
+            responsive: responsive.count(),
+            cannot_call: if is_credible { reports.count() } else { 0 },
             silence: others[..needed].last().map_or(Duration::ZERO, |(_, last)| last.silence(now)),
         }
     }
 }
 
-/// For how long each fault has lasted. These count heartbeats instead of reading the clock, so that
-/// a pause of this process does not look like a fault.
+/// How long each of the leader's faults has lasted. The durations count heartbeats instead of
+/// reading the clock, so that a pause of this process does not look like a fault.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LeaderHealth {
-    quorum: Quorum,
+    quorum: QuorumStatus,
     no_quorum: Duration,
     log_stalled: Duration,
     apply_stalled: Duration,
-    /// The largest allowance during that stall.
+    /// The largest allowance seen during the current apply stall.
     apply_allowance: Duration,
     not_callable: Duration,
 }
 
-/// Committed entries wait, and applying has made no progress since the last heartbeat.
+/// Committed entries are waiting, and the state machine has made no progress since the last
+/// heartbeat.
 #[derive(Clone, Copy)]
 pub(super) struct ApplyStall {
     /// How long a large entry and its flush may take on a healthy disk.
     pub allowance: Duration,
 }
 
-/// How a leadership ends.
+/// How a leader gives up its leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exit {
-    HandOver(Cause),
-    Resign(Cause),
+pub(super) enum LeaderExit {
+    Transfer(ExitCause),
+    StepDown(ExitCause),
 }
 
-/// Why a leadership ends.
+/// Why a leader gives up its leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Cause {
+pub(super) enum ExitCause {
     #[error("quorum is not active")]
     NoQuorum,
     #[error("its log's disk hangs")]
@@ -108,19 +110,19 @@ pub(super) enum Cause {
 }
 
 impl LeaderHealth {
-    /// The health one heartbeat interval later.
+    /// Returns the health after one more heartbeat interval.
     pub(super) fn tick(
         self,
-        quorum: Quorum,
+        quorum: QuorumStatus,
         log_stalled: Duration,
         apply_stall: Option<ApplyStall>,
         timeouts: &Timeouts,
     ) -> LeaderHealth {
-        assert!(quorum.cut_off <= quorum.answering);
-        assert!(quorum.answering <= quorum.others);
+        assert!(quorum.cannot_call <= quorum.responsive);
+        assert!(quorum.responsive <= quorum.others);
         let longer = |lasted: Duration| lasted + timeouts.heartbeat;
         let longer_if = |holds: bool, lasted| if holds { longer(lasted) } else { Duration::ZERO };
-        let callers = quorum.answering - quorum.cut_off;
+        let callers = quorum.responsive - quorum.cannot_call;
         LeaderHealth {
             quorum,
             no_quorum: longer(self.no_quorum).min(quorum.silence),
@@ -132,34 +134,36 @@ impl LeaderHealth {
         }
     }
 
-    /// The stalls of the log and of the state; zero where a successor would be no faster. Entries
-    /// may also be late because of this member's links, so a very long stall always counts.
+    /// Returns how long the log and the state machine have been stalled; zero where a successor
+    /// would be no faster. Entries may also be late because of this member's links, so a very long
+    /// stall always counts.
     fn stalls(&self, timeouts: &Timeouts) -> (Duration, Duration) {
         let unless_below = |stall, usual| if stall < usual { Duration::ZERO } else { stall };
-        let log = (self.quorum.majority_store_time * LOG_FACTOR).min(timeouts.longest_sync);
-        let state = (self.quorum.best_store_time * STATE_FACTOR).min(timeouts.longest_sync * 2);
+        let log = (self.quorum.majority_store_time * LOG_STALL_FACTOR).min(timeouts.longest_sync);
+        let state =
+            (self.quorum.best_store_time * APPLY_STALL_FACTOR).min(timeouts.longest_sync * 2);
         let apply_stalled = self.apply_stalled.saturating_sub(self.apply_allowance);
         (unless_below(self.log_stalled, log), unless_below(apply_stalled, state))
     }
 
-    /// Whether the leadership must end.
-    pub(super) fn judge(&self, timeouts: &Timeouts) -> Option<Exit> {
-        let Quorum { majority, others, answering, .. } = self.quorum;
+    /// Decides whether the leader must give up its leadership, and how.
+    pub(super) fn evaluate(&self, timeouts: &Timeouts) -> Option<LeaderExit> {
+        let QuorumStatus { majority, others, responsive, .. } = self.quorum;
         let (log_stalled, apply_stalled) = self.stalls(timeouts);
-        // The voters that do not answer this member may still answer its successor.
+        // Voters that do not respond to this member may still respond to its successor.
         let useless_for = self.not_callable.max(apply_stalled);
         let may_be_partitioned = others >= majority && useless_for >= timeouts.hung_disk;
-        if self.no_quorum >= timeouts.resign_without_quorum {
-            Some(Exit::Resign(Cause::NoQuorum))
-        } else if answering < majority && !may_be_partitioned {
+        if self.no_quorum >= timeouts.quorum_loss {
+            Some(LeaderExit::StepDown(ExitCause::NoQuorum))
+        } else if responsive < majority && !may_be_partitioned {
             let hangs = log_stalled >= timeouts.hung_disk;
-            (hangs && others >= majority).then_some(Exit::Resign(Cause::LogStalled))
+            (hangs && others >= majority).then_some(LeaderExit::StepDown(ExitCause::LogStalled))
         } else if log_stalled >= timeouts.log_stall {
-            Some(Exit::HandOver(Cause::LogStalled))
+            Some(LeaderExit::Transfer(ExitCause::LogStalled))
         } else if apply_stalled >= timeouts.hung_disk {
-            Some(Exit::HandOver(Cause::ApplyStalled))
+            Some(LeaderExit::Transfer(ExitCause::ApplyStalled))
         } else if self.not_callable >= timeouts.election {
-            Some(Exit::HandOver(Cause::NotCallable))
+            Some(LeaderExit::Transfer(ExitCause::NotCallable))
         } else {
             None
         }
@@ -168,47 +172,47 @@ impl LeaderHealth {
 
 #[cfg(test)]
 mod tests {
-    use super::Cause::*;
-    use super::Exit::*;
+    use super::ExitCause::*;
+    use super::LeaderExit::*;
     use super::*;
     use crate::raft::replication::followers::Followers;
 
     #[test]
-    fn when_a_lasting_fault_ends_a_leadership() {
-        // The rule, the number of other voters, how many of them answer, the fault, and after how
-        // many milliseconds the leadership ends.
-        for (rule, others, answering, fault, expected) in [
+    fn a_lasting_fault_ends_the_leadership_after_its_timeout() {
+        // Columns: the rule, the number of other voters, how many of them respond, the fault, and
+        // after how many milliseconds the leadership ends.
+        for (rule, others, responsive, fault, expected) in [
             (9, 2, 1, None, None),
-            (9, 2, 0, Some(NoQuorum), Some((2_000, Resign(NoQuorum)))),
-            (10, 2, 2, Some(LogStalled), Some((2_000, HandOver(LogStalled)))),
-            (10, 2, 1, Some(LogStalled), Some((5_000, Resign(LogStalled)))),
+            (9, 2, 0, Some(NoQuorum), Some((2_000, StepDown(NoQuorum)))),
+            (10, 2, 2, Some(LogStalled), Some((2_000, Transfer(LogStalled)))),
+            (10, 2, 1, Some(LogStalled), Some((5_000, StepDown(LogStalled)))),
             (10, 1, 1, Some(LogStalled), None),
-            (10, 2, 2, Some(ApplyStalled), Some((5_000, HandOver(ApplyStalled)))),
-            (11, 2, 1, Some(ApplyStalled), Some((5_000, HandOver(ApplyStalled)))),
-            (11, 2, 2, Some(NotCallable), Some((1_000, HandOver(NotCallable)))),
-            (11, 2, 1, Some(NotCallable), Some((5_000, HandOver(NotCallable)))),
+            (10, 2, 2, Some(ApplyStalled), Some((5_000, Transfer(ApplyStalled)))),
+            (11, 2, 1, Some(ApplyStalled), Some((5_000, Transfer(ApplyStalled)))),
+            (11, 2, 2, Some(NotCallable), Some((1_000, Transfer(NotCallable)))),
+            (11, 2, 1, Some(NotCallable), Some((5_000, Transfer(NotCallable)))),
             (11, 1, 1, Some(NotCallable), None),
         ] {
             let lasts = |cause| if fault == Some(cause) { Duration::MAX } else { Duration::ZERO };
-            let cut_off = if fault == Some(NotCallable) { answering } else { 0 };
+            let cannot_call = if fault == Some(NotCallable) { responsive } else { 0 };
             let silence = lasts(NoQuorum);
-            let base = Quorum { majority: 2, needed: 1, ..Quorum::default() };
-            let quorum = Quorum { others, answering, cut_off, silence, ..base };
-            let (timeouts, mut health) = (&Timeouts::of_etcd(), LeaderHealth::default());
+            let base = QuorumStatus { majority: 2, needed: 1, ..QuorumStatus::default() };
+            let quorum = QuorumStatus { others, responsive, cannot_call, silence, ..base };
+            let (timeouts, mut health) = (&Timeouts::etcd_defaults(), LeaderHealth::default());
             let ended = (1..=100).find_map(|heartbeat| {
                 let stall = ApplyStall { allowance: Duration::ZERO };
                 let stall = (fault == Some(ApplyStalled)).then_some(stall);
                 health = health.tick(quorum, lasts(LogStalled), stall, timeouts);
-                Some((heartbeat * 100, health.judge(timeouts)?))
+                Some((heartbeat * 100, health.evaluate(timeouts)?))
             });
             assert_eq!(ended, expected, "rule {rule}: {fault:?}, {quorum:?}");
         }
     }
 
     #[test]
-    fn a_stall_counts_later_if_the_others_are_slow_too() {
-        // The other voters' times for storing entries and after how long the leadership ends, in
-        // milliseconds. `None` is a silent voter.
+    fn the_stall_timeout_grows_if_the_other_voters_are_slow_too() {
+        // Columns: the other voters' store times (`None` is a silent voter), the fault, and when
+        // the leadership ends. Times are in milliseconds.
         for (others, fault, expected) in [
             (vec![Some(1), Some(1)], LogStalled, 2_000),
             (vec![Some(1), Some(2_300)], LogStalled, 6_900),
@@ -220,7 +224,7 @@ mod tests {
             (vec![Some(2_300), Some(2_300)], ApplyStalled, 13_800),
             (vec![Some(60_000), Some(60_000)], ApplyStalled, 20_000),
         ] {
-            let (timeouts, now) = (&Timeouts::of_etcd(), Duration::from_secs(100));
+            let (timeouts, now) = (&Timeouts::etcd_defaults(), Duration::from_secs(100));
             let contact = |(id, millis): (u64, &Option<u64>)| {
                 let heard = millis.map_or(Duration::ZERO, |_| now);
                 let mut contact = *Followers::default().contact(id, heard, timeouts);
@@ -228,14 +232,14 @@ mod tests {
                 (id, contact)
             };
             let contacts: Vec<_> = (2..).zip(&others).map(contact).collect();
-            let quorum = Quorum::count(others.len() + 1, &contacts, now, timeouts);
-            let quorum = Quorum { silence: Duration::ZERO, ..quorum };
+            let quorum = QuorumStatus::from_contacts(others.len() + 1, &contacts, now, timeouts);
+            let quorum = QuorumStatus { silence: Duration::ZERO, ..quorum };
             let log = if fault == LogStalled { Duration::MAX } else { Duration::ZERO };
             let state = (fault == ApplyStalled).then_some(ApplyStall { allowance: Duration::ZERO });
             let mut health = LeaderHealth::default();
             let ended = (1..=1_000).find(|_| {
                 health = health.tick(quorum, log, state, timeouts);
-                health.judge(timeouts).is_some()
+                health.evaluate(timeouts).is_some()
             });
             assert_eq!(ended, Some(expected / 100), "{fault:?}, {others:?}");
         }
@@ -243,13 +247,14 @@ mod tests {
 
     #[test]
     fn a_large_entry_extends_the_limit_and_a_hung_disk_still_ends_the_leadership() {
-        let quorum = Quorum { majority: 2, needed: 1, others: 2, answering: 2, ..<_>::default() };
-        let (timeouts, mut health) = (&Timeouts::of_etcd(), LeaderHealth::default());
+        let quorum =
+            QuorumStatus { majority: 2, needed: 1, others: 2, responsive: 2, ..<_>::default() };
+        let (timeouts, mut health) = (&Timeouts::etcd_defaults(), LeaderHealth::default());
         let ended = (1..=1_000).find(|heartbeat| {
-            // The flush ends a moment before the next entry is applied.
+            // The flush ends shortly before the next entry is applied.
             let allowance = Duration::from_secs(if *heartbeat < 100 { 20 } else { 0 });
             health = health.tick(quorum, Duration::ZERO, Some(ApplyStall { allowance }), timeouts);
-            health.judge(timeouts).is_some()
+            health.evaluate(timeouts).is_some()
         });
         assert_eq!(ended, Some(250));
     }

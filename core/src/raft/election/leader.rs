@@ -1,8 +1,9 @@
-//! A leader's heartbeats, and the end of a leadership that no longer works.
+//! The leader's heartbeats, and stepping down when it can no longer serve.
 //!
-//! openraft cannot step down within a term. So a leader that resigns stays openraft's leader, but
-//! sends nothing and reports itself as a follower. That needs no disk, and keeps its term as in
-//! etcd. It leaves openraft's leadership when it learns of a newer term or reaches a majority.
+//! openraft cannot step down within a term. So a leader that steps down remains openraft's leader,
+//! but sends nothing and reports itself as a follower. That needs no disk write, and keeps its term
+//! as in etcd. It leaves openraft's leader state when it learns of a newer term or reaches a
+//! majority.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,31 +14,31 @@ use futures_util::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
-use super::health::{ApplyStall, Exit, LeaderHealth, Quorum};
+use super::health::{ApplyStall, LeaderExit, LeaderHealth, QuorumStatus};
 use crate::humanize::humanize_duration;
 use crate::raft::Consensus;
-use crate::raft::replication::followers::Contact;
+use crate::raft::replication::followers::FollowerContact;
 use crate::raft::types::Vote;
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Does a leader's regular work whenever this member leads, until Raft stops. Calls
-    /// `on_resigned` when it resigns, which [`Consensus::follow_role`] does not see.
-    pub async fn lead(&self, on_resigned: &(dyn Fn() + Sync)) {
+    /// Runs the leader's periodic tasks whenever this member leads, until Raft stops. Calls
+    /// `on_step_down` when it steps down, which [`Consensus::follow_role`] does not see.
+    pub async fn lead(&self, on_step_down: &(dyn Fn() + Sync)) {
         let mut roles = self.watch_role();
         loop {
             while let Some(term) = self.elected_term() {
                 self.reset_contacts(term);
                 let leading = async {
-                    let (beats, links) =
+                    let (heartbeats, links) =
                         (self.send_heartbeats(term), self.watch_links(term).map(|()| None));
-                    let exit = select(pin!(beats), pin!(links)).await.factor_first().0;
+                    let exit = select(pin!(heartbeats), pin!(links)).await.factor_first().0;
                     if let Some(exit) = exit {
-                        self.end_leadership(term, exit, on_resigned).await;
+                        self.end_leadership(term, exit, on_step_down).await;
                     }
                 };
                 self.during_term(term, leading).await;
                 let mut state = self.context.state();
-                state.followers.note_quorum(Duration::ZERO, false);
+                state.followers.set_quorum_status(Duration::ZERO, false);
                 state.confirmations.end_term(term);
             }
             if !roles.changed().await {
@@ -46,7 +47,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Forgets the contacts of earlier terms. This term's first entry may already be under way.
+    /// Forgets the contacts of earlier terms. This term's first entry may already be in flight.
     fn reset_contacts(&self, term: u64) {
         let context = &self.context;
         context.state().followers.contacts.clear();
@@ -55,18 +56,19 @@ impl<R: AsyncRuntime> Consensus<R> {
         for id in self.voters().into_iter().filter(|id| *id != self.own_id) {
             if context.state().acknowledged.last(id, vote) < Some(last) {
                 let now = context.now();
-                context.peer(id).with_contact(|it| it.store_time.note_sent(last.index, now));
+                context.peer(id).with_contact(|it| it.store_time.record_sent(last.index, now));
             }
         }
     }
 
-    /// Runs `work` until it ends, or until this member is no longer openraft's leader in `term`.
+    /// Runs `work` until it completes, or until this member is no longer openraft's leader in
+    /// `term`.
     pub(super) async fn during_term(&self, term: u64, work: impl Future<Output = ()>) {
         let mut roles = self.watch_role();
         let ended = async {
             while self.elected_term() == Some(term) {
                 if !roles.changed().await {
-                    // Raft has stopped, and the node ends its tasks.
+                    // Raft has stopped, and the node will cancel this task.
                     std::future::pending::<()>().await;
                 }
             }
@@ -74,19 +76,20 @@ impl<R: AsyncRuntime> Consensus<R> {
         select(pin!(ended), pin!(work)).await;
     }
 
-    /// The term in which this member is openraft's leader, whether it has resigned or not.
+    /// The term in which this member is openraft's leader, whether it has stepped down or not.
     pub(in crate::raft) fn elected_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
 
-    /// Whether this member leads and has not resigned.
+    /// Whether this member is the leader and has not stepped down.
     pub(in crate::raft) fn leads(&self) -> bool {
-        self.elected_term().is_some_and(|term| !self.context.state().followers.has_resigned(term))
+        self.elected_term()
+            .is_some_and(|term| !self.context.state().followers.has_stepped_down(term))
     }
 
-    /// Sends heartbeats until the term ends, or until this member has to end its leadership.
-    async fn send_heartbeats(&self, term: u64) -> Option<Exit> {
+    /// Sends heartbeats until the term ends, or until this member has to give up its leadership.
+    async fn send_heartbeats(&self, term: u64) -> Option<LeaderExit> {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (mut health, mut former_progress) = (LeaderHealth::default(), (0, 0));
         loop {
@@ -106,78 +109,79 @@ impl<R: AsyncRuntime> Consensus<R> {
             let is_apply_stalled = applied < committed && progress == former_progress;
             let apply_stall = is_apply_stalled.then_some(ApplyStall { allowance: apply.allowance });
             former_progress = progress;
-            let (quorum, _) = self.contact_with_voters();
-            context.state().followers.note_quorum(quorum.silence, quorum.cut_off > 0);
+            let (quorum, _) = self.quorum_status();
+            context.state().followers.set_quorum_status(quorum.silence, quorum.cannot_call > 0);
             if context.options.keeps_log_for_lagging {
                 let first = self.first_needed();
                 context.state().keep_from = first;
             }
 
             health = health.tick(quorum, context.log.stalled_for(), apply_stall, timeouts);
-            if let Some(exit) = health.judge(timeouts) {
+            if let Some(exit) = health.evaluate(timeouts) {
                 return Some(exit);
             }
             self.raft.trigger().heartbeat().await.ok()?;
         }
     }
 
-    /// Also returns the other voters, in the order of their silence.
-    pub(super) fn contact_with_voters(&self) -> (Quorum, Vec<(u64, Contact)>) {
+    /// Returns the quorum's status, and the other voters sorted by how long they have been silent.
+    pub(super) fn quorum_status(&self) -> (QuorumStatus, Vec<(u64, FollowerContact)>) {
         let (now, timeouts, voters) = (self.context.now(), &self.context.timeouts, self.voters());
         let followers = &mut self.context.state().followers;
         let others = voters.iter().copied().filter(|id| *id != self.own_id);
         let mut others: Vec<_> =
             others.map(|id| (id, *followers.contact(id, now, timeouts))).collect();
         others.sort_by_key(|(_, contact)| contact.silence(now));
-        (Quorum::count(voters.len(), &others, now, timeouts), others)
+        (QuorumStatus::from_contacts(voters.len(), &others, now, timeouts), others)
     }
 
-    /// On the leader: the other voter that has most of the log, among those that answer if any do.
+    /// On the leader: the other voter with the most complete log, preferring voters that respond.
     pub(super) fn successor(&self) -> Option<u64> {
         let status = Some(self.status()).filter(|status| status.is_leader)?;
-        let rank = |(id, contact): &(u64, Contact)| {
-            let answers = contact.silence(self.context.now()) < self.context.timeouts.election;
-            (answers, status.matched.get(id).copied(), contact.heard)
+        let rank = |(id, contact): &(u64, FollowerContact)| {
+            let responses = contact.silence(self.context.now()) < self.context.timeouts.election;
+            (responses, status.matched.get(id).copied(), contact.last_heard)
         };
-        self.contact_with_voters().1.into_iter().max_by_key(rank).map(|(id, _)| id)
+        self.quorum_status().1.into_iter().max_by_key(rank).map(|(id, _)| id)
     }
 
-    /// Returns when this member is no longer openraft's leader in `term`.
-    async fn end_leadership(&self, term: u64, exit: Exit, on_resigned: &(dyn Fn() + Sync)) {
-        let (Exit::HandOver(reason) | Exit::Resign(reason)) = exit;
+    /// Transfers leadership or steps down, as `exit` says. Returns when this member is no longer
+    /// openraft's leader in `term`.
+    async fn end_leadership(&self, term: u64, exit: LeaderExit, on_step_down: &(dyn Fn() + Sync)) {
+        let (LeaderExit::Transfer(reason) | LeaderExit::StepDown(reason)) = exit;
         crate::log!(warn, "{:x} stepped down to follower since {reason}", self.own_id);
-        let _paused = self.writes.pause();
-        if let (Exit::HandOver(_), Some(successor)) = (exit, self.successor()) {
-            self.ask_to_take_over(term, successor, self.context.log.last_log_id()).await;
+        let _paused = self.write_gate.pause();
+        if let (LeaderExit::Transfer(_), Some(successor)) = (exit, self.successor()) {
+            self.send_transfer_request(term, successor, self.context.log.last_log_id()).await;
         }
-        self.context.state().followers.resign(term);
+        self.context.state().followers.step_down(term);
         self.context.state().confirmations.end_term(term);
-        on_resigned();
+        on_step_down();
         while self.elected_term() == Some(term) {
-            // This member may have the longest log, so it must be able to stand again.
+            // This member may have the longest log, so it must be able to campaign again.
             if self.context.log.stalled_for().is_zero() && self.reaches_majority().await {
-                self.leave_resigned_term().await;
+                self.leave_stepped_down_term().await;
             }
-            R::sleep(self.context.timeouts.repeat).await;
+            R::sleep(self.context.timeouts.resend).await;
         }
     }
 
     async fn reaches_majority(&self) -> bool {
-        let (Quorum { needed, .. }, others) = self.contact_with_voters();
-        let ask = |id: u64| self.context.peer(id).answers();
-        let mut answers: FuturesUnordered<_> =
-            others.into_iter().map(|(id, _)| id).map(ask).collect();
+        let (QuorumStatus { needed, .. }, others) = self.quorum_status();
+        let probe = |id: u64| self.context.peer(id).probe();
+        let mut responses: FuturesUnordered<_> =
+            others.into_iter().map(|(id, _)| id).map(probe).collect();
         let mut missing = needed;
         while missing > 0
-            && let Some(has_answered) = answers.next().await
+            && let Some(has_responded) = responses.next().await
         {
-            missing -= usize::from(has_answered);
+            missing -= usize::from(has_responded);
         }
         missing == 0
     }
 
-    /// Makes a leader that has resigned a follower in openraft too.
-    pub(super) async fn leave_resigned_term(&self) {
+    /// Makes a leader that has stepped down a follower in openraft too.
+    pub(super) async fn leave_stepped_down_term(&self) {
         let Some(term) = self.elected_term().filter(|_| !self.leads()) else { return };
         self.enter_term_without_voting(term + 1).await;
     }

@@ -1,9 +1,9 @@
-//! Which member leads. The rules and their reasons are in [the parent module](super).
+//! Leader election. The rules and their reasons are in [the parent module](super).
 //!
 //! | role | decides, without side effects | waits and sends |
 //! |---|---|---|
 //! | candidate | [`timer`], [`ballot`] | [`candidate`], [`failover`] |
-//! | voter | [`refusal`] | [`voter`] |
+//! | voter | [`rejection`] | [`voter`] |
 //! | both, after a restart | [`recovery`] | [`compare_logs`] |
 //! | leader | [`health`], [`link_speed`] | [`leader`], [`compare_links`], [`transfer`] |
 
@@ -16,7 +16,7 @@ mod health;
 mod leader;
 pub(super) mod link_speed;
 pub(super) mod recovery;
-mod refusal;
+mod rejection;
 pub(super) mod timer;
 mod transfer;
 mod voter;

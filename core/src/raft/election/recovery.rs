@@ -1,15 +1,16 @@
-//! Decides about elections while this member may lack entries that it has acknowledged (rule 8).
+//! Restricts elections while this member may lack entries that it has acknowledged (rule 8).
 //!
-//! Its log may be an older copy, restored while it was down. With its vote, a leader that lacks
-//! committed entries could be elected, or this member could become that leader. So until a leader
-//! has shown that this member has all committed entries, it only takes part in electing the member
-//! with the longest log that it can find: if one of the running members still has the entries, that
-//! member becomes leader. If it does not within ten election timeouts, for example because its disk
-//! hangs, any candidate will do that has all entries which a voter has reported as committed.
+//! The member's log may have been rolled back to an older copy while it was down. With its vote, a
+//! leader that lacks committed entries could be elected, or this member could become that leader.
+//! So until a leader has shown that this member has all committed entries, it only takes part in
+//! electing the member with the longest log that it can find: if one of the running members still
+//! has the entries, that member becomes leader. If it does not within ten election timeouts, for
+//! example because its disk hangs, any candidate is accepted that has all entries which a voter has
+//! reported as committed.
 //!
-//! It may also have forgotten a vote. It would then vote twice in that term, or acknowledge the
-//! entries of a leader that its own vote has deposed. The candidate that got the vote is still in
-//! that term or a later one. So this member first enters the highest term that a voter reports.
+//! The member may also have forgotten a vote. It would then vote twice in that term, or acknowledge
+//! the entries of a leader that its own vote has deposed. The candidate that got the vote is still
+//! in that term or a later one. So this member first enters the highest term that a voter reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,18 +19,18 @@ use crate::api::coraclepb as pb;
 use crate::raft::timeouts::Timeouts;
 use crate::raft::types::LogId;
 
-/// What this member has learned about the logs since it started.
+/// What this member has learned about the other voters' logs since it started.
 #[derive(Default)]
 pub(in crate::raft) struct LogRecovery {
     started: Duration,
     is_finished: bool,
-    /// The last answers of the other voters, and when they arrived.
-    ends: BTreeMap<u64, (Option<LogId>, Duration)>,
+    /// The last log id that each voter has reported, and when the response arrived.
+    log_ends: BTreeMap<u64, (Option<LogId>, Duration)>,
     /// The last entry that each voter has reported as committed.
     committed: BTreeMap<u64, LogId>,
-    /// The term in each voter's first answer. Later terms began after this member's start.
+    /// The term in each voter's first response. Later terms began after this member started.
     terms: BTreeMap<u64, u64>,
-    /// When this member first refused a candidate in favour of a longer log.
+    /// When this member first rejected a candidate in favour of a longer log.
     first_veto: Option<Duration>,
 }
 
@@ -43,7 +44,8 @@ pub(in crate::raft) fn reaches_commit(message: &pb::AppendEntries) -> bool {
 }
 
 impl LogRecovery {
-    /// A member that is known to be new has acknowledged nothing, and needs no recovery.
+    /// Creates the recovery state. A member that is known to be new has acknowledged nothing, and
+    /// needs no recovery.
     pub(in crate::raft) fn new(is_member_new: bool) -> LogRecovery {
         LogRecovery { is_finished: is_member_new, ..LogRecovery::default() }
     }
@@ -61,39 +63,44 @@ impl LogRecovery {
         self.is_finished
     }
 
-    pub(super) fn note_answer(&mut self, voter: u64, answer: &pb::VoteResponse, now: Duration) {
-        if let Some(reported) = answer.committed.map(LogId::from) {
+    pub(super) fn record_response(
+        &mut self,
+        voter: u64,
+        response: &pb::VoteResponse,
+        now: Duration,
+    ) {
+        if let Some(reported) = response.committed.map(LogId::from) {
             let known = self.committed.entry(voter).or_insert(reported);
             *known = reported.max(*known);
         }
-        if let Some(vote) = answer.vote {
+        if let Some(vote) = response.vote {
             self.terms.entry(voter).or_insert(vote.term);
         }
-        self.ends.insert(voter, (answer.last_log_id.map(LogId::from), now));
+        self.log_ends.insert(voter, (response.last_log_id.map(LogId::from), now));
     }
 
-    /// Forgets the answers of a voter whose entries are not this cluster's.
-    pub(super) fn note_foreign(&mut self, voter: u64, now: Duration) {
+    /// Forgets the responses of a voter whose entries do not belong to this cluster.
+    pub(super) fn record_foreign_voter(&mut self, voter: u64, now: Duration) {
         self.committed.remove(&voter);
         self.terms.remove(&voter);
-        self.ends.insert(voter, (None, now));
+        self.log_ends.insert(voter, (None, now));
     }
 
-    /// The highest term in which this member may have voted for another member than `sender`.
+    /// The highest term in which this member may have voted for a member other than `sender`.
     pub(super) fn forgotten_term(&self, sender: u64) -> u64 {
         let others = self.terms.iter().filter(|(voter, _)| **voter != sender);
         others.map(|(_, term)| *term).max().unwrap_or(0)
     }
 
-    /// Whether each of `voters` has told the end of its log, or has had the time to do so.
+    /// Whether each of `voters` has reported its last log id, or has timed out.
     pub(super) fn knows_logs(&self, voters: &[u64], now: Duration, timeouts: &Timeouts) -> bool {
         self.is_finished
-            || now >= self.started + timeouts.answer
-            || voters.iter().all(|voter| self.ends.contains_key(voter))
+            || now >= self.started + timeouts.response
+            || voters.iter().all(|voter| self.log_ends.contains_key(voter))
     }
 
-    /// Whether a candidate whose log ends at `end` may be elected, and not one of the `others`.
-    /// `None` while their answers are missing.
+    /// Whether a candidate whose log ends at `end` may be elected, rather than one of the `others`.
+    /// `None` while their responses are pending.
     pub(super) fn may_elect(
         &mut self,
         end: Option<LogId>,
@@ -110,8 +117,9 @@ impl LogRecovery {
         if end < self.committed.values().max().copied() {
             return Some(false);
         }
-        let mut answers = others.iter().filter_map(|voter| self.ends.get(voter));
-        let is_longest = !answers.any(|(other, at)| *other > end && now < *at + timeouts.answer);
+        let mut responses = others.iter().filter_map(|voter| self.log_ends.get(voter));
+        let is_longest =
+            !responses.any(|(other, at)| *other > end && now < *at + timeouts.response);
         Some(is_longest || now >= *self.first_veto.get_or_insert(now) + timeouts.longest_log_veto)
     }
 }
@@ -120,14 +128,14 @@ impl LogRecovery {
 mod tests {
     use super::*;
 
-    /// The other voter has 10 entries, of which 8 are committed. The rows follow each other.
+    /// The other voter has 10 entries, of which 8 are committed. The cases run in sequence.
     #[test]
-    fn which_candidates_a_restarted_member_helps() {
+    fn a_restarted_member_supports_only_the_longest_log_for_a_while() {
         let entry = |index| Some(pb::LogId { term: 1, index, node_id: 0 });
-        let answer =
+        let response =
             pb::VoteResponse { last_log_id: entry(10), committed: entry(8), ..Default::default() };
         let mut recovery = LogRecovery::new(false);
-        for (case, second, has_answered, end, expected) in [
+        for (case, second, has_responded, end, expected) in [
             ("the voter has not answered yet", 1, false, 10, None),
             ("the voter stays silent", 2, false, 5, Some(true)),
             ("the longest log", 3, true, 10, Some(true)),
@@ -138,11 +146,11 @@ mod tests {
             ("a committed entry is missing", 99, false, 7, Some(false)),
         ] {
             let (now, end) = (Duration::from_secs(second), entry(end).map(LogId::from));
-            if has_answered {
-                recovery.note_answer(2, &answer, now);
+            if has_responded {
+                recovery.record_response(2, &response, now);
             }
             assert_eq!(
-                recovery.may_elect(end, &[2], now, &Timeouts::of_etcd()),
+                recovery.may_elect(end, &[2], now, &Timeouts::etcd_defaults()),
                 expected,
                 "{case}"
             );

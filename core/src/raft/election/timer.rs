@@ -1,4 +1,5 @@
-//! When this member last supported another one, and how long it waits before it stands itself.
+//! The election timer: when this member last supported a leader or candidate, and how long it waits
+//! before it campaigns.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -6,81 +7,86 @@ use std::time::Duration;
 use crate::raft::storage::log::VoteWrite;
 use crate::raft::timeouts::Timeouts;
 
-/// After this many futile campaigns, a member asks for pre-votes (rule 2).
-const FUTILE_CAMPAIGNS: u32 = 3;
+/// After this many futile campaigns, a member requests pre-votes (rule 2).
+const MAX_FUTILE_CAMPAIGNS: u32 = 3;
 
-/// Times are by the host's clock.
+/// The state that determines when this member campaigns. Times are on the host's clock.
 #[derive(Clone, Copy)]
 pub(in crate::raft) struct ElectionTimer {
-    /// Until then, a leader may rely on what this member promised before its start (rule 5).
+    /// Until this time, a leader may rely on a lease that this member promised before it restarted
+    /// (rule 5).
     pub promised_until: Duration,
-    /// Until then, this member leaves the leadership to the others (rule 20).
-    pub stands_back_until: Duration,
-    /// When this member last had a reason not to stand for election.
+    /// Until this time, this member does not campaign, because its links are slow (rule 20).
+    pub no_campaign_until: Duration,
+    /// When the timer was last reset, that is, when this member last had a reason not to campaign.
     pub reset_at: Duration,
-    /// For how long this process has not run since then (rule 23).
+    /// How long this process has been paused since `reset_at` (rule 23).
     paused: Duration,
-    /// The highest term in which this member has refused its vote (rule 2).
-    pub refused_term: u64,
-    /// How often a voter with a longer log has refused this member's campaign, or this member has
-    /// refused a candidate only because its campaigns were ahead, since it last followed a leader.
+    /// The highest term in which this member has rejected a vote request (rule 2).
+    pub rejected_term: u64,
+    /// The number of futile campaigns since this member last followed a leader: either a voter with
+    /// a longer log rejected it, or it rejected a candidate only because its own campaigns had
+    /// raised the term.
     pub futile_campaigns: u32,
-    supported: Supported,
+    supported: SupportedMember,
 }
 
-/// A request for this member's vote that will probably be granted, but is not answered yet.
+/// A vote request that this member will probably grant, but has not responded to yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::raft) struct PendingVote {
     pub term: u64,
     pub candidate: u64,
 }
 
-/// The member that this one last supported, and when.
+/// The leader or candidate that this member last supported, and when.
 #[derive(Clone, Copy)]
-enum Supported {
+enum SupportedMember {
     None,
     Leader { id: u64, term: u64, at: Duration },
-    EndedLeader(Failover),
+    ExitedLeader(Failover),
     Candidate { id: u64, at: Duration },
 }
 
-/// The state of the early campaign after the end of a leader's process (rule 18).
+/// The state of the fast failover after a leader's process has exited (rule 18).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failover {
-    /// This member stands, or is about to, in place of this leader.
-    Replaces(u64),
-    /// It has granted a pre-vote to a member with a longer log or a higher ID.
+    /// This member is campaigning, or is about to, to replace the given leader.
+    Replacing(u64),
+    /// This member has granted a pre-vote to a member with a longer log or a higher ID.
     Yielded,
-    /// It has not replaced this leader, and the usual waits apply.
+    /// This member has failed to replace the given leader, and the usual timeouts apply.
     Failed(u64),
 }
 
 impl ElectionTimer {
-    pub(in crate::raft) fn start(now: Duration, former_promise: Option<Duration>) -> ElectionTimer {
+    pub(in crate::raft) fn start(
+        now: Duration,
+        previous_lease_promise: Option<Duration>,
+    ) -> ElectionTimer {
         ElectionTimer {
-            promised_until: now + former_promise.unwrap_or_default(),
-            stands_back_until: now,
+            promised_until: now + previous_lease_promise.unwrap_or_default(),
+            no_campaign_until: now,
             reset_at: now,
             paused: Duration::ZERO,
-            refused_term: 0,
+            rejected_term: 0,
             futile_campaigns: 0,
-            supported: Supported::None,
+            supported: SupportedMember::None,
         }
     }
 
-    /// Whether this member asks for pre-votes even with `--pre-vote=false` (rules 2 and 18).
+    /// Whether this member requests pre-votes even with `--pre-vote=false` (rules 2 and 18).
     pub(super) fn needs_pre_vote(&self) -> bool {
-        let is_futile = self.futile_campaigns >= FUTILE_CAMPAIGNS;
+        let is_futile = self.futile_campaigns >= MAX_FUTILE_CAMPAIGNS;
         is_futile || self.is_failing_over()
     }
 
-    /// When a `wait` for a leader ends.
+    /// When an election timeout of `wait` expires.
     pub(super) fn deadline(&self, wait: Duration) -> Duration {
-        (self.reset_at + self.paused + wait).max(self.promised_until).max(self.stands_back_until)
+        (self.reset_at + self.paused + wait).max(self.promised_until).max(self.no_campaign_until)
     }
 
-    /// When a `wait` ends that begins after this member's last vote was written, and counts the
-    /// duration of that write as one election timeout (rule 22).
+    /// When an election timeout of `wait` expires if it starts after this member's last vote was
+    /// written, and counts the duration of that write as one election timeout (rule 22).
     pub(super) fn deadline_after_vote(
         &self,
         write: VoteWrite,
@@ -97,8 +103,8 @@ impl ElectionTimer {
         }
     }
 
-    /// Records that this process has not run during the last `pause`.
-    pub(super) fn note_pause(&mut self, pause: Duration, now: Duration) {
+    /// Records that this process was just paused for `pause`.
+    pub(super) fn record_pause(&mut self, pause: Duration, now: Duration) {
         self.paused += pause.min(now.saturating_sub(self.reset_at));
     }
 
@@ -109,137 +115,149 @@ impl ElectionTimer {
 
     /// Restarts the timer because a leader was heard.
     pub(in crate::raft) fn follow(&mut self, id: u64, term: u64, now: Duration) {
-        // A late message of an earlier leader must not end the promise to the current one.
-        if !matches!(self.supported, Supported::Leader { term: known, .. } if known > term) {
-            self.supported = Supported::Leader { id, term, at: now };
+        // A late message from an earlier leader must not end the promise to the current one.
+        if !matches!(self.supported, SupportedMember::Leader { term: known, .. } if known > term) {
+            self.supported = SupportedMember::Leader { id, term, at: now };
             self.futile_campaigns = 0;
             self.reset(now);
         }
     }
 
     /// Restarts the timer because a vote was granted, unless `candidate` has failed to win with the
-    /// previous one (rule 7). Its request arrived at `asked`.
-    pub(super) fn note_vote(&mut self, candidate: u64, asked: Duration, now: Duration) {
-        assert!(asked <= now);
+    /// previous vote (rule 7). Its request arrived at `requested_at`.
+    pub(super) fn record_vote(&mut self, candidate: u64, requested_at: Duration, now: Duration) {
+        assert!(requested_at <= now);
         let is_new = match self.supported {
-            Supported::None | Supported::EndedLeader(_) => true,
-            // A leader that was heard since the request arrived relies on this member.
-            Supported::Leader { at, .. } => at < asked,
-            Supported::Candidate { id, .. } => id != candidate,
+            SupportedMember::None | SupportedMember::ExitedLeader(_) => true,
+            // A leader that was heard since the request arrived relies on this member's support.
+            SupportedMember::Leader { at, .. } => at < requested_at,
+            SupportedMember::Candidate { id, .. } => id != candidate,
         };
         if is_new {
-            self.supported = Supported::Candidate { id: candidate, at: now };
+            self.supported = SupportedMember::Candidate { id: candidate, at: now };
             self.reset(now);
         }
     }
 
     /// Whether this member has recently heard a leader of `own_term` or a later one (rule 4).
     pub(super) fn follows(&self, own_term: u64, now: Duration, timeouts: &Timeouts) -> bool {
-        let Supported::Leader { term, at, .. } = self.supported else { return false };
+        let SupportedMember::Leader { term, at, .. } = self.supported else { return false };
         term >= own_term && now < at + timeouts.election
     }
 
     /// The term of the leader that this member follows, if it has heard that leader after `time`.
     pub(super) fn term_heard_after(&self, time: Duration) -> Option<u64> {
-        let Supported::Leader { term, at, .. } = self.supported else { return None };
+        let SupportedMember::Leader { term, at, .. } = self.supported else { return None };
         (at > time).then_some(term)
     }
 
-    /// Stops following `member`, whose process has ended. Returns whether it led in `own_term`.
-    pub(super) fn note_ended(&mut self, member: u64, own_term: u64) -> bool {
-        let Supported::Leader { id, term, .. } = self.supported else { return false };
+    /// Stops following `member`, whose process has exited. Returns whether it was the leader in
+    /// `own_term`.
+    pub(super) fn on_member_exited(&mut self, member: u64, own_term: u64) -> bool {
+        let SupportedMember::Leader { id, term, .. } = self.supported else { return false };
         let has_led = id == member && term >= own_term;
         if has_led {
-            self.supported = Supported::EndedLeader(Failover::Replaces(member));
+            self.supported = SupportedMember::ExitedLeader(Failover::Replacing(member));
         }
         has_led
     }
 
     pub(super) fn failover(&self) -> Option<Failover> {
-        let Supported::EndedLeader(failover) = self.supported else { return None };
+        let SupportedMember::ExitedLeader(failover) = self.supported else { return None };
         Some(failover)
     }
 
     pub(super) fn is_failing_over(&self) -> bool {
-        matches!(self.failover(), Some(Failover::Replaces(_)))
+        matches!(self.failover(), Some(Failover::Replacing(_)))
     }
 
-    pub(super) fn note_pre_vote(&mut self) {
+    pub(super) fn record_pre_vote(&mut self) {
         if self.is_failing_over() {
-            self.supported = Supported::EndedLeader(Failover::Yielded);
+            self.supported = SupportedMember::ExitedLeader(Failover::Yielded);
         }
     }
 
     pub(super) fn end_failover(&mut self) {
         match self.failover() {
-            Some(Failover::Replaces(id)) => {
-                self.supported = Supported::EndedLeader(Failover::Failed(id))
+            Some(Failover::Replacing(id)) => {
+                self.supported = SupportedMember::ExitedLeader(Failover::Failed(id))
             }
-            Some(Failover::Yielded) => self.supported = Supported::None,
+            Some(Failover::Yielded) => self.supported = SupportedMember::None,
             Some(Failover::Failed(_)) | None => {}
         }
     }
 
-    /// Called when a voter with a shorter log has found the leader's end too, and would now agree.
-    pub(super) fn repeat_failover(&mut self) {
+    /// Retries a failed failover. Called when a voter with a shorter log has also detected the
+    /// leader's exit, and would now grant its vote.
+    pub(super) fn retry_failover(&mut self) {
         if let Some(Failover::Failed(id)) = self.failover() {
-            self.supported = Supported::EndedLeader(Failover::Replaces(id));
+            self.supported = SupportedMember::ExitedLeader(Failover::Replacing(id));
         }
     }
 
-    /// Whether this member has recently voted for another one (rule 6).
+    /// Whether this member has recently voted for another member (rule 6).
     pub(super) fn has_voted(&self, now: Duration, timeouts: &Timeouts) -> bool {
-        matches!(self.supported, Supported::Candidate { at, .. } if now < at + timeouts.election)
+        matches!(self.supported, SupportedMember::Candidate { at, .. } if now < at + timeouts.election)
     }
 }
 
 /// When the next campaign begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    /// After a part of an election timeout plus this duration, unless a leader is heard.
+pub(super) enum NextCampaign {
+    /// After a fraction of an election timeout plus this duration, unless a leader is heard.
     Early(Duration),
     /// After one to two election timeouts without a leader.
     AfterSilence,
     /// After at most one and a half election timeouts without the current leader.
     AfterLeaderLoss,
-    AtOnce,
+    Immediately,
 }
 
-impl Next {
-    /// After a start (rules 1 and 5). A pre-vote cannot disturb a leader that was not heard yet.
-    pub(super) fn after_start(pre_vote: bool, keeps_leases: bool, timeouts: &Timeouts) -> Next {
-        match pre_vote && !keeps_leases {
-            true => Next::Early(timeouts.first_campaign),
-            false => Next::AfterSilence,
+impl NextCampaign {
+    /// The first campaign after startup (rules 1 and 5). A pre-vote cannot disrupt a leader that
+    /// was not heard yet.
+    pub(super) fn after_start(
+        pre_vote: bool,
+        uses_leader_leases: bool,
+        timeouts: &Timeouts,
+    ) -> NextCampaign {
+        match pre_vote && !uses_leader_leases {
+            true => NextCampaign::Early(timeouts.first_campaign),
+            false => NextCampaign::AfterSilence,
         }
     }
 
-    /// After a leader's last message (rule 1). Without pre-votes, candidates that stand together
-    /// split the vote (rule 6), so they need the wider range.
-    pub(super) fn after_leader(pre_vote: bool) -> Next {
-        if pre_vote { Next::AfterLeaderLoss } else { Next::AfterSilence }
+    /// The campaign after a leader's last message (rule 1). Without pre-votes, simultaneous
+    /// candidates split the vote (rule 6), so they need the wider range.
+    pub(super) fn after_leader(pre_vote: bool) -> NextCampaign {
+        if pre_vote { NextCampaign::AfterLeaderLoss } else { NextCampaign::AfterSilence }
     }
 
-    /// After a lost election (rules 1 and 2). Another member may have won, whose first message
-    /// needs some round trips and syncs, so the wait grows with the time that the answers `took`.
-    pub(super) fn after_defeat(lacks_entries: bool, took: Duration, timeouts: &Timeouts) -> Next {
+    /// The campaign after a lost election (rules 1 and 2). Another member may have won, and its
+    /// first message needs some round trips and syncs, so the timeout grows with the time that the
+    /// responses `took`.
+    pub(super) fn after_defeat(
+        lacks_entries: bool,
+        took: Duration,
+        timeouts: &Timeouts,
+    ) -> NextCampaign {
         match lacks_entries {
-            true => Next::AfterSilence,
-            false => Next::Early((took * 3).min(timeouts.election)),
+            true => NextCampaign::AfterSilence,
+            false => NextCampaign::Early((took * 3).min(timeouts.election)),
         }
     }
 
-    /// The wait, in whole milliseconds, chosen by a random number.
+    /// Draws the timeout, in whole milliseconds, using the number `random`.
     pub(super) fn wait(self, random: u64, timeouts: &Timeouts) -> Duration {
         let draw = |range: &Range<Duration>| {
             let width = u64::try_from((range.end - range.start).as_millis()).unwrap_or(u64::MAX);
             range.start + Duration::from_millis(random % width.max(1))
         };
         match self {
-            Next::Early(more) => draw(&timeouts.early_campaign) + more,
-            Next::AfterSilence => draw(&timeouts.campaign),
-            Next::AfterLeaderLoss => draw(&timeouts.leader_loss),
-            Next::AtOnce => Duration::ZERO,
+            NextCampaign::Early(more) => draw(&timeouts.early_campaign) + more,
+            NextCampaign::AfterSilence => draw(&timeouts.campaign),
+            NextCampaign::AfterLeaderLoss => draw(&timeouts.leader_loss),
+            NextCampaign::Immediately => Duration::ZERO,
         }
     }
 }
@@ -249,14 +267,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_waits_before_a_campaign() {
-        let timeouts = &Timeouts::of_etcd();
-        let start = |pre_vote, keeps_leases| Next::after_start(pre_vote, keeps_leases, timeouts);
-        let defeat = |lacks, took| Next::after_defeat(lacks, Duration::from_millis(took), timeouts);
+    fn election_timeouts_are_drawn_from_the_range_for_each_case() {
+        let timeouts = &Timeouts::etcd_defaults();
+        let start = |pre_vote, uses_leader_leases| {
+            NextCampaign::after_start(pre_vote, uses_leader_leases, timeouts)
+        };
+        let defeat =
+            |lacks, took| NextCampaign::after_defeat(lacks, Duration::from_millis(took), timeouts);
         for (case, next, shortest, longest) in [
-            ("1: there is no leader", Next::AfterSilence, 1_100, 1_999),
-            ("1: the leader is silent", Next::after_leader(true), 1_100, 1_499),
-            ("1: the same without pre-votes", Next::after_leader(false), 1_100, 1_999),
+            ("1: there is no leader", NextCampaign::AfterSilence, 1_100, 1_999),
+            ("1: the leader is silent", NextCampaign::after_leader(true), 1_100, 1_499),
+            ("1: the same without pre-votes", NextCampaign::after_leader(false), 1_100, 1_999),
             ("1: a start", start(true, false), 500, 1_299),
             ("1: a start without pre-votes", start(false, false), 1_100, 1_999),
             ("5: a start with leases", start(true, true), 1_100, 1_999),
@@ -272,11 +293,11 @@ mod tests {
     #[test]
     fn a_pause_extends_only_the_wait_in_which_it_occurs() {
         let (mut timer, at) = (ElectionTimer::start(Duration::ZERO, None), Duration::from_secs);
-        timer.note_pause(at(60), at(61));
+        timer.record_pause(at(60), at(61));
         assert_eq!(timer.deadline(at(2)), at(62));
         // After the next pause, the leader's message is read first.
         timer.follow(7, 1, at(120));
-        timer.note_pause(at(58), at(120));
+        timer.record_pause(at(58), at(120));
         assert_eq!(timer.deadline(at(2)), at(122));
     }
 
@@ -285,7 +306,7 @@ mod tests {
         let mut timer = ElectionTimer::start(Duration::ZERO, None);
         for (second, candidate, reset_at) in [(1, 7, 1), (2, 7, 1), (3, 8, 3), (4, 7, 4)] {
             let now = Duration::from_secs(second);
-            timer.note_vote(candidate, now, now);
+            timer.record_vote(candidate, now, now);
             assert_eq!(timer.reset_at.as_secs(), reset_at);
         }
     }

@@ -1,7 +1,7 @@
-//! Hands the leadership to another voter (rule 19; Raft dissertation, section 3.10).
+//! Transfers leadership to another voter (rule 19; Raft dissertation, section 3.10).
 //!
 //! openraft's leader cannot continue after a failed transfer: it stops heartbeats, reads and writes
-//! for the rest of the term. So only the successor's side is openraft's.
+//! for the rest of the term. So Coracle uses openraft only on the successor's side.
 
 use std::time::Duration;
 
@@ -13,42 +13,42 @@ use openraft::raft::TransferLeaderRequest;
 
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
-use crate::raft::ask::ask_until_answered;
 use crate::raft::convert::Malformed;
-use crate::raft::replication::append::Answer;
+use crate::raft::hedge::hedged_request;
+use crate::raft::replication::append::AppendOutcome;
 use crate::raft::runtime;
 use crate::raft::types::{LogId, Vote};
 use crate::raft::{Consensus, PeerError};
 use crate::trace::{Event, Note};
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Asks each of `successors` once to take over, in the order in which they are ready. Returns
-    /// when the term has ended or all have failed. The caller limits the time.
+    /// Tries each of `successors` once, in the order in which they become ready. Returns when the
+    /// term has ended or all have failed. The caller applies the timeout.
     pub async fn transfer_leadership(&self, mut successors: Vec<u64>) {
         let Some(term) = self.elected_term() else { return };
         let attempts = async {
             while !successors.is_empty() {
                 let ready = |id| self.wait_until_ready(term, id).boxed();
                 let first = select_all(successors.iter().copied().map(ready));
-                let place = first.await.1;
-                let (successor, _paused) = (successors.remove(place), self.writes.pause());
-                if let Some(last) = self.complete_log_of(successor).await {
-                    self.ask_to_take_over(term, successor, Some(last)).await;
+                let position = first.await.1;
+                let (successor, _paused) = (successors.remove(position), self.write_gate.pause());
+                if let Some(last) = self.catch_up_successor(successor).await {
+                    self.send_transfer_request(term, successor, Some(last)).await;
                 }
             }
         };
         self.during_term(term, attempts).await;
     }
 
-    /// Waits until `successor` answers and has caught up, and no other transfer is under way.
+    /// Waits until `successor` responds and has caught up, and no other transfer is in progress.
     /// Writes continue meanwhile, so a member that is down costs the clients nothing.
     async fn wait_until_ready(&self, term: u64, successor: u64) {
         let peer = self.context.peer(successor);
         loop {
             let last = self.context.log.last_log_id();
-            if peer.clone().heartbeat(peer.empty_append(term)).await == Ok(Answer::Stored)
+            if peer.clone().heartbeat(peer.empty_append(term)).await == Ok(AppendOutcome::Stored)
                 && self.stores_in_time(successor, last).await
-                && !self.writes.is_paused()
+                && !self.write_gate.is_paused()
             {
                 return;
             }
@@ -56,13 +56,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Returns the last entry once `successor` has it, or `None` if that takes too long.
-    pub(super) async fn complete_log_of(&self, successor: u64) -> Option<LogId> {
-        assert!(self.writes.is_paused());
-        while !self.writes.is_empty() {
+    /// Waits until `successor` has the last entry, and returns that entry; `None` on timeout.
+    pub(super) async fn catch_up_successor(&self, successor: u64) -> Option<LogId> {
+        assert!(self.write_gate.is_paused());
+        while !self.write_gate.is_empty() {
             R::sleep(Duration::from_millis(1)).await;
         }
-        // openraft answers after the proposals in its queue.
+        // openraft handles this call after the proposals that are already in its queue.
         let last =
             self.raft.with_raft_state(|state| state.log_ids.last().copied()).await.ok()??;
         self.stores_in_time(successor, Some(last)).await.then_some(last)
@@ -79,13 +79,18 @@ impl<R: AsyncRuntime> Consensus<R> {
                 metrics.changed().await.ok()?;
             }
         };
-        matches!(R::timeout(self.transfer_limit(member), stored).await, Ok(Some(())))
+        matches!(R::timeout(self.transfer_timeout(member), stored).await, Ok(Some(())))
     }
 
-    /// Asks `successor` to stand as soon as it has the entry `last`. Returns when it has refused,
-    /// or has had the time to do so.
-    pub(super) async fn ask_to_take_over(&self, term: u64, successor: u64, last: Option<LogId>) {
-        assert!(self.writes.is_paused());
+    /// Tells `successor` to campaign as soon as it has the entry `last`. Returns when the request
+    /// has failed, or the successor has had enough time to campaign.
+    pub(super) async fn send_transfer_request(
+        &self,
+        term: u64,
+        successor: u64,
+        last: Option<LogId>,
+    ) {
+        assert!(self.write_gate.is_paused());
         crate::log!(
             info,
             local_member_id = format!("{:x}", self.own_id),
@@ -93,26 +98,26 @@ impl<R: AsyncRuntime> Consensus<R> {
             "leadership transfer starting"
         );
         let (peer, timeouts) = (self.context.peer(successor), &self.context.timeouts);
-        let (begun, limit) = (self.context.now(), self.transfer_limit(successor));
-        self.context.state().confirmations.note_transfer(term);
+        let (begun, limit) = (self.context.now(), self.transfer_timeout(successor));
+        self.context.state().confirmations.record_transfer(term);
         let from = Some(Vote::new_committed(term, self.own_id).into());
         let message = pb::TransferLeader { from, to: successor, last_log_id: last.map(Into::into) };
-        let ask = || peer.call(Request::TransferLeader(message), limit).boxed();
-        if ask_until_answered(runtime::<R>(), timeouts.repeat, timeouts.repeat, ask).await.is_ok() {
+        let send = || peer.call(Request::TransferLeader(message), limit).boxed();
+        if hedged_request(runtime::<R>(), timeouts.resend, timeouts.resend, send).await.is_ok() {
             R::sleep(limit.saturating_sub(self.context.since(begun))).await;
         }
     }
 
     /// How long writes wait for each step of a transfer, which takes the successor two syncs.
-    fn transfer_limit(&self, successor: u64) -> Duration {
+    fn transfer_timeout(&self, successor: u64) -> Duration {
         let timeouts = &self.context.timeouts;
         let contact = self.context.peer(successor).with_contact(|contact| *contact);
         let syncs = (contact.store_time.last * 2).min(timeouts.longest_sync);
         timeouts.election + contact.round_trip + syncs
     }
 
-    /// Follows a leader's request to take over the leadership.
-    pub async fn take_over(&self, message: pb::TransferLeader) -> Result<(), PeerError> {
+    /// Handles a leader's request to transfer leadership to this member.
+    pub async fn accept_leadership(&self, message: pb::TransferLeader) -> Result<(), PeerError> {
         // A leader of an older release sends the request to all voters.
         if message.to == self.own_id {
             self.context.host.trace.emit(|| Event::Note(Note::AskedToLead));
@@ -122,7 +127,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             message.to,
             message.last_log_id.map(LogId::from),
         );
-        let taken = self.raft.handle_transfer_leader(request).await;
-        taken.map_err(PeerError::failed)?.map_err(PeerError::failed)
+        let result = self.raft.handle_transfer_leader(request).await;
+        result.map_err(PeerError::failed)?.map_err(PeerError::failed)
     }
 }

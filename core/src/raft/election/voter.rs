@@ -1,10 +1,10 @@
-//! Answers requests for votes and pre-votes.
+//! Handles vote and pre-vote requests.
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteResponse;
 
-use super::refusal::Voter;
+use super::rejection::VoterState;
 use super::timer::PendingVote;
 use crate::api::coraclepb as pb;
 use crate::raft::context::Context;
@@ -12,158 +12,165 @@ use crate::raft::convert::Malformed;
 use crate::raft::storage::log::VoteWrite;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::raft::{Consensus, PeerError};
-use crate::trace::{Event, Note, VoteRefusal};
+use crate::trace::{Event, Note, VoteRejection};
 
 const NO_VOTE: Malformed = Malformed("a vote request without a vote");
 
-/// Delays this member's campaigns until it is dropped, also if the request is cancelled.
-struct CampaignHold<'a, R: AsyncRuntime> {
+/// A guard that delays this member's campaigns until it is dropped, which also covers a cancelled
+/// request.
+struct CampaignDelayGuard<'a, R: AsyncRuntime> {
     context: &'a Context<R>,
     vote: PendingVote,
 }
 
-impl<R: AsyncRuntime> Drop for CampaignHold<'_, R> {
+impl<R: AsyncRuntime> Drop for CampaignDelayGuard<'_, R> {
     fn drop(&mut self) {
         self.context.state().pending_votes.remove(&self.vote);
     }
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Answers a candidate's request for a vote.
-    pub async fn vote(&self, asked: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
-        let (context, vote) = (&self.context, asked.vote.ok_or(NO_VOTE)?);
-        if asked.leadership_transfer {
-            self.recall_term(&vote).await;
-        } else if let Some(why) = self.objection(&asked).await {
-            self.trace_refusal(&asked, false, why);
+    /// Handles a candidate's vote request.
+    pub async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+        let (context, vote) = (&self.context, request.vote.ok_or(NO_VOTE)?);
+        if request.leadership_transfer {
+            self.recover_term(&vote).await;
+        } else if let Some(reason) = self.check_vote(&request).await {
+            self.trace_rejection(&request, false, reason);
             return Ok(pb::VoteResponse { vote: Some(self.current_vote()), ..Default::default() });
         }
-        let _pending = self.hold_campaigns(&asked);
+        let _pending = self.delay_campaigns(&request);
         let begun = context.now();
-        let answer = self.vote_ignoring_lease(vote.into(), asked.last_log_id.map(LogId::from));
-        let answer = vote_response(answer.await?);
-        if answer.granted {
-            assert_eq!(answer.vote, Some(vote), "a granted vote is this member's vote");
-            context.state().timer.note_vote(vote.node_id, begun, context.now());
+        let response = self.vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
+        let response = vote_response(response.await?);
+        if response.granted {
+            assert_eq!(response.vote, Some(vote), "a granted vote is this member's vote");
+            context.state().timer.record_vote(vote.node_id, begun, context.now());
         } else {
-            self.trace_refusal(&asked, false, self.voter().explain(&asked, &answer));
-            self.note_outrun_candidate(&asked, &answer);
+            self.trace_rejection(
+                &request,
+                false,
+                self.voter().rejection_reason(&request, &response),
+            );
+            self.record_outrun_candidate(&request, &response);
             let timer = &mut context.state().timer;
-            timer.refused_term = timer.refused_term.max(vote.term);
+            timer.rejected_term = timer.rejected_term.max(vote.term);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Delays campaigns while the vote is synced (rule 7). A candidate with an old term or log is
     /// rejected, and delays nothing.
-    fn hold_campaigns(&self, asked: &pb::VoteRequest) -> Option<CampaignHold<'_, R>> {
-        let (context, vote) = (&*self.context, asked.vote?);
+    fn delay_campaigns(&self, request: &pb::VoteRequest) -> Option<CampaignDelayGuard<'_, R>> {
+        let (context, vote) = (&*self.context, request.vote?);
         let vote = PendingVote { term: vote.term, candidate: vote.node_id };
         let may_be_granted = vote.term > self.term()
-            && asked.last_log_id.map(LogId::from) >= context.log.last_log_id();
+            && request.last_log_id.map(LogId::from) >= context.log.last_log_id();
         let holds = context.options.awaits_vote_sync
             && may_be_granted
             && context.state().pending_votes.insert(vote);
-        holds.then(|| CampaignHold { context, vote })
+        holds.then(|| CampaignDelayGuard { context, vote })
     }
 
     /// Counts a futile campaign if this member's own campaigns have raised its term above that of a
-    /// candidate that has all its entries (rule 2). With a fast clock or a short timeout, it gets
-    /// no answer in time, and learns only here that it keeps others from winning.
-    fn note_outrun_candidate(&self, asked: &pb::VoteRequest, answer: &pb::VoteResponse) {
-        let own = answer.vote.unwrap_or_default();
-        // A request without a log id only asks for the end of this log.
-        let is_outrun = asked.last_log_id.is_some()
+    /// candidate that has all its entries (rule 2). With a fast clock or a short timeout, this
+    /// member gets no response in time, and learns only here that it keeps others from winning.
+    fn record_outrun_candidate(&self, request: &pb::VoteRequest, response: &pb::VoteResponse) {
+        let own = response.vote.unwrap_or_default();
+        // A request without a log id only queries this member's last log id.
+        let is_outrun = request.last_log_id.is_some()
             && own.node_id == self.own_id
-            && own.term > asked.vote.unwrap_or_default().term
-            && asked.last_log_id.map(LogId::from) >= answer.last_log_id.map(LogId::from);
+            && own.term > request.vote.unwrap_or_default().term
+            && request.last_log_id.map(LogId::from) >= response.last_log_id.map(LogId::from);
         self.context.state().timer.futile_campaigns += u32::from(is_outrun);
     }
 
-    /// Applies rules 5, 8 and 4 to a request for a vote.
-    async fn objection(&self, asked: &pb::VoteRequest) -> Option<VoteRefusal> {
+    /// Applies rules 5, 8 and 4 to a vote request. Returns the reason if they reject it.
+    async fn check_vote(&self, request: &pb::VoteRequest) -> Option<VoteRejection> {
         if self.voter().keeps_promise {
-            return Some(VoteRefusal::KeepsPromise);
+            return Some(VoteRejection::KeepsPromise);
         }
-        if !self.context.may_elect(asked).await {
-            return Some(VoteRefusal::MayLackEntries);
+        if !self.context.may_elect(request).await {
+            return Some(VoteRejection::MayLackEntries);
         }
-        self.recall_term(&asked.vote.unwrap_or_default()).await;
+        self.recover_term(&request.vote.unwrap_or_default()).await;
         // Nothing may be awaited between this check and the vote: a heartbeat that is acknowledged
         // in between would renew the leader's lease.
         let leader = self.current_vote().node_id;
-        self.voter().hears_leader.then_some(VoteRefusal::HearsLeader { leader })
+        self.voter().hears_leader.then_some(VoteRejection::HearsLeader { leader })
     }
 
-    /// Answers a member that asks whether it would win an election. Term and vote stay as they are.
-    pub async fn pre_vote(&self, asked: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
-        if asked.leader_ended {
-            self.wait_for_leaders_end().await;
+    /// Handles a pre-vote, with which a member checks whether it would win an election. Term and
+    /// vote do not change.
+    pub async fn pre_vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+        if request.leader_ended {
+            self.wait_for_leader_exit().await;
         }
-        let (vote, mut voter) = (asked.vote.ok_or(NO_VOTE)?, self.voter());
-        let answer = self.pre_vote_ignoring_lease(vote.into(), asked.last_log_id.map(LogId::from));
-        let mut answer = vote_response(answer.await?);
-        // This member may have begun to stand meanwhile.
-        voter.stands = self.voter().stands;
-        let refusal = match voter.judge_pre_vote(&asked, &answer) {
-            None if self.vetoes_pre_vote(&asked).await => Some(VoteRefusal::MayLackEntries),
-            refusal => refusal,
+        let (vote, mut voter) = (request.vote.ok_or(NO_VOTE)?, self.voter());
+        let response =
+            self.pre_vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
+        let mut response = vote_response(response.await?);
+        // This member may have started to campaign in the meantime.
+        voter.is_campaigning = self.voter().is_campaigning;
+        let rejection = match voter.check_pre_vote(&request, &response) {
+            None if self.vetoes_pre_vote(&request).await => Some(VoteRejection::MayLackEntries),
+            rejection => rejection,
         };
-        if let Some(why) = refusal {
-            if asked.leader_ended && matches!(why, VoteRefusal::OlderLog { .. }) {
-                self.repeat_failover();
+        if let Some(reason) = rejection {
+            if request.leader_ended && matches!(reason, VoteRejection::OlderLog { .. }) {
+                self.retry_failover();
             }
             // A voter that cannot win has missed this member's campaign. Waiting for as long as the
             // campaign's write took would only delay the next one.
-            if matches!(why, VoteRefusal::OlderLog { .. })
+            if matches!(reason, VoteRejection::OlderLog { .. })
                 && self.current_vote().node_id == self.own_id
                 && !self.context.state().ballot.has_granted(vote.node_id)
             {
                 self.context.log.forget_vote_write();
             }
-            self.trace_refusal(&asked, true, why);
-            self.note_outrun_candidate(&asked, &answer);
-            answer.granted = false;
+            self.trace_rejection(&request, true, reason);
+            self.record_outrun_candidate(&request, &response);
+            response.granted = false;
         } else {
-            self.context.state().timer.note_pre_vote();
+            self.context.state().timer.record_pre_vote();
         }
-        // A member that may lack entries needs this and the end of the log, also from a refusal.
+        // A recovering member needs the commit index and the last log id, even from a rejection.
         let metrics = self.metrics.borrow_watched();
-        // The commits of an old copy that has elected itself alone must not veto all candidates.
+        // Commits of a stale copy that has elected itself alone must not veto all candidates.
         let membership = metrics.membership_config.membership();
         let committed =
             metrics.local_committed.filter(|_| membership.get_node(&vote.node_id).is_some());
-        answer.committed = committed.map(Into::into);
-        Ok(answer)
+        response.committed = committed.map(Into::into);
+        Ok(response)
     }
 
-    /// Whether rule 8 would refuse the vote after this pre-vote. With the pre-vote, the candidate
-    /// would raise the term again and again, ahead of the one member that can be elected. The
-    /// laboratory grants it, so that its saved runs keep their course.
-    async fn vetoes_pre_vote(&self, asked: &pb::VoteRequest) -> bool {
-        let is_candidacy = asked.last_log_id.is_some();
-        is_candidacy && !self.context.options.trusts_disks && !self.context.may_elect(asked).await
+    /// Whether rule 8 would reject the vote after this pre-vote. If granted the pre-vote, the
+    /// candidate would keep raising the term, ahead of the one member that can be elected. The
+    /// laboratory grants it, so that its saved runs replay unchanged.
+    async fn vetoes_pre_vote(&self, request: &pb::VoteRequest) -> bool {
+        let is_candidacy = request.last_log_id.is_some();
+        is_candidacy && !self.context.options.trusts_disks && !self.context.may_elect(request).await
     }
 
-    pub(super) fn voter(&self) -> Voter {
+    pub(super) fn voter(&self) -> VoterState {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (now, term, leads) = (context.now(), self.term(), self.leads());
         let is_voting = context.options.tolerates_slowness
             && matches!(context.log.vote_write(), VoteWrite::Pending);
         let state = context.state();
-        Voter {
+        VoterState {
             id: self.own_id,
             hears_leader: state.timer.follows(term, now, timeouts)
                 || (leads && state.followers.quorum_silence < timeouts.election),
             keeps_promise: now < state.timer.promised_until,
             has_voted: is_voting || state.timer.has_voted(now, timeouts),
-            stands: state.ballot.is_pre_vote() || state.timer.is_failing_over(),
+            is_campaigning: state.ballot.is_pre_vote() || state.timer.is_failing_over(),
         }
     }
 
-    fn trace_refusal(&self, asked: &pb::VoteRequest, pre_vote: bool, why: VoteRefusal) {
-        // A request without a log id only asks for the end of this log (`compare_logs.rs`).
-        let (Some(vote), Some(_)) = (asked.vote, asked.last_log_id) else { return };
+    fn trace_rejection(&self, request: &pb::VoteRequest, pre_vote: bool, reason: VoteRejection) {
+        // A request without a log id only queries this member's last log id (`compare_logs.rs`).
+        let (Some(vote), Some(_)) = (request.vote, request.last_log_id) else { return };
         let (own, kind) = (self.own_id, if pre_vote { "MsgPreVote" } else { "MsgVote" });
         crate::log!(
             info,
@@ -171,16 +178,17 @@ impl<R: AsyncRuntime> Consensus<R> {
             vote.node_id,
             self.term()
         );
-        let note = Note::VoteRefused { candidate: vote.node_id, term: vote.term, pre_vote, why };
+        let note =
+            Note::VoteRefused { candidate: vote.node_id, term: vote.term, pre_vote, why: reason };
         self.context.host.trace.emit(|| Event::Note(note));
     }
 }
 
-fn vote_response<R: AsyncRuntime>(answer: VoteResponse<TypeConfig<R>>) -> pb::VoteResponse {
+fn vote_response<R: AsyncRuntime>(response: VoteResponse<TypeConfig<R>>) -> pb::VoteResponse {
     pb::VoteResponse {
-        vote: Some(answer.vote.into()),
-        granted: answer.vote_granted,
-        last_log_id: answer.last_log_id.map(Into::into),
+        vote: Some(response.vote.into()),
+        granted: response.vote_granted,
+        last_log_id: response.last_log_id.map(Into::into),
         committed: None,
     }
 }

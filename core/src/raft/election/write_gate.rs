@@ -2,40 +2,40 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Proposals come from many threads, so this has no lock.
+/// A gate that pauses proposals. It is lock-free, because proposals come from many threads.
 #[derive(Default)]
 pub(in crate::raft) struct WriteGate {
     pauses: AtomicUsize,
     /// The proposals that have passed the gate, and are not in openraft's queue yet.
-    entering: AtomicUsize,
+    in_flight: AtomicUsize,
 }
 
-/// Counts until it is dropped.
-pub(in crate::raft) struct Guard<'a>(&'a AtomicUsize);
+/// Keeps a counter incremented until it is dropped.
+pub(in crate::raft) struct CounterGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Guard<'a> {
-    fn new(count: &'a AtomicUsize) -> Guard<'a> {
+impl<'a> CounterGuard<'a> {
+    fn new(count: &'a AtomicUsize) -> CounterGuard<'a> {
         count.fetch_add(1, Ordering::SeqCst);
-        Guard(count)
+        CounterGuard(count)
     }
 }
 
-impl Drop for Guard<'_> {
+impl Drop for CounterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 impl WriteGate {
-    /// `None` during a pause.
-    pub(in crate::raft) fn enter(&self) -> Option<Guard<'_>> {
-        // Counted first, so that a pause either stops this proposal or sees it.
-        let entering = Guard::new(&self.entering);
-        (!self.is_paused()).then_some(entering)
+    /// Admits a proposal; `None` while writes are paused.
+    pub(in crate::raft) fn enter(&self) -> Option<CounterGuard<'_>> {
+        // Increment first, so that a concurrent pause either stops this proposal or sees it.
+        let in_flight = CounterGuard::new(&self.in_flight);
+        (!self.is_paused()).then_some(in_flight)
     }
 
-    pub(super) fn pause(&self) -> Guard<'_> {
-        Guard::new(&self.pauses)
+    pub(super) fn pause(&self) -> CounterGuard<'_> {
+        CounterGuard::new(&self.pauses)
     }
 
     pub(super) fn is_paused(&self) -> bool {
@@ -43,6 +43,6 @@ impl WriteGate {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.entering.load(Ordering::SeqCst) == 0
+        self.in_flight.load(Ordering::SeqCst) == 0
     }
 }

@@ -1,4 +1,4 @@
-//! Sends one `AppendEntries` to a member, and records what the answer proves.
+//! Sends one `AppendEntries` to a member, and records what the response proves.
 
 use std::time::Duration;
 
@@ -10,36 +10,37 @@ use crate::api::coraclepb::append_entries_response::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::platform::TransportError;
-use crate::raft::ask::ask_until_answered;
+use crate::raft::hedge::hedged_request;
 use crate::raft::network::Peer;
 use crate::raft::runtime;
 use crate::raft::types::{Entry, LogId, Vote};
 use crate::trace::{Event, Note};
 
-/// The paper's `AppendEntries`.
+/// The Raft paper's `AppendEntries` request.
 #[derive(Clone)]
-pub(in crate::raft) struct Append {
+pub(in crate::raft) struct AppendMessage {
     pub vote: Vote,
     pub previous: Option<LogId>,
     pub entries: Vec<Entry>,
     pub commit: Option<LogId>,
-    /// Whether `previous` is in a message that is still unanswered.
+    /// Whether `previous` is in a message that is still in flight.
     pub is_pipelined: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::raft) enum Answer {
+pub(in crate::raft) enum AppendOutcome {
     /// The member has stored everything up to the end of the message.
     Stored,
-    /// It lacks the previous entry.
+    /// The member lacks the previous entry.
     Conflict,
     HigherVote(Vote),
 }
 
-pub(in crate::raft) type Answered = Result<Answer, TransportError>;
+pub(in crate::raft) type AppendCallResult = Result<AppendOutcome, TransportError>;
 
-impl Append {
-    /// Removes the leader's own entries if older ones precede them. Returns whether it did.
+impl AppendMessage {
+    /// Removes the entries of the leader's own term if entries of older terms precede them. Returns
+    /// whether it removed any.
     pub(super) fn keep_older_terms(&mut self) -> bool {
         let term = self.vote.leader_id.term;
         let older = self.entries.partition_point(|entry| entry.log_id.leader_id.term < term);
@@ -53,13 +54,17 @@ impl Append {
 }
 
 impl<R: AsyncRuntime> Peer<R> {
-    pub(super) async fn append(self, message: Append, timeout: Duration) -> Answered {
+    pub(super) async fn append(
+        self,
+        message: AppendMessage,
+        timeout: Duration,
+    ) -> AppendCallResult {
         let (context, end, has_entries) =
             (&self.context, message.end(), !message.entries.is_empty());
-        let Append { vote, previous, entries, commit, is_pipelined } = message;
-        assert_eq!(vote.leader_id.voted_for, context.host.own.member_id);
+        let AppendMessage { vote, previous, entries, commit, is_pipelined } = message;
+        assert_eq!(vote.leader_id.voted_for, context.host.identity.member_id);
         assert!(vote.committed, "only a leader sends entries");
-        context.log.only_voter().tell(commit.map_or(0, |commit| commit.index));
+        context.log.only_voter().record_commit_sent(commit.map_or(0, |commit| commit.index));
         let mut request = pb::AppendEntries {
             vote: Some(vote.into()),
             prev_log_id: previous.map(Into::into),
@@ -68,82 +73,82 @@ impl<R: AsyncRuntime> Peer<R> {
             pipelined: is_pipelined,
             ..Default::default()
         };
-        let ticket = {
+        let stamp = {
             let mut state = context.state();
-            if state.followers.has_resigned(vote.leader_id.term) {
+            if state.followers.has_stepped_down(vote.leader_id.term) {
                 return Err(TransportError::Unreachable("this leader has resigned".to_owned()));
             }
             request.quorum_silence_millis = state.followers.quorum_silence.as_millis() as u64;
             request.call_back = state.followers.call_back;
             request.cannot_commit = state.followers.cannot_commit;
             request.keep_from = state.keep_from.filter(|_| context.options.keeps_log_for_lagging);
-            state.confirmations.ticket(vote.leader_id.term, context.now())
+            state.confirmations.stamp(vote.leader_id.term, context.now())
         };
 
         if let Some(end) = end.filter(|_| has_entries && context.options.tolerates_slowness) {
-            self.with_contact(|contact| contact.store_time.note_sent(end.index, context.now()));
+            self.with_contact(|contact| contact.store_time.record_sent(end.index, context.now()));
         }
 
         let malformed = || TransportError::Broken("not the answer to append entries".to_owned());
         let response = self.call(Request::AppendEntries(request), timeout).await;
         let response = response.inspect_err(|_| {
-            self.with_contact(|contact| contact.note_failure(context.now(), &context.timeouts));
+            self.with_contact(|contact| contact.record_failure(context.now(), &context.timeouts));
         })?;
         let Response::AppendEntries(response) = response else { return Err(malformed()) };
-        let answer = match (response.kind(), response.vote) {
-            (Kind::Success, _) => Answer::Stored,
-            (Kind::Conflict, _) => Answer::Conflict,
-            (Kind::HigherVote, Some(higher)) => Answer::HigherVote(higher.into()),
-            // Members of all releases store a message as a whole.
+        let outcome = match (response.kind(), response.vote) {
+            (Kind::Success, _) => AppendOutcome::Stored,
+            (Kind::Conflict, _) => AppendOutcome::Conflict,
+            (Kind::HigherVote, Some(higher)) => AppendOutcome::HigherVote(higher.into()),
+            // Members of all releases store a message completely or not at all.
             (Kind::HigherVote, None) | (Kind::PartialSuccess, _) => return Err(malformed()),
         };
 
         self.with_contact(|contact| {
-            contact.heard = context.now();
+            contact.last_heard = context.now();
             contact.cannot_call = response.cannot_call_leader;
         });
-        if answer == Answer::Stored {
+        if outcome == AppendOutcome::Stored {
             let stored = end.map_or(0, |end| end.index);
-            self.with_contact(|contact| contact.store_time.note_stored(stored, context.now()));
+            self.with_contact(|contact| contact.store_time.record_stored(stored, context.now()));
             if let (true, Some(LogId { index: upto, .. })) = (has_entries, end) {
                 let note = Note::Acknowledged { member: self.id, upto };
                 context.host.trace.emit(|| Event::Note(note));
             }
             let promise = Duration::from_millis(response.lease_millis);
             let mut state = context.state();
-            state.acknowledged.note(self.id, vote, end);
-            state.confirmations.note_answer(self.id, ticket, promise);
+            state.acknowledged.record(self.id, vote, end);
+            state.confirmations.record_response(self.id, stamp, promise);
         }
-        Ok(answer)
+        Ok(outcome)
     }
 
-    /// Sends a message without entries, and repeats it until there is an answer: otherwise one lost
-    /// message would silence the leader for the whole time limit.
-    pub(in crate::raft) async fn heartbeat(self, message: Append) -> Answered {
+    /// Sends a message without entries, and resends it until a response arrives: otherwise one lost
+    /// message would silence the leader for the whole timeout.
+    pub(in crate::raft) async fn heartbeat(self, message: AppendMessage) -> AppendCallResult {
         assert!(message.entries.is_empty());
         let (timeouts, start) = (&self.context.timeouts, self.context.now());
-        let ask = || {
+        let send = || {
             let mut message = message.clone();
             if self.context.options.tolerates_slowness {
-                // Over a slow link, entries are committed while the first copy is under way.
+                // Over a slow link, entries are committed while the first copy is in flight.
                 let newest = self.empty_append(message.vote.leader_id.term).commit;
                 message.commit = message.commit.max(newest);
             }
             self.clone().append(message, timeouts.longest_round_trip).boxed()
         };
-        let answer =
-            ask_until_answered(runtime::<R>(), timeouts.heartbeat, timeouts.repeat, ask).await?;
+        let outcome =
+            hedged_request(runtime::<R>(), timeouts.heartbeat, timeouts.resend, send).await?;
         let round_trip = self.context.since(start).min(timeouts.longest_round_trip);
         self.with_contact(|contact| contact.round_trip = round_trip);
-        Ok(answer)
+        Ok(outcome)
     }
 
     /// A message without entries, from this member as the leader of `term`.
-    pub(in crate::raft) fn empty_append(&self, term: u64) -> Append {
-        let vote = Vote::new_committed(term, self.context.host.own.member_id);
-        // Until a leader has committed an entry of its own, its commit index may be outdated.
+    pub(in crate::raft) fn empty_append(&self, term: u64) -> AppendMessage {
+        let vote = Vote::new_committed(term, self.context.host.identity.member_id);
+        // Until a leader has committed an entry of its own, its commit index may be stale.
         let commit = self.context.log.hard_state().1.filter(|entry| entry.leader_id.term == term);
         let previous = self.context.state().acknowledged.last(self.id, vote);
-        Append { vote, previous, entries: Vec::new(), commit, is_pipelined: false }
+        AppendMessage { vote, previous, entries: Vec::new(), commit, is_pipelined: false }
     }
 }

@@ -1,8 +1,8 @@
-//! How many bytes of a snapshot may be unacknowledged.
+//! Flow control for snapshot transfers: how many bytes may be unacknowledged.
 //!
-//! A fixed window would either leave a long link idle, or fill the queue of a slow one and delay
-//! the heartbeats. So it begins with one chunk, and doubles with each round trip while chunks take
-//! little longer than a small request.
+//! A fixed window would either leave a high-latency link idle, or fill the queue of a slow link and
+//! delay the heartbeats. So the window starts at one chunk, and doubles with each round trip as
+//! long as chunks take little longer than a small request.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ pub(super) struct ChunkWindow {
     chunk_bytes: u64,
     /// The shortest round trip so far.
     round_trip: Duration,
-    /// The window shrinks if a chunk takes this much longer, and grows below half of it.
+    /// The window shrinks if a chunk takes this much longer than `round_trip`, and grows if the
+    /// delay is less than half of this.
     congestion: Duration,
 }
 
@@ -26,7 +27,7 @@ impl ChunkWindow {
     }
 
     /// Records a response. The receiver accepts chunks that begin at most `advertised` bytes after
-    /// the next one that it needs; released members advertise 0.
+    /// the next one that it needs; members of older releases advertise 0.
     pub(super) fn acknowledge(&mut self, took: Duration, advertised: u64) {
         self.round_trip = self.round_trip.min(took);
         let bytes = match took - self.round_trip {

@@ -1,5 +1,5 @@
-//! Copies the leader's log to the other members, and confirms the leader for reads. The rules and
-//! their reasons are in [the parent module](super).
+//! Replicates the leader's log to the other members, and confirms leadership for reads. The rules
+//! and their reasons are in [the parent module](super).
 //!
 //! | | decides, without side effects | waits and sends |
 //! |---|---|---|

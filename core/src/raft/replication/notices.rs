@@ -1,17 +1,18 @@
 //! Commit notices: messages without entries that tell a member the new commit index (rule 14).
 //!
 //! Notices and their replies are half of the messages of a write. When writes follow each other
-//! closely, the next entries carry the commit index anyway, so a notice is deferred for them.
+//! closely, the next entries carry the commit index anyway, so a notice is deferred to piggyback on
+//! them.
 
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::AsyncRuntime;
 
-use super::append::Append;
+use super::append::AppendMessage;
 use crate::raft::Consensus;
 
-/// Decides whether the notices for one member are deferred. Times are by the host's clock.
+/// Decides whether to defer the commit notices for one member. Times are on the host's clock.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct NoticePolicy {
     /// When the first notice after the last entries was due.
@@ -19,51 +20,53 @@ pub(in crate::raft) struct NoticePolicy {
     /// Whether the last entries followed a notice within the delay. Otherwise deferring would only
     /// add a timer.
     entries_follow: bool,
-    /// Until then, the member counts as waiting for a write or read of its clients.
-    awaited_until: Duration,
+    /// Until this time, notices are not deferred, because the member has a client waiting for a
+    /// write or read.
+    expedited_until: Duration,
     is_deferring: bool,
 }
 
-/// A notice that waits for entries.
-pub(super) struct Deferred {
-    pub notice: Append,
+/// A commit notice that is held back in case entries follow.
+pub(super) struct DeferredNotice {
+    pub notice: AppendMessage,
     pub timer: BoxFuture<'static, ()>,
 }
 
 impl NoticePolicy {
     /// Whether to defer a notice that is due now.
-    pub(super) fn defers(&mut self, now: Duration) -> bool {
+    pub(super) fn should_defer(&mut self, now: Duration) -> bool {
         self.due_at.get_or_insert(now);
-        self.is_deferring = self.entries_follow && now >= self.awaited_until;
+        self.is_deferring = self.entries_follow && now >= self.expedited_until;
         self.is_deferring
     }
 
-    pub(super) fn note_notice_sent(&mut self) {
+    pub(super) fn record_notice_sent(&mut self) {
         self.is_deferring = false;
     }
 
-    pub(super) fn note_entries_sent(&mut self, now: Duration, delay: Duration) {
+    pub(super) fn record_entries_sent(&mut self, now: Duration, delay: Duration) {
         if let Some(due_at) = self.due_at.take() {
             self.entries_follow = now < due_at + delay && !delay.is_zero();
         }
         self.is_deferring = false;
     }
 
-    /// Defers nothing before `time`. Returns whether a notice is already deferred.
-    fn await_until(&mut self, time: Duration) -> bool {
-        self.awaited_until = time;
+    /// Stops deferring notices until `time`. Returns whether a notice is already deferred.
+    fn expedite_until(&mut self, time: Duration) -> bool {
+        self.expedited_until = time;
         std::mem::take(&mut self.is_deferring)
     }
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// On the leader: `member` has a client that waits for a commit, so it gets notices at once.
+    /// On the leader: sends commit notices to `member` immediately, because it has a client waiting
+    /// for a commit.
     pub fn expedite_notices(&self, member: u64) {
         let context = &self.context;
         let until = context.now() + context.timeouts.heartbeat;
         let is_deferred = {
             let contacts = &mut context.state().followers.contacts;
-            contacts.get_mut(&member).is_some_and(|contact| contact.notices.await_until(until))
+            contacts.get_mut(&member).is_some_and(|contact| contact.notices.expedite_until(until))
         };
         if is_deferred && let Some(term) = self.elected_term() {
             self.send_heartbeat(member, term);

@@ -1,9 +1,9 @@
-//! Linearizable reads of a cluster's only voter, which asks no other member.
+//! Linearizable reads on a cluster's only voter, which need no quorum round trip.
 //!
 //! Such a member commits every write alone, so its applied state has all acknowledged writes,
 //! except those that a learner has acknowledged before this member applied them. Another member can
 //! commit a write only after this one has appended an entry with a new membership. From then on,
-//! reads ask a quorum again.
+//! reads need a quorum again.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,19 +11,20 @@ use openraft::EntryPayload;
 
 use crate::raft::types::Entry;
 
-/// Whether this member is known to be the only voter.
+/// Tracks whether this member is known to be the only voter.
 #[derive(Default)]
 pub(in crate::raft) struct OnlyVoter {
-    /// The index of the last entry with a membership that this process has appended.
+    /// The index of the last membership entry that this process has appended.
     membership: AtomicU64,
     /// One more than `membership` when this member was last confirmed to be the only voter.
     confirmed: AtomicU64,
-    /// The highest commit index that another member was told.
-    told: AtomicU64,
+    /// The highest commit index that was sent to another member.
+    commit_sent: AtomicU64,
 }
 
 impl OnlyVoter {
-    /// Must be called before another member can receive `entries`.
+    /// Tracks the membership entries among `entries`. Must be called before another member can
+    /// receive them.
     pub(in crate::raft) fn append(&self, entries: &[Entry]) {
         let is_membership = |entry: &&Entry| matches!(entry.payload, EntryPayload::Membership(_));
         if let Some(last) = entries.iter().rfind(is_membership) {
@@ -31,15 +32,15 @@ impl OnlyVoter {
         }
     }
 
-    /// Must be called before another member is told that entries up to `commit` are committed.
-    pub(super) fn tell(&self, commit: u64) {
-        self.told.fetch_max(commit, Ordering::SeqCst);
+    /// Must be called before the commit index `commit` is sent to another member.
+    pub(super) fn record_commit_sent(&self, commit: u64) {
+        self.commit_sent.fetch_max(commit, Ordering::SeqCst);
     }
 
-    /// Records that this member was the only voter according to the membership at `membership`, and
-    /// has confirmed that it leads.
+    /// Records that this member was the only voter according to the membership entry at index
+    /// `membership`, and has confirmed its leadership.
     pub(super) fn confirm(&self, membership: u64) {
-        // Loaded once: an entry that is appended meanwhile makes the confirmation invalid.
+        // Load only once: an entry that is appended concurrently must invalidate the confirmation.
         let appended = self.membership.load(Ordering::SeqCst);
         if membership >= appended {
             self.confirmed.store(appended + 1, Ordering::SeqCst);
@@ -49,7 +50,7 @@ impl OnlyVoter {
     /// Whether the state with everything up to `applied` has all acknowledged writes.
     pub(super) fn may_read(&self, applied: u64) -> bool {
         self.confirmed.load(Ordering::SeqCst) == self.membership.load(Ordering::SeqCst) + 1
-            && self.told.load(Ordering::SeqCst) <= applied
+            && self.commit_sent.load(Ordering::SeqCst) <= applied
     }
 }
 
@@ -84,7 +85,7 @@ mod tests {
         assert!(voter.may_read(100));
         voter.append(&[membership(8), entry(9, EntryPayload::Blank)]);
         assert!(!voter.may_read(100));
-        // An outdated view of the membership confirms nothing.
+        // A stale view of the membership confirms nothing.
         voter.confirm(1);
         assert!(!voter.may_read(100));
         voter.confirm(8);
@@ -92,11 +93,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_learner_may_have_acknowledged_is_applied_first() {
+    fn a_read_waits_for_entries_that_a_learner_may_have_acknowledged() {
         let voter = OnlyVoter::default();
         voter.confirm(1);
-        voter.tell(5);
-        voter.tell(3);
+        voter.record_commit_sent(5);
+        voter.record_commit_sent(3);
         assert!(!voter.may_read(4));
         assert!(voter.may_read(5));
     }

@@ -1,4 +1,4 @@
-//! The index that a linearizable read must wait for (rules 15 to 17).
+//! ReadIndex: the log index that a linearizable read must wait for (rules 15 to 17).
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -7,20 +7,21 @@ use super::confirmations::is_majority;
 use crate::raft::types::{LogId, Vote};
 use crate::raft::{Consensus, ProposeError};
 
-/// What may confirm the leader without further messages.
+/// Evidence that can confirm leadership without further messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Evidence {
-    /// The voters' promises count. The read is then linearizable only if the clocks of all members
-    /// run at the same speed.
+pub struct LeadershipEvidence {
+    /// Whether the leader lease may be used. The read is then linearizable only if the clocks of
+    /// all members run at the same speed.
     pub lease: bool,
-    /// The member at which the read began, and its [`Consensus::term_following`] after that.
+    /// The ID of the follower at which the read began, and its [`Consensus::term_following`] after
+    /// the read began.
     pub follower: Option<(u64, u64)>,
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Confirms that this member leads; returns the index that must be applied before a
     /// linearizable read that began before this call.
-    pub async fn read_index(&self, evidence: Evidence) -> Result<u64, ProposeError> {
+    pub async fn read_index(&self, evidence: LeadershipEvidence) -> Result<u64, ProposeError> {
         let LogId { leader_id, index } = self.unconfirmed_read_index().await?;
         let (context, term) = (&self.context, leader_id.term);
         let (membership, is_settled) = {
@@ -34,7 +35,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             |id| id == self.own_id || (is_settled && evidence.follower == Some((id, term)));
         let confirmed = {
             let (mut state, now) = (context.state(), context.now());
-            if state.followers.has_resigned(term) {
+            if state.followers.has_stepped_down(term) {
                 return Err(ProposeError::NotAccepted);
             }
             if is_majority(&membership, follows)
@@ -47,29 +48,30 @@ impl<R: AsyncRuntime> Consensus<R> {
         for voter in membership.membership().voter_ids().filter(|id| *id != self.own_id) {
             self.send_heartbeat(voter, term);
         }
-        // If these messages are lost, the read needs the heartbeat after the one that is under way.
+        // If these messages are lost, the read needs the heartbeat after the one in flight.
         let confirmed = R::timeout(context.timeouts.longest_round_trip * 2, confirmed).await;
         if matches!(confirmed, Ok(Ok(()))) { Ok(index) } else { Err(ProposeError::NotAccepted) }
     }
 
-    /// Sends a heartbeat now. openraft would first wait for the answer to its previous one.
+    /// Sends a heartbeat now. openraft would first wait for the response to its previous one.
     pub(super) fn send_heartbeat(&self, voter: u64, term: u64) {
-        if !self.context.state().confirmations.begin_asking(voter) {
+        if !self.context.state().confirmations.begin_heartbeat(voter) {
             return;
         }
         let peer = self.context.peer(voter);
         drop(R::spawn(async move {
             let limit = peer.context.timeouts.longest_round_trip;
-            // The call records a confirmation. openraft learns all else from its own heartbeats.
+            // The call itself records the confirmation. openraft learns the rest from its own
+            // heartbeats.
             let _ = peer.clone().append(peer.empty_append(term), limit).await;
-            peer.context.state().confirmations.end_asking(voter);
+            peer.context.state().confirmations.end_heartbeat(voter);
         }));
     }
 
-    /// The term in which this member follows `leader` at this moment. `None` also while its disk
-    /// may be an older copy, which may lack a later vote.
+    /// The term in which this member currently follows `leader`. Also `None` while its disk may
+    /// have been rolled back, and so may lack a later vote.
     pub fn term_following(&self, leader: u64) -> Option<u64> {
-        // The log has a vote before it is sent. openraft's metrics may get it later.
+        // A vote reaches the log before it is sent, but may reach openraft's metrics later.
         let Vote { leader_id, committed } = self.context.log.hard_state().0?;
         let is_intact = self.context.state().recovery.has_all_committed_entries();
         (committed && leader_id.voted_for == leader && is_intact).then_some(leader_id.term)
@@ -81,8 +83,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.context.log.only_voter().may_read(applied)
     }
 
-    /// Called after [`Consensus::read_index`], when that index is applied.
-    pub fn note_confirmed(&self) {
+    /// Enables reads without a quorum if this member is the only voter. Called after
+    /// [`Consensus::read_index`], once that index is applied.
+    pub fn record_read_confirmed(&self) {
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
         if membership.membership().voter_ids().eq([self.own_id]) {

@@ -15,7 +15,7 @@ use crate::raft::types::{Entry, LogId, StoredMembership, TypeConfig, Vote};
 use crate::raft::{Consensus, PeerError};
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Answers entries or a heartbeat from a leader.
+    /// Handles entries or a heartbeat from a leader.
     pub async fn append_entries(
         &self,
         message: pb::AppendEntries,
@@ -25,14 +25,14 @@ impl<R: AsyncRuntime> Consensus<R> {
             return Err(PeerError::Backlogged);
         }
         let previous = message.prev_log_id.map(LogId::from);
-        if message.pipelined && context.state().received != previous {
+        if message.pipelined && context.state().last_received != previous {
             Box::pin(self.wait_for_entry(previous)).await;
         }
         let is_complete = reaches_commit(&message);
         let entries: Result<Vec<Entry>, _> =
             message.entries.into_iter().map(Entry::try_from).collect();
         let vote: Vote = message.vote.ok_or(Malformed("append entries without a vote"))?.into();
-        // The leader counts as heard now, however long storing the entries takes.
+        // Reset the election timer now, however long storing the entries takes.
         if vote.leader_id.term >= self.term() {
             context.state().timer.follow(
                 vote.leader_id.voted_for,
@@ -41,9 +41,9 @@ impl<R: AsyncRuntime> Consensus<R> {
             );
         }
         if !context.state().recovery.has_all_committed_entries() {
-            Box::pin(self.recall_term(&vote.into())).await;
+            Box::pin(self.recover_term(&vote.into())).await;
         }
-        // Otherwise the leader's repeated messages would pile up in memory.
+        // Reject if the disk hangs, or the leader's retries would pile up in memory.
         if context.log.stalled_for() > context.timeouts.longest_sync {
             return Err(PeerError::DiskHangs);
         }
@@ -54,26 +54,27 @@ impl<R: AsyncRuntime> Consensus<R> {
             leader_commit: message.leader_commit.map(LogId::from),
         };
         if let Some(last) = request.entries.last() {
-            context.state().received = Some(last.log_id);
+            context.state().last_received = Some(last.log_id);
         } else if context.options.tolerates_slowness && request.leader_commit > previous {
-            // Only entries up to the previous one are committed, and the leader names the last that
-            // it has seen acknowledged. An entry of its term proves as well that the logs match.
+            // Only entries up to `previous` get committed, and the leader sets it to the last entry
+            // that it has seen acknowledged. A durable entry of its term also proves that the logs
+            // match.
             let durable = context.log.last_durable();
             let matching = durable.filter(|entry| entry.leader_id.term == vote.leader_id.term);
             if matching.map(|entry| entry.index) > previous.map(|entry| entry.index) {
                 request.prev_log_id = matching;
             }
         }
-        let answer = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
-        if !matches!(answer, Err(AppendError::HigherVote(_))) {
-            // The leader may have waited for this answer before it sends its next message.
+        let result = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
+            // The leader may be waiting for this response before it sends its next message.
             context.state().timer.reset(context.now());
             context.state().keep_from = message.keep_from;
         }
-        let promise = context.options.keeps_leases().then_some(context.timeouts.election);
+        let promise = context.options.uses_leader_leases().then_some(context.timeouts.election);
         let lease_millis = promise.unwrap_or_default().as_millis() as u64;
         let mut response = pb::AppendEntriesResponse { lease_millis, ..Default::default() };
-        match answer {
+        match result {
             Ok(_) => {
                 response.set_kind(Kind::Success);
                 if is_complete {
@@ -89,26 +90,27 @@ impl<R: AsyncRuntime> Consensus<R> {
         Ok(response)
     }
 
-    /// Rule 21. Unapplied entries cannot be purged, so a large log lowers the limit.
+    /// Whether the apply backlog is too large to accept entries (rule 21). Unapplied entries cannot
+    /// be purged, so a large log lowers the limit.
     fn is_backlogged(&self) -> bool {
         let (options, backlog) = (&self.context.options, self.backlog());
         let is_log_large = || {
-            let limit = options.catchup_log_bytes + self.context.state().purging.kept_bytes;
+            let limit = options.catchup_log_bytes + self.context.state().purge_plan.kept_bytes;
             self.context.log.size().is_ok_and(|(_, bytes)| bytes > limit)
         };
         backlog > options.apply_backlog || (backlog > options.commit_apply_gap && is_log_large())
     }
 
-    /// Waits for an entry whose message was overtaken or lost.
+    /// Waits for an entry whose message was reordered or lost.
     async fn wait_for_entry(&self, entry: Option<LogId>) {
         let (context, mut metrics) = (&self.context, self.metrics.clone());
         let arrived =
             async { while context.log.last_log_id() < entry && metrics.changed().await.is_ok() {} };
-        // After the limit, openraft refuses the later entries.
+        // After the timeout, openraft rejects the later entries.
         let _ = R::timeout(context.timeouts.congestion, arrived).await;
     }
 
-    /// Switches to a received state, after its last chunk; returns this member's vote.
+    /// Installs a received snapshot after its last chunk; returns this member's vote.
     pub async fn install_received(
         &self,
         last: pb::SnapshotChunk,
@@ -120,9 +122,9 @@ impl<R: AsyncRuntime> Consensus<R> {
             last_log_id: last.last_log_id.map(LogId::from),
             last_membership: StoredMembership::try_from(membership)?,
         };
-        self.recall_term(&vote.into()).await;
+        self.recover_term(&vote.into()).await;
         let snapshot = Snapshot { meta, snapshot: RaftSnapshot::Received(Box::new(received)) };
-        let answer = self.raft.install_full_snapshot(vote, snapshot).await;
-        answer.map(|answer| answer.vote.into()).map_err(PeerError::failed)
+        let result = self.raft.install_full_snapshot(vote, snapshot).await;
+        result.map(|result| result.vote.into()).map_err(PeerError::failed)
     }
 }

@@ -1,8 +1,8 @@
-//! Sends a raft snapshot, with time limits that suit the receiving member.
+//! Sends a raft snapshot, with timeouts that adapt to the receiving member.
 //!
 //! A slow disk may take minutes for a chunk, and longer for the last one, with which the member
-//! installs the whole state. So a transfer has no time limit while the member says that it is
-//! working. (A member of the first release does not say so, and gets [`ANSWER_TIME`].)
+//! installs the whole state. So a transfer never times out while the member reports that it is
+//! working. (A member of the first release does not report that, and gets [`CHUNK_TIMEOUT`].)
 //!
 //! Several chunks are in flight, within a [`ChunkWindow`]. Only the oldest is ever retransmitted,
 //! because the others wait for it at the receiver.
@@ -33,43 +33,43 @@ use crate::raft::network::{Network, Peer};
 use crate::raft::storage::snapshot::RaftSnapshot;
 use crate::raft::types::{CommittedLeaderId, Membership, TypeConfig, Vote};
 
-/// The time limit for the answer to a chunk.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
-/// Over a link of at least this many bytes a second, a chunk is sent only once.
-const CHUNK_RATE: u64 = 32 * 1024;
-/// How long a member may be silent or unreachable.
-const SILENCE: Duration = Duration::from_secs(60);
-/// Pause before a chunk is sent again.
-const PAUSE: Duration = Duration::from_secs(2);
-/// The first pause after a failed transfer; doubled each time.
-const FIRST_RETRY: Duration = Duration::from_millis(500);
-const LAST_RETRY: Duration = Duration::from_secs(30);
+/// The timeout for the response to a chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Over a link with at least this throughput, in bytes per second, a chunk is sent only once.
+const MIN_CHUNK_RATE: u64 = 32 * 1024;
+/// How long a member may be silent or unreachable before the transfer fails.
+const MAX_SILENCE: Duration = Duration::from_secs(60);
+/// The delay before a chunk is resent.
+const RESEND_DELAY: Duration = Duration::from_secs(2);
+/// The initial backoff after a failed transfer; doubled each time.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 pub(in crate::raft) type OutgoingSnapshot = Snapshot<CommittedLeaderId, Membership, RaftSnapshot>;
 
-type Streamed<R, T> = Result<T, StreamingError<TypeConfig<R>>>;
+type StreamResult<R, T> = Result<T, StreamingError<TypeConfig<R>>>;
 
 /// A chunk that the member has not acknowledged.
-struct InFlight {
+struct InFlightChunk {
     chunk: pb::SnapshotChunk,
     sent: Duration,
-    /// Its last transmission, which ends with the response and the time of its arrival.
-    attempt: MaybeDone<BoxFuture<'static, Attempt>>,
+    /// The chunk's latest transmission, which resolves to the response and its arrival time.
+    attempt: MaybeDone<BoxFuture<'static, SendAttempt>>,
 }
 
-struct Attempt {
+struct SendAttempt {
     response: Result<Response, TransportError>,
     ended: Duration,
 }
 
-struct Acknowledgement {
+struct ChunkAck {
     vote: Vote,
     window_bytes: u64,
     took: Duration,
 }
 
 impl<R: AsyncRuntime> Network<R> {
-    /// Sends the snapshot until `cancel` ends, and pauses after a failure.
+    /// Sends the snapshot unless `cancel` completes first, and backs off after a failure.
     pub(in crate::raft) async fn transfer_snapshot(
         &mut self,
         vote: Vote,
@@ -87,7 +87,7 @@ impl<R: AsyncRuntime> Network<R> {
             Either::Right((closed, _)) => Err(StreamingError::Closed(closed)),
         };
         peer.snapshots_sending.subtract(1);
-        peer.snapshot_send.took(self.peer.context.since(start));
+        peer.snapshot_send.observe_duration(self.peer.context.since(start));
         match &result {
             Ok(_) => {
                 peer.snapshots_sent.add(1);
@@ -100,7 +100,7 @@ impl<R: AsyncRuntime> Network<R> {
                     self.failed_transfers += 1;
                     let remote_peer_id = format!("{:x}", self.peer.id);
                     crate::log!(warn, remote_peer_id, %error, "failed to send database snapshot");
-                    let pause = R::sleep(pause_after(self.failed_transfers));
+                    let pause = R::sleep(backoff_after(self.failed_transfers));
                     select(Box::pin(pause), cancel).await;
                 }
             }
@@ -126,20 +126,22 @@ impl<R: AsyncRuntime> Peer<R> {
             membership: Some((&snapshot.meta.last_membership).into()),
             ..pb::SnapshotChunk::default()
         };
-        // If its host is down, nothing refuses messages, and the time limit for a chunk is long.
-        // A member that repairs itself answers with an error.
-        let asked = self.context.now();
-        if let Err(error) = self.call(Request::Members(pb::Members {}), self.answer_time()).await {
+        // Probe first: if the member's host is down, nothing rejects messages, and the chunk
+        // timeout is long. A member that is repairing itself responds with an error.
+        let probe_sent = self.context.now();
+        if let Err(error) =
+            self.call(Request::Members(pb::Members {}), self.response_timeout()).await
+        {
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         }
         let (chunk_bytes, congestion) =
             (self.context.options.snapshot_chunk_bytes, self.context.timeouts.congestion);
-        let window = ChunkWindow::new(chunk_bytes, self.context.since(asked), congestion);
+        let window = ChunkWindow::new(chunk_bytes, self.context.since(probe_sent), congestion);
         let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         self.with_contact(|contact| contact.snapshot = Some(snapshot_index));
         let remote_peer_id = format!("{:x}", self.id);
         crate::log!(info, snapshot_index, remote_peer_id, "sending database snapshot");
-        let receiver = MemberIdentity { member_id: self.id, ..self.context.host.own };
+        let receiver = MemberIdentity { member_id: self.id, ..self.context.host.identity };
         let own = vec![receiver.record()];
         let chunks = view.chunks_for(own, chunk_bytes);
         // The database is then pinned only until the last chunk is read.
@@ -148,7 +150,7 @@ impl<R: AsyncRuntime> Peer<R> {
         // A higher vote means that another leader has taken over, and makes openraft step down.
         let sent = {
             let sending = pin!(self.send_data(&first, chunks, window, &mut last.offset));
-            select(sending, pin!(self.until_useless(snapshot_index))).await.factor_first().0
+            select(sending, pin!(self.until_obsolete(snapshot_index))).await.factor_first().0
         };
         if let Some(higher) = sent? {
             return Ok(SnapshotResponse::new(higher));
@@ -160,19 +162,21 @@ impl<R: AsyncRuntime> Peer<R> {
     }
 
     /// Sends all `chunks` with the metadata of `first`, and counts their bytes in `offset`. Returns
-    /// the member's vote if that is no longer the leader's.
+    /// the member's vote if it no longer matches the leader's.
     async fn send_data(
         &self,
         first: &pb::SnapshotChunk,
         chunks: Chunks,
         mut window: ChunkWindow,
         offset: &mut u64,
-    ) -> Streamed<R, Option<Vote>> {
+    ) -> StreamResult<R, Option<Vote>> {
         let (mut in_flight, mut unread) = (VecDeque::new(), Some(chunks));
         loop {
             let unacknowledged = bytes_of(&in_flight);
             if let Some(chunks) = unread.take_if(|_| window.has_room(unacknowledged)) {
-                if let Some((data, rest)) = driving(&mut in_flight, self.read(chunks)).await? {
+                if let Some((data, rest)) =
+                    drive_in_flight(&mut in_flight, self.read_chunk(chunks)).await?
+                {
                     let chunk = pb::SnapshotChunk { offset: *offset, data, ..first.clone() };
                     *offset += chunk.data.len() as u64;
                     in_flight.push_back(self.transmit(chunk));
@@ -181,18 +185,19 @@ impl<R: AsyncRuntime> Peer<R> {
                 continue;
             }
             let Some(oldest) = in_flight.pop_front() else { return Ok(None) };
-            let answer = driving(&mut in_flight, self.deliver(oldest, unacknowledged)).await?;
-            if Some(answer.vote) != first.vote.map(Vote::from) {
-                return Ok(Some(answer.vote));
+            let reply =
+                drive_in_flight(&mut in_flight, self.deliver(oldest, unacknowledged)).await?;
+            if Some(reply.vote) != first.vote.map(Vote::from) {
+                return Ok(Some(reply.vote));
             }
             let streams = self.context.host.snapshot_reader.is_some();
-            window.acknowledge(answer.took, if streams { answer.window_bytes } else { 0 });
+            window.acknowledge(reply.took, if streams { reply.window_bytes } else { 0 });
         }
     }
 
-    /// Fails when the entries after the snapshot are purged: the member would need another one, and
-    /// the view keeps the database from reusing space.
-    async fn until_useless<T>(&self, snapshot_index: u64) -> Streamed<R, T> {
+    /// Fails once the entries after the snapshot are purged: the member would need another
+    /// snapshot, and the view keeps the database from reusing space.
+    async fn until_obsolete<T>(&self, snapshot_index: u64) -> StreamResult<R, T> {
         if self.context.host.snapshot_reader.is_none() {
             return std::future::pending().await;
         }
@@ -202,8 +207,8 @@ impl<R: AsyncRuntime> Peer<R> {
         Err(network_error("the log no longer has the entries after the snapshot"))
     }
 
-    /// The next chunk, and the remaining ones.
-    async fn read(&self, mut chunks: Chunks) -> Streamed<R, Option<(Bytes, Chunks)>> {
+    /// Reads the next chunk, and returns it with the remaining chunks.
+    async fn read_chunk(&self, mut chunks: Chunks) -> StreamResult<R, Option<(Bytes, Chunks)>> {
         let read = move || Ok(chunks.next().transpose()?.map(|data| (data, chunks)));
         let read = match &self.context.host.snapshot_reader {
             Some(worker) => on_worker(worker, read).await,
@@ -211,33 +216,34 @@ impl<R: AsyncRuntime> Peer<R> {
         };
         read.map_err(|fatal| {
             let error = network_error(&fatal.to_string());
-            (self.context.host.on_damage)(fatal);
+            (self.context.host.on_corruption)(fatal);
             error
         })
     }
 
-    /// The chunk is sent when its attempt is first polled.
-    fn transmit(&self, chunk: pb::SnapshotChunk) -> InFlight {
+    /// Prepares a transmission of `chunk`. The chunk is sent when its attempt is first polled.
+    fn transmit(&self, chunk: pb::SnapshotChunk) -> InFlightChunk {
         let (peer, request) = (self.clone(), Request::Snapshot(chunk.clone()));
         let attempt = async move {
-            let response = peer.exchange(request, ANSWER_TIME).await;
-            Attempt { response, ended: peer.context.now() }
+            let response = peer.exchange(request, CHUNK_TIMEOUT).await;
+            SendAttempt { response, ended: peer.context.now() }
         };
-        InFlight { chunk, sent: self.context.now(), attempt: maybe_done(attempt.boxed()) }
+        InFlightChunk { chunk, sent: self.context.now(), attempt: maybe_done(attempt.boxed()) }
     }
 
     /// Retransmits the oldest chunk until the member has accepted it.
-    async fn deliver(&self, mut oldest: InFlight, load: u64) -> Streamed<R, Acknowledgement> {
+    async fn deliver(&self, mut oldest: InFlightChunk, load: u64) -> StreamResult<R, ChunkAck> {
         let (sent, mut heard) = (oldest.sent, self.context.now());
-        // A later chunk fails together with an earlier one, and has then waited long enough.
+        // A chunk that failed together with an earlier one has already waited, so skip its first
+        // delay.
         let mut pauses = !matches!(oldest.attempt, MaybeDone::Done(_));
         loop {
-            self.with_contact(|contact| contact.note_load(Duration::ZERO, load as usize));
-            let Attempt { response, ended } = self.await_response(&mut oldest).await;
+            self.with_contact(|contact| contact.record_load(Duration::ZERO, load as usize));
+            let SendAttempt { response, ended } = self.await_response(&mut oldest).await;
             match response {
                 Ok(Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })) => {
                     let took = ended.saturating_sub(sent);
-                    return Ok(Acknowledgement { vote: vote.into(), window_bytes, took });
+                    return Ok(ChunkAck { vote: vote.into(), window_bytes, took });
                 }
                 Ok(Response::Error(status))
                     if PeerError::from_wire(&status) == PeerError::ChunkInProgress =>
@@ -245,37 +251,39 @@ impl<R: AsyncRuntime> Peer<R> {
                     heard = self.context.now();
                 }
                 Ok(Response::Error(status)) => {
-                    return Err(failure(TransportError::Broken(status.message)));
+                    return Err(streaming_error(TransportError::Broken(status.message)));
                 }
                 Ok(_) => return Err(network_error("not the answer to a snapshot chunk")),
                 Err(error @ (TransportError::Unreachable(_) | TransportError::NoGreeting(_)))
                     if oldest.chunk.offset == 0 =>
                 {
-                    return Err(failure(error));
+                    return Err(streaming_error(error));
                 }
-                Err(error) if self.context.since(heard) > SILENCE => return Err(failure(error)),
+                Err(error) if self.context.since(heard) > MAX_SILENCE => {
+                    return Err(streaming_error(error));
+                }
                 Err(_) => {}
             }
             if std::mem::replace(&mut pauses, true) {
-                R::sleep(PAUSE).await;
+                R::sleep(RESEND_DELAY).await;
             }
             oldest = self.transmit(pb::SnapshotChunk { again: true, ..oldest.chunk });
         }
     }
 
-    /// Sends copies of the chunk while the answer is overdue: a majority may need the member, and
-    /// the chunk may be lost. Errors for the copies are ignored, because a member of the first
-    /// release rejects them while it works on the original.
-    async fn await_response(&self, oldest: &mut InFlight) -> Attempt {
-        let InFlight { chunk, attempt, .. } = oldest;
-        let transfer = Duration::from_millis(chunk.data.len() as u64 * 1_000 / CHUNK_RATE);
-        let due = self.answer_time().max(PAUSE) + transfer;
+    /// Waits for the response to a chunk, and resends the chunk while that is overdue: a majority
+    /// may need the member, and the chunk may be lost. Errors for the duplicates are ignored,
+    /// because a member of the first release rejects them while it works on the original.
+    async fn await_response(&self, oldest: &mut InFlightChunk) -> SendAttempt {
+        let InFlightChunk { chunk, attempt, .. } = oldest;
+        let transfer = Duration::from_millis(chunk.data.len() as u64 * 1_000 / MIN_CHUNK_RATE);
+        let due = self.response_timeout().max(RESEND_DELAY) + transfer;
         let copies = pin!(async {
             loop {
                 R::sleep(due).await;
                 let copy = Request::Snapshot(pb::SnapshotChunk { again: true, ..chunk.clone() });
-                if let Ok(answer) = self.call(copy, due).await {
-                    return Attempt { response: Ok(answer), ended: self.context.now() };
+                if let Ok(reply) = self.call(copy, due).await {
+                    return SendAttempt { response: Ok(reply), ended: self.context.now() };
                 }
             }
         });
@@ -286,19 +294,22 @@ impl<R: AsyncRuntime> Peer<R> {
         select(original, copies).await.factor_first().0
     }
 
-    /// The time after which the answer to a small request counts as lost.
-    fn answer_time(&self) -> Duration {
+    /// The time after which the response to a small request counts as lost.
+    fn response_timeout(&self) -> Duration {
         let round_trip = self.with_contact(|contact| contact.round_trip);
-        self.context.timeouts.answer.max(round_trip * 2)
+        self.context.timeouts.response.max(round_trip * 2)
     }
 }
 
-fn bytes_of(in_flight: &VecDeque<InFlight>) -> u64 {
+fn bytes_of(in_flight: &VecDeque<InFlightChunk>) -> u64 {
     in_flight.iter().map(|it| it.chunk.data.len() as u64).sum()
 }
 
 /// Awaits `future`, while the chunks in flight are sent and their responses are received.
-async fn driving<F: Future>(in_flight: &mut VecDeque<InFlight>, future: F) -> F::Output {
+async fn drive_in_flight<F: Future>(
+    in_flight: &mut VecDeque<InFlightChunk>,
+    future: F,
+) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|cx| {
         let output = future.as_mut().poll(cx);
@@ -308,7 +319,7 @@ async fn driving<F: Future>(in_flight: &mut VecDeque<InFlight>, future: F) -> F:
     .await
 }
 
-fn failure<R: AsyncRuntime>(error: TransportError) -> StreamingError<TypeConfig<R>> {
+fn streaming_error<R: AsyncRuntime>(error: TransportError) -> StreamingError<TypeConfig<R>> {
     match error {
         TransportError::Unreachable(_) | TransportError::NoGreeting(_) => {
             StreamingError::Unreachable(Unreachable::new(&error))
@@ -317,11 +328,11 @@ fn failure<R: AsyncRuntime>(error: TransportError) -> StreamingError<TypeConfig<
     }
 }
 
-/// How long to wait after `failures` failed transfers in a row.
-fn pause_after(failures: u32) -> Duration {
-    (FIRST_RETRY * 2_u32.pow(failures.clamp(1, 16) - 1)).min(LAST_RETRY)
+/// The backoff after `failures` consecutive failed transfers.
+fn backoff_after(failures: u32) -> Duration {
+    (INITIAL_BACKOFF * 2_u32.pow(failures.clamp(1, 16) - 1)).min(MAX_BACKOFF)
 }
 
-fn network_error<R: AsyncRuntime>(what: &str) -> StreamingError<TypeConfig<R>> {
-    StreamingError::Network(NetworkError::from_string(what))
+fn network_error<R: AsyncRuntime>(message: &str) -> StreamingError<TypeConfig<R>> {
+    StreamingError::Network(NetworkError::from_string(message))
 }

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-/// Follows one entry at a time, from its first sending to its acknowledgement.
+/// Measures the latency of one entry at a time, from when it is first sent until it is
+/// acknowledged.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct StoreTime {
     /// The duration of the last completed measurement, or of a longer one shortly before it.
@@ -22,16 +23,16 @@ struct FirstSent {
 
 impl StoreTime {
     /// Records a message that ends with the entry `index`.
-    pub(in crate::raft) fn note_sent(&mut self, index: u64, now: Duration) {
+    pub(in crate::raft) fn record_sent(&mut self, index: u64, now: Duration) {
         if index > self.newest.index {
             self.newest = FirstSent { index, at: now };
             self.measured.get_or_insert(self.newest);
         }
     }
 
-    pub(super) fn note_stored(&mut self, index: u64, now: Duration) {
+    pub(super) fn record_stored(&mut self, index: u64, now: Duration) {
         if let Some(measured) = self.measured.filter(|measured| measured.index <= index) {
-            // When a stall ends, the entries that arrived just before seem quick.
+            // Decay slowly: when a stall ends, the entries that arrived just before look fast.
             let remembered = self.last.saturating_sub(now.saturating_sub(self.completed_at) * 4);
             self.last = now.saturating_sub(measured.at).max(remembered);
             self.completed_at = now;
@@ -40,11 +41,11 @@ impl StoreTime {
     }
 
     /// The last duration, or that of the current measurement if it is already longer.
-    pub(in crate::raft) fn get(&self, now: Duration) -> Duration {
+    pub(in crate::raft) fn estimate(&self, now: Duration) -> Duration {
         self.last.max(self.pending(now))
     }
 
-    /// For how long the current measurement has lasted.
+    /// How long the current measurement has been running.
     pub(super) fn pending(&self, now: Duration) -> Duration {
         self.measured.map_or(Duration::ZERO, |measured| now.saturating_sub(measured.at))
     }
@@ -57,18 +58,18 @@ mod tests {
     #[test]
     fn a_measurement_begins_when_its_entry_is_first_sent() {
         let (mut time, at) = (StoreTime::default(), Duration::from_secs);
-        time.note_sent(1, at(10));
-        time.note_sent(2, at(11));
-        time.note_sent(2, at(13));
-        assert_eq!(time.get(at(13)), at(3));
-        // Both entries share a sync, and their answers arrive together.
-        time.note_stored(1, at(15));
-        time.note_stored(2, at(15));
-        assert_eq!(time.get(at(60)), at(5));
-        time.note_sent(3, at(60));
-        time.note_stored(2, at(60));
-        assert_eq!(time.get(at(61)), at(5));
-        time.note_stored(3, at(61));
-        assert_eq!(time.get(at(61)), at(1));
+        time.record_sent(1, at(10));
+        time.record_sent(2, at(11));
+        time.record_sent(2, at(13));
+        assert_eq!(time.estimate(at(13)), at(3));
+        // Both entries share a sync, and their responses arrive together.
+        time.record_stored(1, at(15));
+        time.record_stored(2, at(15));
+        assert_eq!(time.estimate(at(60)), at(5));
+        time.record_sent(3, at(60));
+        time.record_stored(2, at(60));
+        assert_eq!(time.estimate(at(61)), at(5));
+        time.record_stored(3, at(61));
+        assert_eq!(time.estimate(at(61)), at(1));
     }
 }

@@ -1,4 +1,4 @@
-//! How often messages are repeated to a member that refuses everything.
+//! Tests how often messages are retried to a member that rejects everything.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,21 +28,21 @@ use crate::trace::Trace;
 
 type Config = TypeConfig<StepRuntime>;
 
-/// A member that answers each message at once, and always with the same answer.
-struct Stubborn {
-    answer: Response,
-    asked: Arc<AtomicU64>,
+/// A mock member that responds to each message immediately, always with the same response.
+struct FixedResponder {
+    response: Response,
+    requests: Arc<AtomicU64>,
 }
 
-impl Transport for Stubborn {
+impl Transport for FixedResponder {
     fn call(
         &self,
         _: PeerTarget,
         _: PeerRequest,
         _: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
-        let response = Some(self.answer.clone());
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let response = Some(self.response.clone());
         Box::pin(async move { Ok(PeerResponse { response, past: None }) })
     }
 }
@@ -65,10 +65,10 @@ fn append(previous: u64, entries: u64) -> AppendEntriesRequest<Config> {
     }
 }
 
-/// Runs `work` for a minute, with the network to a member that always gives this answer; returns
-/// how many requests it got.
-fn asked<F: Future<Output = ()>>(
-    answer: Response,
+/// Runs `work` for a minute against a member that always returns `response`; returns how many
+/// requests the member received.
+fn requests<F: Future<Output = ()>>(
+    response: Response,
     work: impl FnOnce(Network<StepRuntime>) -> F,
 ) -> u64 {
     let executor = Executor::new(1);
@@ -77,7 +77,7 @@ fn asked<F: Future<Output = ()>>(
     let members = Members::open(backend).unwrap();
     let member = crate::api::etcdserverpb::Member { id: 2, ..Default::default() };
     members.seed(vec![member], true);
-    let asked = Arc::new(AtomicU64::new(0));
+    let requests = Arc::new(AtomicU64::new(0));
     let clock = executor.clone();
     let model = Cluster::new(1).raft(1).context.clone();
     let options = ConsensusOptions {
@@ -89,12 +89,12 @@ fn asked<F: Future<Output = ()>>(
         ..model.options
     };
     let host = ConsensusHost {
-        on_damage: Arc::new(|fatal| panic!("{fatal}")),
+        on_corruption: Arc::new(|fatal| panic!("{fatal}")),
         snapshot_reader: None,
         trace: Trace::default(),
         members: Arc::new(members),
-        transport: Arc::new(Stubborn { answer, asked: asked.clone() }),
-        own: MemberIdentity { member_id: 1, cluster_id: 1 },
+        transport: Arc::new(FixedResponder { response, requests: requests.clone() }),
+        identity: MemberIdentity { member_id: 1, cluster_id: 1 },
         on_removed: Arc::new(|| ()),
         meters: Arc::default(),
         clock: Clock::new(move || clock.now()),
@@ -110,19 +110,19 @@ fn asked<F: Future<Output = ()>>(
     {
         executor.advance_to(next);
     }
-    asked.load(Ordering::Relaxed)
+    requests.load(Ordering::Relaxed)
 }
 
 #[test]
-fn a_member_that_refuses_the_same_entries_is_not_flooded_with_them() {
+fn a_member_that_rejects_the_same_entries_is_not_flooded_with_them() {
     let conflict = {
-        let mut answer = pb::AppendEntriesResponse::default();
-        answer.set_kind(Kind::Conflict);
-        Response::AppendEntries(answer)
+        let mut response = pb::AppendEntriesResponse::default();
+        response.set_kind(Kind::Conflict);
+        Response::AppendEntries(response)
     };
     let error = Response::Error(pb::Status { code: 14, message: "raft has stopped".to_owned() });
-    for answer in [conflict, error] {
-        let count = asked(answer, |mut network| async move {
+    for response in [conflict, error] {
+        let count = requests(response, |mut network| async move {
             let option = RPCOption::new(Duration::from_millis(750));
             for _ in 0..1_000 {
                 let input = stream::iter([append(5, 3)]);

@@ -30,12 +30,12 @@ impl AppliedIndex {
         let satisfied = std::mem::replace(&mut *waiters, still_waiting);
         drop(waiters);
         for waiter in satisfied.into_values().flatten() {
-            // Fails if the waiter has given up.
+            // Fails if the waiter was cancelled.
             let _ = waiter.send(());
         }
     }
 
-    /// Waits until `index` is applied here, without a time limit: the caller sets one.
+    /// Waits until `index` is applied here, without a timeout: the caller sets one.
     pub async fn wait(&self, index: u64) {
         let receiver = {
             let mut waiters = self.waiters.lock();
@@ -51,8 +51,8 @@ impl AppliedIndex {
             waiters.entry(index).or_default().push(sender);
             receiver
         };
-        // An error means that the member is stopping. Its callers notice that through their time
-        // limits.
+        // An error means that the member is stopping. Its callers notice that through their
+        // timeouts.
         let _ = receiver.await;
     }
 }

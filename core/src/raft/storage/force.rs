@@ -1,4 +1,4 @@
-//! `--force-new-cluster`: a member of a lost cluster continues alone, with its data. FS-04.
+//! `--force-new-cluster`: after quorum loss, one member continues alone with its data. FS-04.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,7 +15,7 @@ use crate::raft::types::{
 /// Appends a membership with only `own_id` to the log, in a term above all earlier ones. openraft
 /// uses the last membership in the log, committed or not, so the member can then elect itself and
 /// commit the log. This also commits entries that were never committed, which etcd drops; both are
-/// correct, because the clients of those writes got no answer.
+/// correct, because the clients of those writes got no response.
 ///
 /// The log may end before `applied`, if that state came from a snapshot: a leader's, or the file
 /// from which `utl snapshot restore` made this member. The log then continues after it.

@@ -21,11 +21,11 @@
 //!   read from their segments, with their checksums.
 //! * A segment is removed only when the purge of its entries is durable in a later segment.
 //! * After the first error all requests fail with it: openraft stops, and [`LogHost::on_fatal`] has
-//!   reported the reason. Nothing is tried again.
+//!   reported the reason. Nothing is retried.
 //!
 //! openraft reports the committed log ID with every commit, which is not worth a sync: the newest
-//! one is written with the next batch. After a crash it may be outdated; openraft then applies
-//! entries up to it and learns the rest from the leader.
+//! one is written with the next batch. After a crash it may be stale; openraft then applies entries
+//! up to it and learns the rest from the leader.
 
 mod adapter;
 mod cache;
@@ -35,13 +35,13 @@ mod end_file;
 mod index;
 pub mod inherited;
 mod metrics;
-mod notes;
 mod read;
 mod record;
 mod repair;
 mod replay;
 #[cfg(test)]
 mod tests;
+mod trace_events;
 mod writer;
 
 use std::collections::VecDeque;
@@ -61,36 +61,38 @@ use crate::sync::Mutex;
 use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
 pub use adapter::RaftLog;
-use cache::Cache;
+use cache::EntryCache;
 pub(crate) use check::is_blank_log;
 pub use check::{DurableEnd, check_database};
 pub use end_file::LOG_END_FILE;
-use index::Index;
-use metrics::Counters;
+use index::EntryIndex;
+use metrics::LogCounters;
 pub use metrics::LogMetrics;
 pub use read::EntryReader;
 pub use record::LogOwner;
 pub(in crate::raft) use record::entry_bytes;
 pub(crate) use repair::{IntactLog, StoppedLog};
-use writer::{Request, Writer};
+use writer::{LogRequest, LogWriter};
 
-/// Sizes, in bytes.
+/// The configuration of the raft log. Sizes are in bytes.
 #[derive(Clone, Debug)]
 pub struct LogOptions {
     pub wal: WalOptions,
-    /// Memory for entries, in addition to those that are not durable yet.
+    /// The size of the entry cache, in addition to the entries that are not durable yet.
     pub cache_bytes: usize,
     /// When a batch is this large, no further request is added.
     pub batch_bytes: usize,
-    /// The approximate size of what a reader gets at once, if it accepts part of the entries.
+    /// The approximate maximum size of one read, for a reader that accepts a partial result.
     pub read_bytes: usize,
     pub owner: LogOwner,
     /// Whether the cluster has no other member.
     pub is_only_member: bool,
-    /// Whether all entries are read again soon, as by a continuous backup.
+    /// Whether to leave written entries in the page cache because they are read again soon, for
+    /// example by a continuous backup.
     pub keeps_page_cache: bool,
-    /// Whether Raft continues while the log records that a vote's candidate has won.
-    pub defers_won_votes: bool,
+    /// Whether Raft continues without waiting for the sync that marks a vote as committed, that is,
+    /// records that its candidate has won.
+    pub defers_committed_votes: bool,
 }
 
 impl Default for LogOptions {
@@ -103,7 +105,7 @@ impl Default for LogOptions {
             owner: LogOwner::default(),
             is_only_member: false,
             keeps_page_cache: false,
-            defers_won_votes: false,
+            defers_committed_votes: false,
         }
     }
 }
@@ -122,18 +124,18 @@ pub struct LogHost {
     pub trace: Trace,
 }
 
-/// Clones share one log. openraft uses it through a [`RaftLog`].
+/// The raft log and vote. Clones share one log. openraft uses it through a [`RaftLog`].
 #[derive(Clone)]
 pub struct LogStore {
-    shared: Arc<Shared>,
+    shared: Arc<LogShared>,
 }
 
-struct Shared {
+struct LogShared {
     state: Mutex<State>,
-    /// Locked only at the start, and on the log's worker.
-    writer: Mutex<Writer>,
+    /// The WAL writer. Locked only at startup, and on the log's worker.
+    writer: Mutex<LogWriter>,
     segments: Segments,
-    counters: Counters,
+    counters: LogCounters,
     durable: DurableEnd,
     only_voter: OnlyVoter,
     host: LogHost,
@@ -143,22 +145,22 @@ struct Shared {
 /// What readers see, and what the drain job still has to write.
 struct State {
     owner: LogOwner,
-    index: Index,
-    cache: Cache,
+    index: EntryIndex,
+    cache: EntryCache,
     vote: Option<Vote>,
     vote_write: VoteWrite,
     committed: Option<LogId>,
-    /// Whether `committed` is newer than the written one.
-    committed_unwritten: bool,
-    queue: VecDeque<Queued>,
+    /// Whether `committed` has changed since it was last written.
+    is_committed_dirty: bool,
+    queue: VecDeque<QueuedRequest>,
     /// Whether a drain job is submitted or running.
     draining: bool,
-    /// When that job was submitted, or last finished a write.
+    /// When the drain job was submitted, or last finished a write.
     progress_at: Duration,
-    failure: Option<Failure>,
+    failure: Option<LogFailure>,
 }
 
-/// The last write of a vote for which Raft had to wait. Times are by the host's clock.
+/// The state of the last vote write that Raft had to wait for. Times are on the host's clock.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) enum VoteWrite {
     #[default]
@@ -173,27 +175,27 @@ pub(in crate::raft) enum VoteWrite {
 /// Receives the result of a request, once that is durable or has failed.
 type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-struct Queued {
-    request: Request,
+struct QueuedRequest {
+    request: LogRequest,
     bytes: usize,
     done: Completion,
 }
 
 /// The first error, with which all later requests fail.
 #[derive(Clone)]
-struct Failure {
+struct LogFailure {
     kind: io::ErrorKind,
     text: String,
 }
 
-impl Failure {
-    fn new(fatal: &Fatal) -> Failure {
+impl LogFailure {
+    fn new(fatal: &Fatal) -> LogFailure {
         let kind = match fatal {
             Fatal::Io { source, .. } => source.kind(),
             Fatal::Corrupt { .. } => io::ErrorKind::InvalidData,
             _ => io::ErrorKind::Other,
         };
-        Failure { kind, text: fatal.to_string() }
+        LogFailure { kind, text: fatal.to_string() }
     }
 
     fn error(&self) -> io::Error {
@@ -204,35 +206,35 @@ impl Failure {
 impl LogStore {
     /// Opens the log on the host's disk, or creates it; blocks while it reads the whole log.
     ///
-    /// Fails with [`Fatal::Corrupt`] if anything is damaged or missing that may have been
-    /// acknowledged. A torn tail that cannot have been acknowledged is dropped with a warning.
+    /// Fails with [`Fatal::Corrupt`] if anything that may have been acknowledged is corrupt or
+    /// missing. A torn tail that cannot have been acknowledged is dropped with a warning.
     pub fn open(host: LogHost, options: LogOptions) -> Result<LogStore, Fatal> {
         let (wal, replay) = replay::open(host.disk.clone(), options.wal.clone(), options.owner)?;
-        let replay::Replay { mut base, index, highest, .. } = replay;
+        let replay::LogReplay { mut base, index, highest, .. } = replay;
         base.owner = base.owner.or(options.owner);
         let segments = wal.segments();
-        let mut writer = Writer::new(wal, base, highest);
+        let mut writer = LogWriter::new(wal, base, highest);
         // There may have been a crash between a purge and the removal of its segments.
         writer.remove_purged()?;
         let state = State {
             owner: base.owner,
             index,
-            cache: Cache::default(),
+            cache: EntryCache::default(),
             vote: base.vote,
             vote_write: VoteWrite::default(),
             committed: base.committed,
-            committed_unwritten: false,
+            is_committed_dirty: false,
             queue: VecDeque::new(),
             draining: false,
             progress_at: Duration::ZERO,
             failure: None,
         };
-        let shared = Shared {
+        let shared = LogShared {
             durable: DurableEnd::new(options.owner.member_id, base.last),
             state: Mutex::new(state),
             writer: Mutex::new(writer),
             segments,
-            counters: Counters::default(),
+            counters: LogCounters::default(),
             only_voter: OnlyVoter::default(),
             host,
             options,
@@ -267,10 +269,10 @@ impl LogStore {
         // appended between a vote and its win. Raft does not need the win to survive a crash.
         let is_won = vote.committed
             && self.hard_state().0 == Some(Vote { committed: false, ..vote })
-            && self.shared.options.defers_won_votes;
+            && self.shared.options.defers_committed_votes;
         let change = |state: &mut State| {
             state.vote = Some(vote);
-            Ok(Request::Vote(vote))
+            Ok(LogRequest::Vote(vote))
         };
         if is_won {
             return self.submit(Box::new(drop), change);
@@ -317,11 +319,11 @@ impl LogStore {
         self.shared.state.lock().index.log_id(index).map(|entry| entry.leader_id.term)
     }
 
-    /// Removes the durable entries up to `last` from memory.
+    /// Evicts the durable entries up to `last` from the cache.
     pub(crate) fn release_cached(&self, last: u64) {
         let State { index, cache, .. } = &mut *self.shared.state.lock();
         cache.shrink(0, |at| at <= last && index.get(at).is_some_and(|it| it.position.is_some()));
-        cache.free_room();
+        cache.shrink_capacity();
     }
 
     pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {
@@ -338,22 +340,23 @@ impl LogStore {
         self.shared.state.lock().index.first()
     }
 
-    /// The first of the entries before `end` that together have at most `bytes`; `None` if all fit.
+    /// The first index of the longest run of entries before `end` that takes at most `bytes`;
+    /// `None` if all entries fit.
     pub(in crate::raft) fn first_within(&self, end: u64, bytes: u64) -> Option<u64> {
         self.shared.state.lock().index.first_within(end, bytes)
     }
 
-    /// The bytes of the durable entries before `end`.
+    /// The total size of the durable entries before `end`.
     pub(in crate::raft) fn bytes_before(&self, end: u64) -> u64 {
         self.shared.state.lock().index.bytes_before(end)
     }
 
-    /// The last entry of an earlier term than `term`, unless later ones are purged too.
+    /// The index of the last entry with a term below `term`, unless later entries are purged too.
     pub(in crate::raft) fn last_before_term(&self, term: u64) -> Option<u64> {
         self.shared.state.lock().index.last_before_term(term)
     }
 
-    /// For how long the current write has been waiting for the disk; zero without one.
+    /// How long the current write has been waiting for the disk; zero if the log is idle.
     pub(crate) fn stalled_for(&self) -> Duration {
         let state = self.shared.state.lock();
         match state.draining {
@@ -367,7 +370,7 @@ impl LogStore {
         self.shared.durable.clone()
     }
 
-    /// Whether reads need a quorum, which depends on the memberships in the log.
+    /// The tracker of whether reads need a quorum, which depends on the memberships in the log.
     pub(in crate::raft) fn only_voter(&self) -> &OnlyVoter {
         &self.shared.only_voter
     }
@@ -382,23 +385,23 @@ impl LogStore {
         self.shared.segments.size()
     }
 
-    /// Makes all earlier requests durable, including the committed log ID. For a shutdown.
+    /// Makes all earlier requests durable, including the committed log ID. Called at shutdown.
     ///
-    /// The second record confirms that the first sync was done, like a mark when the log is idle.
-    /// Without it, damage to what that sync made durable would look like a torn tail.
+    /// The second record confirms that the first sync completed, like the sync marker of an idle
+    /// log. Without it, corruption of what that sync made durable would look like a torn tail.
     pub async fn flush(&self) -> io::Result<()> {
         for _ in 0..2 {
-            self.submit_and_wait(|_| Ok(Request::Flush)).await?;
+            self.submit_and_wait(|_| Ok(LogRequest::Flush)).await?;
         }
         Ok(())
     }
 
     async fn submit_and_wait(
         &self,
-        change: impl FnOnce(&mut State) -> io::Result<Request>,
+        change: impl FnOnce(&mut State) -> io::Result<LogRequest>,
     ) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
-        // Sending fails if the caller has given up.
+        // Sending fails if the caller was cancelled.
         self.submit(Box::new(|result| _ = done.send(result)), change)?;
         durable.await.map_err(|_| io::Error::other("the log's worker is gone"))?
     }
@@ -408,7 +411,7 @@ impl LogStore {
     fn submit(
         &self,
         done: Completion,
-        change: impl FnOnce(&mut State) -> io::Result<Request>,
+        change: impl FnOnce(&mut State) -> io::Result<LogRequest>,
     ) -> io::Result<()> {
         let mut state = self.shared.state.lock();
         let changed = match &state.failure {
@@ -424,18 +427,19 @@ impl LogStore {
             }
         };
         let bytes = match &request {
-            Request::Append(entries) => entries.iter().map(entry_bytes).sum(),
+            LogRequest::Append(entries) => entries.iter().map(entry_bytes).sum(),
             _ => 0,
         };
-        state.queue.push_back(Queued { request, bytes, done });
+        state.queue.push_back(QueuedRequest { request, bytes, done });
         self.begin_draining(state);
         Ok(())
     }
 
-    /// Records the last committed entry without a sync. Otherwise the next write does that.
+    /// Writes the committed log ID now, without a sync. Otherwise it is written with the next
+    /// batch.
     pub(crate) fn write_committed(&self) {
         let state = self.shared.state.lock();
-        if state.committed_unwritten {
+        if state.is_committed_dirty {
             self.begin_draining(state);
         }
     }
@@ -451,13 +455,14 @@ impl LogStore {
 }
 
 impl State {
-    /// Whether it was recorded that entries are missing at the end: [`LogStore::lacks`].
+    /// Whether the log is recorded as lacking acknowledged entries at its end; see
+    /// [`LogStore::record_missing_entry`].
     fn lacks_entries(&self) -> bool {
         let index = |id: Option<LogId>| id.map(|id| id.index);
         index(self.committed) > index(self.index.last())
     }
 
-    fn append(&mut self, entries: Vec<Entry>) -> io::Result<Request> {
+    fn append(&mut self, entries: Vec<Entry>) -> io::Result<LogRequest> {
         for entry in &entries {
             if !self.index.accepts(entry.log_id.index) {
                 let text = format!("entry {} would leave a hole", entry.log_id.index);
@@ -466,18 +471,18 @@ impl State {
             self.index.append(entry.log_id, None);
             self.cache.push(entry.clone());
         }
-        Ok(Request::Append(entries))
+        Ok(LogRequest::Append(entries))
     }
 
-    fn truncate(&mut self, after: Option<LogId>) -> Request {
+    fn truncate(&mut self, after: Option<LogId>) -> LogRequest {
         self.index.truncate(after);
         self.cache.drop_from(self.index.next());
-        Request::Truncate(after)
+        LogRequest::Truncate(after)
     }
 
-    fn purge(&mut self, upto: LogId) -> Request {
+    fn purge(&mut self, upto: LogId) -> LogRequest {
         self.index.purge(upto);
         self.cache.drop_before(self.index.first());
-        Request::Purge(upto)
+        LogRequest::Purge(upto)
     }
 }

@@ -2,29 +2,29 @@
 //!
 //! A member that receives a snapshot needs the entries that are written meanwhile. If they were
 //! purged, it would need the next snapshot, and under steady writes it would never catch up. So the
-//! leader keeps them while that member answers and the log is within its limit. A server also keeps
-//! entries for members that are down or lag ([`catch_up`](super::catch_up)).
+//! leader keeps them while that member responds and the log is within its limit. A server also
+//! keeps entries for members that are down or lag ([`catch_up`](super::catch_up)).
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
-use super::catch_up::LogRoom;
+use super::catch_up::LogSpace;
 use crate::humanize::humanize_bytes;
 use crate::raft::consensus::Consensus;
 
 /// Fewer entries than this are not worth a purge, unless snapshots are more frequent.
 const PURGE_BATCH: u64 = 256;
-/// The log after a snapshot may be this many times its size. Another snapshot would not help a
-/// member that has just received one.
-const SNAPSHOTS_AFTER_TRANSFER: u64 = 2;
+/// The log kept after a snapshot transfer may be this many times the snapshot's size. Another
+/// snapshot would not help a member that has just received one.
+const MAX_LOG_TO_SNAPSHOT_RATIO: u64 = 2;
 
 /// What the last round of [`Consensus::purge_log`] has decided.
 #[derive(Clone, Copy, Default)]
-pub(in crate::raft) struct Purging {
+pub(in crate::raft) struct PurgePlan {
     /// The bytes that are kept only for other members.
     pub kept_bytes: u64,
-    /// The log is over its limit, and the entries before this one must go. openraft postpones that
-    /// while it sends them to a slow member.
+    /// Set if the log is over its size limit: the entries before this index must be purged.
+    /// openraft postpones that while it sends them to a slow member.
     pub overdue_before: u64,
 }
 
@@ -35,7 +35,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub async fn purge_log(
         &self,
         backlog: &(dyn Fn() -> Option<(u64, u64)> + Sync),
-        room: &(dyn Fn() -> Option<LogRoom> + Sync),
+        room: &(dyn Fn() -> Option<LogSpace> + Sync),
     ) {
         let mut snapshots = self.raft.watch_snapshot_progress();
         let (log, options) = (&self.context.log, &self.context.options);
@@ -46,7 +46,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 let by_count = after_snapshot.saturating_sub(options.snapshot_catchup_entries);
                 let by_bytes = log.first_within(after_snapshot, options.snapshot_log_bytes);
                 let wanted = by_count.max(by_bytes.unwrap_or(0));
-                // A part of the backlog is of no use, so it is kept whole or not at all.
+                // A partial backup backlog is useless, so it is kept whole or not at all.
                 let fits = |&(from, bytes): &(u64, u64)| {
                     (log.first_index()..wanted).contains(&from)
                         && (log.size().is_ok_and(|(_, all)| all <= bytes)
@@ -78,15 +78,15 @@ impl<R: AsyncRuntime> Consensus<R> {
         let left = unneeded.saturating_sub(options.snapshot_log_bytes);
         let first = log.first_within(needed, left).filter(|_| left > 0).unwrap_or(needed);
         let is_overdue = log.size().is_ok_and(|(_, bytes)| bytes > options.catchup_log_bytes);
-        self.context.state().purging = Purging {
+        self.context.state().purge_plan = PurgePlan {
             kept_bytes: log.bytes_before(wanted).saturating_sub(log.bytes_before(first)),
             overdue_before: if is_overdue { first } else { 0 },
         };
         first
     }
 
-    /// Makes a snapshot if the log has grown much since `written`, which is then updated. openraft
-    /// only counts entries.
+    /// Triggers a snapshot if the log has grown by `snapshot_log_bytes` since `written`, which is
+    /// then updated. openraft only counts entries.
     pub async fn snapshot_if_log_grew(&self, written: &mut u64) {
         let now = self.context.log.metrics().written_bytes;
         if now - *written >= self.context.options.snapshot_log_bytes {
@@ -108,7 +108,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// The first entry that other members need; at most `wanted`.
-    fn first_to_keep(&self, wanted: u64, room: Option<&LogRoom>) -> u64 {
+    fn first_to_keep(&self, wanted: u64, room: Option<&LogSpace>) -> u64 {
         let (status, now) = (self.status(), self.context.now());
         let lagging = room.and_then(|room| self.first_for_lagging(room));
         let mut first = lagging.map_or(wanted, |first| first.min(wanted));
@@ -133,10 +133,10 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Whether the entries from `needed` on can no longer be kept for `member`, which receives a
     /// snapshot or has received one; logs it if so.
-    fn is_log_full(&self, member: u64, needed: u64, room: Option<&LogRoom>) -> bool {
+    fn is_log_full(&self, member: u64, needed: u64, room: Option<&LogSpace>) -> bool {
         let bytes = self.context.log.size().map_or(u64::MAX, |(_, bytes)| bytes);
-        let fits = |room: &LogRoom| {
-            self.first_that_fits(room.snapshot * SNAPSHOTS_AFTER_TRANSFER, room) <= needed
+        let fits = |room: &LogSpace| {
+            self.first_that_fits(room.snapshot * MAX_LOG_TO_SNAPSHOT_RATIO, room) <= needed
         };
         let is_full = (bytes > self.context.options.catchup_log_bytes && !room.is_some_and(fits))
             || room.is_some_and(|room| room.is_database_bloating);

@@ -1,4 +1,4 @@
-//! Logs entries that fail to apply, and slow entries and reads, with etcd's texts.
+//! Logs entries that fail to apply, and slow entries and reads, with etcd's messages.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,15 +11,15 @@ use crate::api::loggable;
 use crate::apply::Outcome;
 use crate::error::Error;
 
-/// Finds slow entries and reads (`--warning-apply-duration`).
-pub struct SlowApplies {
+/// Detects and logs slow entries and reads (`--warning-apply-duration`).
+pub struct SlowApplyLogger {
     threshold: Duration,
     count: AtomicU64,
 }
 
-impl SlowApplies {
-    pub fn new(threshold: Duration) -> SlowApplies {
-        SlowApplies { threshold, count: AtomicU64::new(0) }
+impl SlowApplyLogger {
+    pub fn new(threshold: Duration) -> SlowApplyLogger {
+        SlowApplyLogger { threshold, count: AtomicU64::new(0) }
     }
 
     /// The number of slow entries and reads (`etcd_server_slow_apply_total`).
@@ -28,7 +28,7 @@ impl SlowApplies {
     }
 
     /// Logs `command` if applying it has failed or took too long.
-    pub(super) fn judge(&self, took: Duration, command: &Bytes, outcome: &Outcome) {
+    pub(super) fn observe_apply(&self, took: Duration, command: &Bytes, outcome: &Outcome) {
         let is_slow = self.count_if_slow(took);
         if !is_slow && succeeded(outcome) {
             return;
@@ -36,9 +36,10 @@ impl SlowApplies {
         let command = Command::decode(command.clone()).ok().and_then(|command| command.request);
         let request = command.as_ref().map(loggable::command).unwrap_or_default();
         if is_slow {
-            self.tell(took, "", &request, String::new(), outcome.as_ref().err());
+            self.log_slow(took, "", &request, String::new(), outcome.as_ref().err());
         }
-        // The member that has received a denied write logs it with its client, rate-limited.
+        // A denied write is logged, with its client and rate-limited, by the member that received
+        // it.
         if let Err(error) = outcome
             && !succeeded(outcome)
             && crate::error::denial(error.message()).is_none()
@@ -48,30 +49,30 @@ impl SlowApplies {
         }
     }
 
-    /// Logs a read that took too long. `describe` returns the texts for request and response, and
-    /// is called only if the read is logged.
-    pub fn judge_read<T>(
+    /// Logs a read that took too long. `describe` returns the descriptions of the request and
+    /// response, and is called only if the read is logged.
+    pub fn observe_read<T>(
         &self,
         took: Duration,
         prefix: &str,
-        answer: &Result<T, Error>,
+        result: &Result<T, Error>,
         describe: impl FnOnce(Option<&T>) -> (String, Option<String>),
     ) {
         if !self.count_if_slow(took) {
             return;
         }
-        let (request, found) = describe(answer.as_ref().ok());
-        self.tell(took, prefix, &request, found.unwrap_or_default(), answer.as_ref().err());
+        let (request, found) = describe(result.as_ref().ok());
+        self.log_slow(took, prefix, &request, found.unwrap_or_default(), result.as_ref().err());
     }
 
-    /// Returns whether `took` is above the threshold.
+    /// Counts `took` as slow if it is above the threshold, and returns whether it is.
     fn count_if_slow(&self, took: Duration) -> bool {
         let is_slow = took > self.threshold;
         self.count.fetch_add(u64::from(is_slow), Ordering::Relaxed);
         is_slow
     }
 
-    fn tell(
+    fn log_slow(
         &self,
         took: Duration,
         prefix: &str,
@@ -92,8 +93,8 @@ impl SlowApplies {
     }
 }
 
-/// Whether `outcome` counts as a success. Kubernetes' API servers compete for compactions, and for
-/// those that come too late this is not a failure.
+/// Whether `outcome` counts as a success. Kubernetes' API servers race to compact, and losing that
+/// race is not a failure.
 pub(super) fn succeeded(outcome: &Outcome) -> bool {
     matches!(outcome, Ok(_) | Err(Error::Compacted))
 }
@@ -104,9 +105,13 @@ mod tests {
 
     #[test]
     fn log_01_an_entry_is_slow_above_the_threshold() {
-        let slow = SlowApplies::new(Duration::from_millis(100));
+        let slow = SlowApplyLogger::new(Duration::from_millis(100));
         for (took, count) in [(100, 0), (101, 1), (5000, 2)] {
-            slow.judge(Duration::from_millis(took), &Bytes::new(), &Ok(crate::apply::Reply::Empty));
+            slow.observe_apply(
+                Duration::from_millis(took),
+                &Bytes::new(),
+                &Ok(crate::apply::Reply::Empty),
+            );
             assert_eq!(slow.count(), count);
         }
     }

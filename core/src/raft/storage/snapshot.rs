@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::log::DurableEnd;
 use crate::api::coraclepb::{AppliedState, LineageEnd, Position};
 use crate::backend::Contents;
-use crate::backend::applied::{applied_record, load_state, state_in};
+use crate::backend::applied::{applied_record, load_state, load_state_from};
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
 use crate::error::{Fatal, hex};
 use crate::raft::types::{LogId, StoredMembership};
@@ -20,7 +20,8 @@ const FIRST_TERM_KEY: &[u8] = b"first term";
 pub enum RaftSnapshot {
     /// A view of this member's own state, to be streamed to a follower.
     View(Box<BackendView>),
-    /// A complete state from the leader, which is used once the state machine has finished it.
+    /// A complete state received from the leader. It takes effect once the state machine finishes
+    /// the restore.
     Received(Box<Restorer>),
 }
 
@@ -56,7 +57,7 @@ pub fn load_first_term(backend: &Backend) -> Result<u64, Fatal> {
     first_term_in(backend)
 }
 
-/// The same for a view.
+/// Reads the record of [`first_term_record`] from a backend or a view; 0 without one.
 pub fn first_term_in(backend: &dyn Contents) -> Result<u64, Fatal> {
     let Some(stored) = backend.get(Bucket::Meta, FIRST_TERM_KEY)? else { return Ok(0) };
     let term = stored[..].try_into().map(u64::from_be_bytes);
@@ -68,14 +69,15 @@ pub fn load_applied(backend: &Backend) -> Result<(Option<LogId>, StoredMembershi
     applied_in(load_state(backend)?)
 }
 
-/// The same for a view, whose content may be older than the backend's.
+/// Reads the record of [`store_applied`] from a view, whose content may be older than the
+/// backend's.
 pub fn view_applied(view: &BackendView) -> Result<(Option<LogId>, StoredMembership), Fatal> {
-    applied_in(state_in(view)?)
+    applied_in(load_state_from(view)?)
 }
 
-/// The last command in `view` that a backup contains.
+/// The position of the last backed-up command that is applied in `view`.
 pub fn view_position(view: &BackendView) -> Result<Option<Position>, Fatal> {
-    Ok(state_in(view)?.position)
+    Ok(load_state_from(view)?.position)
 }
 
 fn applied_in(state: AppliedState) -> Result<(Option<LogId>, StoredMembership), Fatal> {

@@ -15,14 +15,14 @@ use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
 use super::applied::AppliedIndex;
 use super::log::{DurableEnd, EntryReader};
-use super::slow::{SlowApplies, succeeded};
+use super::slow::{SlowApplyLogger, succeeded};
 use super::snapshot::{self, RaftSnapshot};
 use crate::api::coraclepb::Command;
-use crate::apply::{self, Applier, Outcome, Reply};
+use crate::apply::{self, Outcome, ReplicatedState, Reply};
 use crate::error::Fatal;
 use crate::limits::BYTES_PER_KEY;
 use crate::lineage::AppliedCommand;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::platform::{Clock, Worker, yield_now};
 use crate::raft::types::{
     CommittedLeaderId, LogId, Membership, Payload, StoredMembership, TypeConfig,
@@ -30,64 +30,65 @@ use crate::raft::types::{
 use crate::sync::Mutex;
 use crate::trace::{Change, Event, Trace, change_of_command};
 
-/// How many entries are applied under one lock of the backend and answered together.
-const APPLY_GROUP: usize = 256;
-/// A group also ends at this size, in bytes.
-const APPLY_GROUP_BYTES: usize = 8 << 20;
+/// Maximum number of entries that are applied under one backend lock and responded to together.
+const APPLY_BATCH_ENTRIES: usize = 256;
+/// Maximum size of a batch of entries, in bytes.
+const APPLY_BATCH_BYTES: usize = 8 << 20;
 /// How long a slow machine may need to delete one key, or to flush one record.
 const TIME_PER_KEY: Duration = Duration::from_micros(20);
 
-type Group<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
+type EntryBatch<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
 type Meta = SnapshotMeta<CommittedLeaderId, Membership>;
 type OutgoingSnapshot = Snapshot<CommittedLeaderId, Membership, RaftSnapshot>;
 
-/// openraft's state machine on top of [`Applier`].
+/// openraft's state machine on top of [`ReplicatedState`].
 #[derive(Clone)]
 pub struct StateMachine {
-    applier: Arc<Applier>,
+    state: Arc<ReplicatedState>,
     applied: Option<LogId>,
     membership: StoredMembership,
     log: DurableEnd,
     read_entries: EntryReader,
-    /// If more applied bytes than this are only in memory, applying waits for a flush.
+    /// Maximum applied but unflushed bytes. Beyond this, applying waits for a flush.
     max_pending_bytes: usize,
-    /// See [`STEP_KEYS`](crate::limits::STEP_KEYS).
+    /// The work, in keys, after which applying yields; see [`STEP_KEYS`](crate::limits::STEP_KEYS).
     step_keys: usize,
-    /// The work on the node's thread since this task last yielded, in the same unit.
+    /// The work done on the node's thread since this task last yielded, in keys.
     work: usize,
-    /// The work of the long entry that is being applied, or 0.
+    /// The work, in keys, of the long-running entry that is being applied, or 0.
     long_work: Arc<AtomicUsize>,
-    shared: Arc<StateMachineShared>,
+    shared: Arc<StateMachineContext>,
 }
 
 /// The thread on which entries are applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Thread {
+enum ApplyThread {
     Node,
     Worker,
 }
 
-/// What tells a leader whether applying is slow or hangs.
+/// The progress indicators from which a leader tells whether applying is slow or hung.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct ApplyProgress {
     /// The applied index. openraft's own advances only after a whole batch of commits.
     pub applied: u64,
-    /// Grows while a long entry deletes keys.
+    /// The number of deleted keys, which grows while a long-running entry deletes them.
     pub deleted_keys: u64,
-    /// For how long the current long entry and the next flush may show no progress.
+    /// How long the current long-running entry and the next flush may take without visible
+    /// progress.
     pub allowance: Duration,
 }
 
 /// What the node shares with its state machine.
-pub struct StateMachineShared {
+pub struct StateMachineContext {
     pub applied: AppliedIndex,
-    pub forwarded: Forwarded,
+    pub forwarded: ForwardedProposals,
     pub command_ids: CommandIds,
     pub worker: Arc<dyn Worker>,
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub trace: Trace,
-    pub slow: SlowApplies,
-    pub meters: Arc<Meters>,
+    pub slow: SlowApplyLogger,
+    pub meters: Arc<NodeMetrics>,
     pub clock: Clock,
 }
 
@@ -115,13 +116,14 @@ impl CommandIds {
 /// Proposals of this member that the leader appended. Their outcome comes from applying the entry
 /// *here*, so that a client can read its own write on the member that it used.
 #[derive(Default)]
-pub struct Forwarded {
+pub struct ForwardedProposals {
     count: AtomicUsize,
     waiting: Mutex<HashMap<u64, oneshot::Sender<Outcome>>>,
 }
 
-impl Forwarded {
-    /// Registers the proposal with this command ID. Must be called before the proposal is sent.
+impl ForwardedProposals {
+    /// Registers the forwarded proposal with this command ID. Must be called before the proposal is
+    /// sent.
     pub fn register(&self, command_id: u64) -> oneshot::Receiver<Outcome> {
         let (sender, receiver) = oneshot::channel();
         let mut waiting = self.waiting.lock();
@@ -130,14 +132,14 @@ impl Forwarded {
         receiver
     }
 
-    /// Removes a proposal whose caller has given up.
+    /// Removes a proposal whose caller was cancelled.
     pub fn forget(&self, command_id: u64) {
         let mut waiting = self.waiting.lock();
         waiting.remove(&command_id);
         self.count.store(waiting.len(), Ordering::Release);
     }
 
-    fn awaits(&self, command_id: u64) -> bool {
+    fn is_awaited(&self, command_id: u64) -> bool {
         self.waiting.lock().contains_key(&command_id)
     }
 
@@ -149,7 +151,7 @@ impl Forwarded {
         let mut waiting = self.waiting.lock();
         let Some(sender) = waiting.remove(&command_id) else { return outcome };
         self.count.store(waiting.len(), Ordering::Release);
-        // Fails if the caller has given up.
+        // Fails if the caller was cancelled.
         let _ = sender.send(outcome);
         Ok(Reply::Empty)
     }
@@ -158,17 +160,17 @@ impl Forwarded {
 impl StateMachine {
     /// Creates the state machine on a backend, which may already contain state.
     pub fn open(
-        applier: Arc<Applier>,
-        shared: Arc<StateMachineShared>,
+        state: Arc<ReplicatedState>,
+        shared: Arc<StateMachineContext>,
         log: DurableEnd,
         read_entries: EntryReader,
         step_keys: usize,
     ) -> Result<StateMachine, Fatal> {
-        let (applied, membership) = snapshot::load_applied(&applier.backend)?;
+        let (applied, membership) = snapshot::load_applied(&state.backend)?;
         shared.applied.advance(applied.map_or(0, |id| id.index));
-        let max_pending_bytes = applier.backend.options().pending_bytes;
+        let max_pending_bytes = state.backend.options().pending_bytes;
         Ok(StateMachine {
-            applier,
+            state,
             applied,
             membership,
             log,
@@ -181,22 +183,26 @@ impl StateMachine {
         })
     }
 
-    /// Waits for a flush if too much is only in memory, because the worker is busy or the disk is
-    /// slow. Meanwhile new proposals wait in the log, and are rejected once there are too many.
-    async fn make_room(&self) -> Result<(), Fatal> {
-        if self.applier.backend.pending_bytes() < self.max_pending_bytes {
+    /// Waits for a flush if too much is unflushed, because the worker is busy or the disk is slow.
+    /// This is backpressure: new proposals wait in the log, and are rejected once there are too
+    /// many.
+    async fn flush_if_full(&self) -> Result<(), Fatal> {
+        if self.state.backend.pending_bytes() < self.max_pending_bytes {
             return Ok(());
         }
-        let backend = self.applier.backend.clone();
+        let backend = self.state.backend.clone();
         crate::platform::on_worker(&self.shared.worker, move || backend.flush()).await
     }
 
     /// Takes the first entries out of `committed`, which is not empty, and reads their payloads
     /// from the log: openraft passes only their log IDs (`log/read.rs`).
-    fn read_group<R: AsyncRuntime>(&self, committed: &mut Group<R>) -> io::Result<Group<R>> {
+    fn read_batch<R: AsyncRuntime>(
+        &self,
+        committed: &mut EntryBatch<R>,
+    ) -> io::Result<EntryBatch<R>> {
         let first = committed[0].0.log_id;
         let range = first.index..first.index + committed.len() as u64;
-        let entries = (self.read_entries)(range, APPLY_GROUP_BYTES)?;
+        let entries = (self.read_entries)(range, APPLY_BATCH_BYTES)?;
         let mut pairs = entries.iter().zip(&*committed);
         if entries.is_empty() || pairs.any(|(read, (named, _))| read.log_id != named.log_id) {
             let text = format!("the log lacks the committed entries from {first} on");
@@ -206,20 +212,20 @@ impl StateMachine {
         Ok(entries.into_iter().zip(responders).collect())
     }
 
-    /// Applies all of `group`. So that this thread goes on sending heartbeats, a long entry is
-    /// applied on the backend's worker, and short ones in steps.
-    async fn apply_all<R: AsyncRuntime>(&mut self, group: &mut Group<R>) -> Result<(), Fatal> {
+    /// Applies all entries of `group`. So that this thread keeps sending heartbeats, a long-running
+    /// entry is applied on the backend's worker, and short ones in steps.
+    async fn apply_all<R: AsyncRuntime>(&mut self, group: &mut EntryBatch<R>) -> Result<(), Fatal> {
         while !group.is_empty() {
             if self.work >= self.step_keys {
                 self.work = 0;
                 yield_now().await;
             }
-            self.make_room().await?;
-            let is_next_long = self.apply_group(group, Thread::Node)?;
+            self.flush_if_full().await?;
+            let is_next_long = self.apply_batch(group, ApplyThread::Node)?;
             if let Some(long) = group.pop_front_if(|_| is_next_long && !self.is_over_limit()) {
                 let mut machine = self.clone();
                 let apply = move || {
-                    machine.apply_group(&mut [long].into(), Thread::Worker).map(|_| machine)
+                    machine.apply_batch(&mut [long].into(), ApplyThread::Worker).map(|_| machine)
                 };
                 *self = crate::platform::on_worker(&self.shared.worker, apply).await?;
                 self.work = 0;
@@ -230,37 +236,37 @@ impl StateMachine {
     }
 
     fn is_over_limit(&self) -> bool {
-        self.applier.backend.pending_bytes() > self.max_pending_bytes
+        self.state.backend.pending_bytes() > self.max_pending_bytes
     }
 
     pub(in crate::raft) fn progress(&self) -> impl Fn() -> ApplyProgress + Send + Sync + use<> {
-        let (applier, long_work) = (Arc::downgrade(&self.applier), self.long_work.clone());
+        let (state, long_work) = (Arc::downgrade(&self.state), self.long_work.clone());
         let shared = Arc::downgrade(&self.shared);
         move || {
-            let Some((applier, shared)) = applier.upgrade().zip(shared.upgrade()) else {
+            let Some((state, shared)) = state.upgrade().zip(shared.upgrade()) else {
                 return ApplyProgress::default();
             };
-            let keys = long_work.load(Ordering::Relaxed) + applier.backend.unflushed_records();
+            let keys = long_work.load(Ordering::Relaxed) + state.backend.unflushed_records();
             let allowance = TIME_PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX);
-            let (applied, deleted_keys) = (shared.applied.get(), applier.store.deleted_keys());
+            let (applied, deleted_keys) = (shared.applied.get(), state.store.deleted_keys());
             ApplyProgress { applied, deleted_keys, allowance }
         }
     }
 
-    /// Applies consecutive entries, then answers all of them. On the node's thread, it stops after
-    /// the work of a step, when a flush is needed, and before a long entry. Returns whether it has
-    /// stopped before such an entry.
-    fn apply_group<R: AsyncRuntime>(
+    /// Applies consecutive entries, then responds to all of them. On the node's thread, it stops
+    /// after one step's work, when a flush is needed, and before a long-running entry. Returns
+    /// whether it stopped before a long-running entry.
+    fn apply_batch<R: AsyncRuntime>(
         &mut self,
-        group: &mut Group<R>,
-        thread: Thread,
+        group: &mut EntryBatch<R>,
+        thread: ApplyThread,
     ) -> Result<bool, Fatal> {
         let mut is_next_long = false;
-        let mut answers = Vec::with_capacity(group.len());
+        let mut responses = Vec::with_capacity(group.len());
         {
             // After an error in the middle the batch stays open, so none of it ever becomes
             // durable.
-            let backend = self.applier.backend.clone();
+            let backend = self.state.backend.clone();
             let batch = backend.batch();
             let mut has_begun = false;
             while let Some((entry, responder)) = group.pop_front() {
@@ -268,15 +274,15 @@ impl StateMachine {
                     EntryPayload::Normal(command) => apply::decode(command.0.clone()),
                     _ => Ok(Command::default()),
                 };
-                // A leader also has a responder for the commands that others have forwarded.
+                // A leader also has a responder for the commands that other members have forwarded.
                 let is_awaited = decoded.as_ref().is_ok_and(|Command { id, .. }| {
                     self.shared.command_ids.contains(*id)
-                        && (responder.is_some() || self.shared.forwarded.awaits(*id))
+                        && (responder.is_some() || self.shared.forwarded.is_awaited(*id))
                 });
-                let permitted = self.applier.permitted(decoded, is_awaited);
+                let permitted = self.state.check_permissions(decoded, is_awaited);
                 if let Ok(command @ Command { request: Some(_), .. }) = &permitted.command {
                     let pauses = has_begun && (self.work >= self.step_keys || self.is_over_limit());
-                    is_next_long = !pauses && !self.take_on(command, thread);
+                    is_next_long = !pauses && !self.charge_work(command, thread);
                     if pauses || is_next_long {
                         group.push_front((entry, responder));
                         break;
@@ -286,8 +292,9 @@ impl StateMachine {
                 let log_id = entry.log_id();
                 self.check_is_next(log_id)?;
                 self.applied = Some(log_id);
-                let change = self.shared.trace.listens().then(|| describe(&entry.payload).0);
-                let applied = permitted.command.as_ref().ok().and_then(AppliedCommand::of);
+                let change = self.shared.trace.is_enabled().then(|| describe(&entry.payload).0);
+                let applied =
+                    permitted.command.as_ref().ok().and_then(AppliedCommand::from_command);
                 let outcome = match entry.payload {
                     EntryPayload::Blank => Ok(Reply::Empty),
                     EntryPayload::Membership(membership) => {
@@ -298,24 +305,24 @@ impl StateMachine {
                         self.work += command.0.len() / BYTES_PER_KEY;
                         let start = self.shared.clock.now();
                         let (id, operation, outcome) =
-                            self.applier.apply_permitted(log_id.index, permitted)?;
+                            self.state.apply_checked(log_id.index, permitted)?;
                         let took = self.shared.clock.since(start);
-                        self.measure(operation, &outcome, took);
-                        self.shared.slow.judge(took, &command.0, &outcome);
+                        self.record_metrics(operation, &outcome, took);
+                        self.shared.slow.observe_apply(took, &command.0, &outcome);
                         self.shared.forwarded.complete(id, outcome)
                     }
                 };
-                self.applier.lineage.advance(log_id.into(), applied)?;
+                self.state.lineage.advance(log_id.into(), applied)?;
                 if let Some(change) = change {
-                    self.tell_applied(log_id, change);
+                    self.trace_applied(log_id, change);
                 }
-                answers.push((responder, outcome));
+                responses.push((responder, outcome));
             }
             self.store_applied();
             batch.end();
         }
         self.shared.applied.advance(self.applied.map_or(0, |id| id.index));
-        for (responder, outcome) in answers {
+        for (responder, outcome) in responses {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
@@ -323,25 +330,26 @@ impl StateMachine {
         Ok(is_next_long)
     }
 
-    /// Counts the work of `command`. Returns false if it is too much for `thread`.
-    fn take_on(&mut self, command: &Command, thread: Thread) -> bool {
-        let most = if thread == Thread::Node { self.step_keys } else { usize::MAX };
+    /// Adds the work of `command` to the current step. Returns false if it is too much for
+    /// `thread`.
+    fn charge_work(&mut self, command: &Command, thread: ApplyThread) -> bool {
+        let most = if thread == ApplyThread::Node { self.step_keys } else { usize::MAX };
         let work = match &command.request {
-            // A comparison's mark reads all leases.
-            _ if command.comparison_mark.is_some() => self.applier.lessor.count(),
-            Some(request) => self.applier.work(request, most),
+            // A hash checkpoint reads all leases.
+            _ if command.comparison_mark.is_some() => self.state.lessor.count(),
+            Some(request) => self.state.estimate_cost(request, most),
             None => 0,
         };
         match thread {
-            Thread::Node if work >= most => return false,
-            Thread::Node => self.work += work.max(1),
-            Thread::Worker => self.long_work.store(work, Ordering::Relaxed),
+            ApplyThread::Node if work >= most => return false,
+            ApplyThread::Node => self.work += work.max(1),
+            ApplyThread::Worker => self.long_work.store(work, Ordering::Relaxed),
         }
         true
     }
 
     fn store_applied(&self) {
-        let Applier { backend, timeline, lineage, .. } = &*self.applier;
+        let ReplicatedState { backend, timeline, lineage, .. } = &*self.state;
         let position = timeline.write();
         let lineage = Some(lineage.write());
         let membership = &self.membership;
@@ -359,9 +367,9 @@ impl StateMachine {
         Ok(())
     }
 
-    fn measure(&self, operation: &'static str, outcome: &Outcome, took: Duration) {
+    fn record_metrics(&self, operation: &'static str, outcome: &Outcome, took: Duration) {
         let meters = &self.shared.meters;
-        meters.applied(operation, succeeded(outcome), took);
+        meters.observe_apply(operation, succeeded(outcome), took);
         match outcome {
             Ok(Reply::LeaseGrant(lease)) => {
                 meters.leases_granted.add(1);
@@ -372,11 +380,11 @@ impl StateMachine {
         }
     }
 
-    fn tell_applied(&self, log_id: LogId, change: Change) {
+    fn trace_applied(&self, log_id: LogId, change: Change) {
         self.shared.trace.emit(|| Event::Applied {
             index: log_id.index,
             term: log_id.leader_id.term,
-            revision: self.applier.store.current_revision(),
+            revision: self.state.store.current_revision(),
             change,
         });
     }
@@ -403,9 +411,9 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             Stream<Item = Result<EntryResponder<TypeConfig<R>>, io::Error>> + Unpin + OptionalSend,
     {
         let mut entries = entries.fuse();
-        let mut committed = Group::new();
+        let mut committed = EntryBatch::new();
         loop {
-            while committed.len() < APPLY_GROUP
+            while committed.len() < APPLY_BATCH_ENTRIES
                 && let Some(next) = entries.try_next().await?
             {
                 committed.push_back(next);
@@ -413,13 +421,13 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             if committed.is_empty() {
                 return Ok(());
             }
-            let mut group = self.read_group(&mut committed)?;
+            let mut group = self.read_batch(&mut committed)?;
             self.apply_all(&mut group).await.map_err(|fatal| self.stop(fatal))?;
         }
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder { applier: self.applier.clone(), shared: self.shared.clone() }
+        SnapshotBuilder { state: self.state.clone(), shared: self.shared.clone() }
     }
 
     async fn install_snapshot(
@@ -437,20 +445,20 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             incoming_leader_snapshot_index = index_of(meta.last_log_id),
             "applying snapshot"
         );
-        let applier = self.applier.clone();
+        let state = self.state.clone();
         let replace = move || {
             restorer.finish()?;
-            applier.replace_with_restored()
+            state.replace_with_restored()
         };
         let meters = self.shared.meters.clone();
         let start = self.shared.clock.now();
         meters.snapshot_apply_in_progress.set(1);
         let replaced = crate::platform::on_worker(&self.shared.worker, replace).await;
         meters.snapshot_apply_in_progress.set(0);
-        meters.snapshot_db_save.took(self.shared.clock.since(start));
+        meters.snapshot_db_save.observe_duration(self.shared.clock.since(start));
         replaced.map_err(|fatal| self.stop(fatal))?;
         let (applied, membership) =
-            snapshot::load_applied(&self.applier.backend).map_err(|fatal| self.stop(fatal))?;
+            snapshot::load_applied(&self.state.backend).map_err(|fatal| self.stop(fatal))?;
         if applied != meta.last_log_id {
             return Err(self.stop(Fatal::Invariant(format!(
                 "the received snapshot holds the state of entry {}, not of {}",
@@ -476,11 +484,11 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         if self.applied.is_none() {
             return Ok(None);
         }
-        build(&self.applier, &self.shared).await.map(Some)
+        build(&self.state, &self.shared).await.map(Some)
     }
 }
 
-/// Describes an entry for the trace, and gives the number of its command, or 0 without one.
+/// Describes an entry for the trace. Also returns the ID of its command, or 0 without one.
 pub(super) fn describe(payload: &Payload) -> (Change, u64) {
     match payload {
         EntryPayload::Blank => (Change::Blank, 0),
@@ -496,8 +504,8 @@ pub(super) fn describe(payload: &Payload) -> (Change, u64) {
 
 /// Flushes the applied state, which is all that a snapshot needs here.
 pub struct SnapshotBuilder {
-    applier: Arc<Applier>,
-    shared: Arc<StateMachineShared>,
+    state: Arc<ReplicatedState>,
+    shared: Arc<StateMachineContext>,
 }
 
 impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder {
@@ -506,7 +514,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<OutgoingSnapshot, io::Error> {
         let index = self.shared.applied.get();
         crate::log!(info, local_member_applied_index = index, "triggering snapshot");
-        let built = build(&self.applier, &self.shared).await?;
+        let built = build(&self.state, &self.shared).await?;
         let index = built.meta.last_log_id.map_or(0, |id| id.index);
         crate::log!(info, snapshot_index = index, "saved snapshot");
         Ok(built)
@@ -514,10 +522,10 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder {
 }
 
 async fn build(
-    applier: &Arc<Applier>,
-    shared: &Arc<StateMachineShared>,
+    state: &Arc<ReplicatedState>,
+    shared: &Arc<StateMachineContext>,
 ) -> Result<OutgoingSnapshot, io::Error> {
-    let backend = applier.backend.clone();
+    let backend = state.backend.clone();
     let built = crate::platform::on_worker(&shared.worker, move || {
         let view = backend.view()?;
         let (last_log_id, last_membership) = snapshot::view_applied(&view)?;
@@ -558,9 +566,9 @@ mod tests {
     use crate::watch::WatchOptions;
 
     /// A worker that runs its jobs at once.
-    struct AtOnce;
+    struct InlineWorker;
 
-    impl Worker for AtOnce {
+    impl Worker for InlineWorker {
         fn submit(&self, job: Box<dyn FnOnce() + Send>) {
             job();
         }
@@ -570,24 +578,24 @@ mod tests {
         let disk = Arc::new(disk.clone());
         let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
         let members = Arc::new(Members::open(backend.clone()).unwrap());
-        let shared = StateMachineShared {
+        let shared = StateMachineContext {
             command_ids: Default::default(),
             applied: AppliedIndex::default(),
-            forwarded: Forwarded::default(),
-            worker: Arc::new(AtOnce),
+            forwarded: ForwardedProposals::default(),
+            worker: Arc::new(InlineWorker),
             on_fatal: Arc::new(|_| ()),
             trace: Trace::default(),
-            slow: SlowApplies::new(Duration::MAX),
+            slow: SlowApplyLogger::new(Duration::MAX),
             meters: Arc::default(),
             clock: Clock::stopped(),
         };
-        let applier =
-            Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap();
+        let state = ReplicatedState::open(backend, members, Quota::new(0), WatchOptions::default())
+            .unwrap();
         // Each entry of this log puts the key `a`, and a read ends after 7 entries.
         let read_entries: EntryReader =
             Arc::new(|range, _| Ok(range.take(7).map(|index| entry(index, put("a")).0).collect()));
-        let (applier, shared) = (Arc::new(applier), Arc::new(shared));
-        StateMachine::open(applier, shared, DurableEnd::default(), read_entries, 3).unwrap()
+        let (state, shared) = (Arc::new(state), Arc::new(shared));
+        StateMachine::open(state, shared, DurableEnd::default(), read_entries, 3).unwrap()
     }
 
     /// Applies entries as openraft passes them, without their payloads.
@@ -599,7 +607,7 @@ mod tests {
         let entries = futures_util::stream::iter(indexes.map(named));
         let applied = RaftStateMachine::<TypeConfig<StepRuntime>>::apply(machine, entries);
         let mut applied = std::pin::pin!(applied);
-        // The worker works at once, so the task only yields.
+        // The worker runs jobs inline, so the task only ever yields.
         std::iter::repeat_with(|| applied.as_mut().now_or_never()).flatten().next().unwrap()
     }
 
@@ -616,17 +624,17 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_read_from_the_log_in_pieces_and_must_have_the_committed_ids() {
+    fn commands_are_read_from_the_log_in_batches_and_must_have_the_committed_ids() {
         let mut machine = open(&MemoryDisk::default());
         apply(&mut machine, 1, 1..601).unwrap();
-        assert_eq!(machine.applier.store.current_revision(), 601);
+        assert_eq!(machine.state.store.current_revision(), 601);
         let error = apply(&mut machine, 2, 601..602).unwrap_err().to_string();
         assert!(error.contains("the log lacks the committed entries"), "{error}");
-        assert_eq!(machine.applier.store.current_revision(), 601);
+        assert_eq!(machine.state.store.current_revision(), 601);
     }
 
     #[test]
-    fn short_entries_add_up_to_a_step_also_in_separate_groups() {
+    fn the_work_of_short_entries_accumulates_across_batches_until_a_yield() {
         let mut machine = open(&MemoryDisk::default());
         let yields = (1..=9).map(|index| {
             let mut group = [entry(index, put("a"))].into();
@@ -637,14 +645,14 @@ mod tests {
     }
 
     #[test]
-    fn applying_pauses_while_too_much_is_only_in_memory() {
+    fn applying_pauses_while_too_much_is_unflushed() {
         let mut machine = open(&MemoryDisk::default());
         let mut highest = [0, 0];
         for (round, highest) in highest.iter_mut().enumerate() {
             for index in 1..=100 {
                 let index = 100 * round as u64 + index;
                 apply(&mut machine, 1, index..index + 1).unwrap();
-                *highest = machine.applier.backend.pending_bytes().max(*highest);
+                *highest = machine.state.backend.pending_bytes().max(*highest);
             }
             machine.max_pending_bytes = 1_000;
         }
@@ -653,21 +661,21 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_group_is_applied_again_from_its_beginning() {
+    fn an_interrupted_batch_is_applied_again_from_its_beginning() {
         let disk = MemoryDisk::default();
         let mut machine = open(&disk);
-        machine.apply_group(&mut [entry(1, put("a"))].into(), Thread::Worker).unwrap();
-        machine.applier.backend.flush().unwrap();
+        machine.apply_batch(&mut [entry(1, put("a"))].into(), ApplyThread::Worker).unwrap();
+        machine.state.backend.flush().unwrap();
         // The second entry has an unknown kind.
-        let broken =
-            machine.apply_group(&mut [entry(2, put("b")), entry(3, None)].into(), Thread::Worker);
+        let broken = machine
+            .apply_batch(&mut [entry(2, put("b")), entry(3, None)].into(), ApplyThread::Worker);
         assert!(broken.is_err());
-        assert!(machine.applier.backend.flush().is_err(), "half of it must not become durable");
+        assert!(machine.state.backend.flush().is_err(), "half of it must not become durable");
         drop(machine);
         let mut machine = open(&disk);
         assert_eq!(machine.applied.map(|log_id| log_id.index), Some(1));
-        assert_eq!(machine.applier.store.current_revision(), 2);
-        machine.apply_group(&mut [entry(2, put("b"))].into(), Thread::Worker).unwrap();
-        assert_eq!(machine.applier.store.current_revision(), 3, "it took place once");
+        assert_eq!(machine.state.store.current_revision(), 2);
+        machine.apply_batch(&mut [entry(2, put("b"))].into(), ApplyThread::Worker).unwrap();
+        assert_eq!(machine.state.store.current_revision(), 3, "it took place once");
     }
 }

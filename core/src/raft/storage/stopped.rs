@@ -1,11 +1,12 @@
-//! Reads Raft's state from the files of a stopped member, for etcd and for the operator.
+//! Reads Raft's state from the files of a stopped member, for a migration to etcd and for the
+//! operator.
 //!
 //! Committed entries are applied to the backend. The later ones must stay entries: other members
 //! may have committed them, or may replace them.
 //!
 //! An entry's outcome depends only on the entries before it, so it is known before the commit. The
-//! later entries are therefore applied in memory, to find those that fail: etcd has other rules,
-//! and must not carry out on one member what another member has refused.
+//! later entries are therefore applied in memory, to find those that fail: etcd has different
+//! rules, and must not apply on one member what another member has rejected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::log::{LogHost, LogOptions, LogOwner, LogStore};
 use super::snapshot::{load_applied, load_first_term, store_applied};
 use crate::api::coraclepb::Command;
 use crate::api::etcdserverpb::Member;
-use crate::apply::{Applier, decode};
+use crate::apply::{ReplicatedState, decode};
 use crate::backend::{Backend, BackendView};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
@@ -29,27 +30,28 @@ use crate::watch::WatchOptions;
 /// Bytes of entries that are applied between two flushes.
 const BATCH_BYTES: usize = 16 << 20;
 
-/// What Raft requires a member to remember.
+/// The state that Raft requires a member to persist.
 pub struct RaftState {
     pub term: u64,
     /// The member that got the vote of this term; 0 for none.
     pub vote: u64,
     /// The committed state.
     pub view: BackendView,
-    /// The last entry that this state contains.
+    /// The term and index of the last entry that the committed state contains.
     pub applied_term: u64,
     pub applied_index: u64,
-    /// Raft's voters at that entry, and the listed and the removed members.
+    /// Raft's voters at the last applied entry. The next fields hold the current and the removed
+    /// members.
     pub voters: BTreeSet<u64>,
     pub members: Vec<Member>,
     pub removed: Vec<u64>,
-    /// The entries after it, each with its term.
-    pub uncommitted: Vec<(u64, Uncommitted)>,
+    /// The entries after the last applied one, each with its term.
+    pub uncommitted: Vec<(u64, UncommittedEntry)>,
 }
 
 /// The content of an entry that is not known to be committed.
-pub enum Uncommitted {
-    /// It changes nothing.
+pub enum UncommittedEntry {
+    /// The entry changes nothing.
     Blank,
     /// A command that succeeds if it is committed.
     Command(Box<Command>),
@@ -57,17 +59,17 @@ pub enum Uncommitted {
 }
 
 /// A stopped member after the committed entries of its log were applied.
-pub struct Replayed {
+pub struct ReplayedMember {
     /// The committed state.
-    pub applier: Applier,
-    /// Its `uncommitted` is empty.
+    pub state: ReplicatedState,
+    /// Raft's state, with `uncommitted` left empty.
     pub raft: RaftState,
-    /// The last entry that the database contained before.
+    /// The last entry that the database contained before the replay.
     pub stored_index: u64,
     uncommitted: Vec<Entry>,
 }
 
-impl Replayed {
+impl ReplayedMember {
     pub fn last_index(&self) -> u64 {
         self.uncommitted.last().map_or(self.raft.applied_index, |entry| entry.log_id.index)
     }
@@ -90,27 +92,27 @@ impl Worker for InlineWorker {
     }
 }
 
-/// As [`replay`], and also finds the outcomes of the later entries.
+/// Like [`replay`], but also determines the outcomes of the uncommitted entries.
 pub fn recover(
     disk: Arc<dyn Disk>,
     backend: Backend,
     own: MemberIdentity,
 ) -> Result<RaftState, Fatal> {
-    let Replayed { applier, mut raft, uncommitted, .. } = replay(disk, backend, own)?;
+    let ReplayedMember { state, mut raft, uncommitted, .. } = replay(disk, backend, own)?;
     // This batch never ends, so none of its writes becomes durable.
-    let _trial = applier.backend.batch();
+    let _trial = state.backend.batch();
     for entry in uncommitted {
-        raft.uncommitted.push((entry.log_id.leader_id.term, try_out(&applier, entry)?));
+        raft.uncommitted.push((entry.log_id.leader_id.term, trial_apply(&state, entry)?));
     }
     Ok(raft)
 }
 
-/// Applies the committed entries of the log on `disk` to `backend`, as a start would.
+/// Applies the committed entries of the log on `disk` to `backend`, as at startup.
 pub fn replay(
     disk: Arc<dyn Disk>,
     backend: Backend,
     own: MemberIdentity,
-) -> Result<Replayed, Fatal> {
+) -> Result<ReplayedMember, Fatal> {
     let backend = &Arc::new(backend);
     let members = Arc::new(Members::open(backend.clone())?);
     let host = LogHost {
@@ -118,17 +120,21 @@ pub fn replay(
         disk,
         worker: Arc::new(InlineWorker),
         clock: Clock::stopped(),
-        // The call that fails returns the error too.
+        // The failing call also returns the error.
         on_fatal: Arc::new(|_| ()),
         trace: Trace::default(),
     };
     let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
     let options =
         LogOptions { owner, is_only_member: members.list().len() == 1, ..LogOptions::default() };
-    let log = LogStore::open_beside(backend, host, options, false)?;
+    let log = LogStore::open_for_backend(backend, host, options, false)?;
     let (vote, committed) = log.hard_state();
-    let applier =
-        Applier::open(backend.clone(), members.clone(), Quota::new(-1), WatchOptions::default())?;
+    let state = ReplicatedState::open(
+        backend.clone(),
+        members.clone(),
+        Quota::new(-1),
+        WatchOptions::default(),
+    )?;
     let (mut applied, mut membership) = load_applied(backend)?;
     let stored_index = applied.map_or(0, |id| id.index);
     let mut uncommitted = Vec::new();
@@ -146,7 +152,7 @@ pub fn replay(
         let batch = backend.batch();
         for entry in entries {
             let is_committed =
-                Some(entry.log_id) <= committed || decides_alone(own, &entry, &membership);
+                Some(entry.log_id) <= committed || is_only_voter(own, &entry, &membership);
             if !is_committed || !uncommitted.is_empty() {
                 uncommitted.push(entry);
                 continue;
@@ -156,14 +162,14 @@ pub fn replay(
                 EntryPayload::Blank => {}
                 EntryPayload::Membership(new) => membership = StoredMembership::new(applied, new),
                 EntryPayload::Normal(command) => {
-                    _ = applier.apply_permitted(
+                    _ = state.apply_checked(
                         entry.log_id.index,
-                        applier.permitted(decode(command.0), false),
+                        state.check_permissions(decode(command.0), false),
                     )?
                 }
             }
         }
-        let position = applier.timeline.write();
+        let position = state.timeline.write();
         store_applied(backend, applied, &membership, &log.durable_end(), position, None);
         batch.end();
         backend.flush()?;
@@ -179,11 +185,11 @@ pub fn replay(
         removed: members.removed(),
         uncommitted: Vec::new(),
     };
-    Ok(Replayed { applier, raft, stored_index, uncommitted })
+    Ok(ReplayedMember { state, raft, stored_index, uncommitted })
 }
 
 /// Whether this member is the only voter at `entry`, so that no leader can replace the entry.
-fn decides_alone(own: MemberIdentity, entry: &Entry, before: &StoredMembership) -> bool {
+fn is_only_voter(own: MemberIdentity, entry: &Entry, before: &StoredMembership) -> bool {
     let membership = match &entry.payload {
         EntryPayload::Membership(new) => new,
         _ => before.membership(),
@@ -191,15 +197,17 @@ fn decides_alone(own: MemberIdentity, entry: &Entry, before: &StoredMembership) 
     membership.voter_ids().eq([own.member_id])
 }
 
-fn try_out(applier: &Applier, entry: Entry) -> Result<Uncommitted, Fatal> {
+fn trial_apply(state: &ReplicatedState, entry: Entry) -> Result<UncommittedEntry, Fatal> {
     Ok(match entry.payload {
-        EntryPayload::Blank => Uncommitted::Blank,
-        EntryPayload::Membership(_) => Uncommitted::Membership,
+        EntryPayload::Blank => UncommittedEntry::Blank,
+        EntryPayload::Membership(_) => UncommittedEntry::Membership,
         EntryPayload::Normal(command) => {
-            let permitted = applier.permitted(decode(command.0.clone()), false);
-            let (_, _, outcome) = applier.apply_permitted(entry.log_id.index, permitted)?;
+            let permitted = state.check_permissions(decode(command.0.clone()), false);
+            let (_, _, outcome) = state.apply_checked(entry.log_id.index, permitted)?;
             let command = outcome.and_then(|_| decode(command.0));
-            command.map_or(Uncommitted::Blank, |command| Uncommitted::Command(Box::new(command)))
+            command.map_or(UncommittedEntry::Blank, |command| {
+                UncommittedEntry::Command(Box::new(command))
+            })
         }
     })
 }

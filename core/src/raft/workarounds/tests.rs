@@ -1,4 +1,4 @@
-//! Each test first shows what openraft does by itself, and then what the workaround does.
+//! Each test first shows openraft's own behaviour, and then what the workaround does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use openraft::raft::AppendEntriesRequest;
 
 use super::*;
 use crate::api::coraclepb::peer_request::Request;
-use crate::node::tests::cluster::{Cluster, On};
+use crate::node::tests::cluster::{Cluster, RunOnCluster};
 use crate::sync::Mutex;
 
 /// A cluster and one of its followers, with the request of a candidate whose log is complete.
@@ -42,18 +42,18 @@ fn no_request_gets_a_pre_vote_during_the_lease() {
 }
 
 #[test]
-fn a_member_asks_for_pre_votes_only_after_its_lease() {
+fn a_member_requests_pre_votes_only_after_its_lease() {
     let (cluster, follower, ..) = follower_and_candidate();
     let candidate = cluster.raft(follower);
-    cluster.lose(|_| true);
-    let asks = || {
+    cluster.drop_messages(|_| true);
+    let sends_pre_vote = || {
         candidate.raft.trigger().elect(true).on(&cluster).unwrap();
         cluster.run(Duration::from_millis(5));
         candidate.context.state().ballot.is_pre_vote()
     };
-    assert!(!asks());
+    assert!(!sends_pre_vote());
     candidate.end_lease().on(&cluster).unwrap();
-    assert!(asks());
+    assert!(sends_pre_vote());
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_member_enters_a_term_only_by_a_vote() {
 fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
     let (cluster, follower, vote, last) = follower_and_candidate();
     let (member, term) = (cluster.raft(follower), vote.leader_id.term);
-    cluster.lose(|_| true);
+    cluster.drop_messages(|_| true);
     let heartbeat_of = |term| {
         let vote = Vote::new_committed(term, 7);
         let entries = Vec::new();
@@ -80,8 +80,8 @@ fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
         member.raft.append_entries(request)
     };
     let once = member.vote_ignoring_lease(Vote::new(term + 1, 8), last);
-    let (_, answer) = join(heartbeat_of(term), once).on(&cluster);
-    assert!(!answer.unwrap().vote_granted);
+    let (_, response) = join(heartbeat_of(term), once).on(&cluster);
+    assert!(!response.unwrap().vote_granted);
     let entered = member.enter_term_without_voting(term + 2);
     let (heartbeat, ()) = join(heartbeat_of(term + 1), entered).on(&cluster);
     assert_eq!(heartbeat.unwrap(), Ok(last));
@@ -89,19 +89,19 @@ fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
 }
 
 #[test]
-fn the_read_index_needs_no_new_answers() {
+fn the_read_index_needs_no_new_responses() {
     let (cluster, follower, _, last) = follower_and_candidate();
     let leader = cluster.raft(cluster.leader());
-    cluster.lose(|_| true);
+    cluster.drop_messages(|_| true);
     assert_eq!(leader.unconfirmed_read_index().on(&cluster).ok(), last);
-    let refused = cluster.raft(follower).unconfirmed_read_index().on(&cluster);
-    assert_eq!(refused, Err(ProposeError::NotAccepted));
-    let fresh_answers = LinearizerOption::new(Some(Duration::ZERO), true);
-    assert!(leader.raft.get_read_log_id(fresh_answers).on(&cluster).is_err());
+    let rejected = cluster.raft(follower).unconfirmed_read_index().on(&cluster);
+    assert_eq!(rejected, Err(ProposeError::NotAccepted));
+    let fresh_only = LinearizerOption::new(Some(Duration::ZERO), true);
+    assert!(leader.raft.get_read_log_id(fresh_only).on(&cluster).is_err());
 }
 
 #[test]
-fn a_new_leader_searches_the_log_only_for_a_member_that_refuses_its_end() {
+fn a_new_leader_searches_the_log_only_for_a_member_that_rejects_its_tail() {
     let mut cluster = Cluster::with(5, |config| config.limits.payload_entries = 4);
     let former = cluster.leader();
     let lagging = cluster.others(former)[0];
@@ -110,21 +110,21 @@ fn a_new_leader_searches_the_log_only_for_a_member_that_refuses_its_end() {
     cluster.put(former, "a", "2");
     cluster.run(Duration::from_secs(1));
     cluster.kill(former);
-    // The senders of all answers to entries.
-    let answers = Arc::new(Mutex::new(Vec::new()));
-    let seen = answers.clone();
-    cluster.lose(move |sent| {
+    // Collects the sender of each response to a message with entries.
+    let responders = Arc::new(Mutex::new(Vec::new()));
+    let seen = responders.clone();
+    cluster.drop_messages(move |sent| {
         if matches!(sent.request, Request::AppendEntries(it) if !it.entries.is_empty()) {
-            seen.lock().extend(sent.is_answer.then_some(sent.from));
+            seen.lock().extend(sent.is_response.then_some(sent.from));
         }
         false
     });
     cluster.run(Duration::from_secs(1));
-    assert_eq!(answers.lock().len(), 2, "one message for each follower");
+    assert_eq!(responders.lock().len(), 2, "one message for each follower");
     cluster.start(lagging);
     cluster.run(Duration::from_secs(1));
     assert!(
-        answers.lock().iter().filter(|from| **from == lagging).count() > 5,
+        responders.lock().iter().filter(|from| **from == lagging).count() > 5,
         "openraft searches"
     );
 }

@@ -1,4 +1,4 @@
-//! [`LogStore`] behind openraft's storage traits, which name the runtime's type.
+//! Implements openraft's storage traits, which depend on the runtime's type, for [`LogStore`].
 
 use std::fmt::Debug;
 use std::io;
@@ -13,7 +13,7 @@ use super::{LogStore, read};
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::trace::Event;
 
-/// Clones share one log, and each is also a reader.
+/// The log store as openraft sees it. Clones share one log, and each is also a reader.
 pub struct RaftLog<R> {
     store: LogStore,
     runtime: PhantomData<fn() -> R>,
@@ -97,7 +97,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for RaftLog<R> {
         let mut state = self.shared.state.lock();
         if state.committed != committed && committed.is_some() && !state.lacks_entries() {
             state.committed = committed;
-            state.committed_unwritten = true;
+            state.is_committed_dirty = true;
             let index = committed.map_or(0, |log_id| log_id.index);
             self.shared.host.trace.emit(|| Event::Committed { index });
         }
@@ -121,7 +121,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for RaftLog<R> {
                 last: last.log_id.index,
                 term: last.log_id.leader_id.term,
             });
-            self.tell_appended(&entries);
+            self.trace_appended(&entries);
         }
         self.submit(Box::new(|result| callback.io_completed(result)), |state| state.append(entries))
     }
@@ -132,8 +132,8 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for RaftLog<R> {
         self.submit_and_wait(|state| Ok(state.truncate(last_log_id))).await
     }
 
-    /// The purge becomes durable with the next batch. If there is a crash before that, openraft
-    /// purges again.
+    /// Purges the log up to `log_id`. The purge becomes durable with the next batch. If there is a
+    /// crash before that, openraft purges again.
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         self.shared.host.trace.emit(|| Event::Purged { upto: log_id.index });
         self.submit(Box::new(drop), |state| Ok(state.purge(log_id)))

@@ -6,14 +6,14 @@ use std::collections::VecDeque;
 use super::record::entry_bytes;
 use crate::raft::types::Entry;
 
-/// Consecutive entries; the last one is the log's last.
+/// A cache of consecutive entries at the end of the log.
 #[derive(Default)]
-pub(super) struct Cache {
+pub(super) struct EntryCache {
     entries: VecDeque<Entry>,
     bytes: usize,
 }
 
-impl Cache {
+impl EntryCache {
     pub(super) fn get(&self, index: u64) -> Option<&Entry> {
         let at = index.checked_sub(self.first()?)?;
         self.entries.get(usize::try_from(at).ok()?)
@@ -47,15 +47,15 @@ impl Cache {
         }
     }
 
-    /// Removes the oldest entries while there are more than `limit` bytes, but only `durable` ones.
+    /// Evicts the oldest entries while the cache exceeds `limit` bytes, but only `durable` ones.
     pub(super) fn shrink(&mut self, limit: usize, durable: impl Fn(u64) -> bool) {
         while self.bytes > limit && self.first().is_some_and(&durable) {
             self.pop_front();
         }
     }
 
-    /// Frees most of the room that removed entries have left.
-    pub(super) fn free_room(&mut self) {
+    /// Releases most of the capacity that removed entries have left unused.
+    pub(super) fn shrink_capacity(&mut self) {
         self.entries.shrink_to(4 * self.entries.len());
     }
 

@@ -1,9 +1,9 @@
 //! Checks whether the log belongs to the member's database, and is complete.
 //!
-//! The two may be in different folders, and on different disks, so one of them can be missing, an
-//! older copy, or another member's. If a log ends before the last applied entry, openraft assumes
-//! that a snapshot has replaced the rest. It would continue without entries that this member has
-//! acknowledged.
+//! The log and the database may be in different directories, and on different disks, so one of them
+//! can be missing, an older copy, or another member's. If a log ends before the last applied entry,
+//! openraft assumes that a snapshot has replaced the rest. It would continue without entries that
+//! this member has acknowledged.
 
 use std::io;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use super::{LogHost, LogOptions, LogStore, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::backend::applied::load_state;
-use crate::error::{Damage, Explanation, Fatal};
+use crate::error::{Corruption, Diagnosis, Fatal};
 use crate::platform::Disk;
 use crate::raft::types::LogId;
 use crate::wal::{self, WalOptions};
 
-/// What to do if there is no better copy.
-const OTHERWISE: &str = "If it is lost, remove the member from the cluster, delete its data and \
+/// The advice for the operator if there is no better copy of the log.
+const FALLBACK_ADVICE: &str = "If it is lost, remove the member from the cluster, delete its data and \
                          add it again; a cluster's only member goes on with its database alone \
                          after one start with --force-new-cluster";
 
@@ -43,7 +43,7 @@ impl DurableEnd {
         self.index.store(last.map_or(0, |last| last.index), Ordering::Release);
     }
 
-    /// Adds to the record about applied entries how many of them are durable in the log.
+    /// Stores in `state` how many of the applied entries are durable in this member's log.
     pub fn record(&self, state: &mut pb::AppliedState) {
         let applied = state.last_applied.map_or(0, |applied| applied.index);
         state.logged = self.index.load(Ordering::Acquire).min(applied);
@@ -53,30 +53,30 @@ impl DurableEnd {
 
 /// Whether `disk` has no log, or an intact one that has never had an entry or a vote.
 pub(crate) fn is_blank_log(disk: Arc<dyn Disk>, options: &WalOptions) -> bool {
-    matches!(wal::is_on(&*disk), Ok(false))
+    matches!(wal::exists_on(&*disk), Ok(false))
         || replay::open(disk, options.clone(), Default::default()).is_ok_and(|(_, replay)| {
             replay.base.vote.is_none() && replay.base.last.or(replay.base.purged).is_none()
         })
 }
 
-/// Refuses a disk without a database whose log no longer has all entries.
+/// Fails if `disk` has no database, and its log has already been purged.
 pub fn check_database(disk: Arc<dyn Disk>, options: &WalOptions) -> Result<(), Fatal> {
-    if Backend::has_files(&*disk)? || !wal::is_on(&*disk)? {
+    if Backend::has_files(&*disk)? || !wal::exists_on(&*disk)? {
         return Ok(());
     }
     let (_, replay) = replay::open(disk.clone(), options.clone(), Default::default())?;
     match replay.base.purged {
-        Some(purged) => Err(database_lacks(&*disk, None, purged)),
+        Some(purged) => Err(database_incomplete_error(&*disk, None, purged)),
         None => Ok(()),
     }
 }
 
 impl LogStore {
-    /// Opens the log whose entries `backend` has applied. Fails if the log on the disk is another
-    /// one, or lacks entries.
+    /// Opens the log whose entries `backend` has applied. Fails if the log on the disk belongs to
+    /// another database, or lacks entries.
     ///
     /// Missing entries at the end do not matter if the member continues `alone`.
-    pub fn open_beside(
+    pub fn open_for_backend(
         backend: &Backend,
         host: LogHost,
         options: LogOptions,
@@ -86,8 +86,8 @@ impl LogStore {
         let applied = state.last_applied.map(LogId::from);
         // A restored database has applied entries of term 0, which never were in a log.
         let had_log = applied.is_some_and(|applied| applied.leader_id.term > 0) && !alone;
-        if had_log && !wal::is_on(&*host.disk)? {
-            return Err(Fatal::Incomplete(log_is_empty(&*host.disk).to_string()));
+        if had_log && !wal::exists_on(&*host.disk)? {
+            return Err(Fatal::Incomplete(missing_log_explanation(&*host.disk).to_string()));
         }
         let owner = options.owner;
         let log = LogStore::open(host, options)?;
@@ -99,29 +99,30 @@ impl LogStore {
         let committed = log_state.committed.map_or(0, |committed| committed.index);
         let end = last.map_or(0, |last| last.index);
         if had_log && is_blank {
-            return Err(Fatal::Lost(Damage::Log, log_is_empty(disk)));
+            return Err(Fatal::Lost(Corruption::Log, missing_log_explanation(disk)));
         }
-        let is_other = |applied: LogId| {
+        let is_mismatch = |applied: LogId| {
             let found = log_state.index.log_id(applied.index).or(purged);
             found.is_some_and(|found| found.index == applied.index && found != applied)
         };
-        if log_state.owner != owner || applied.is_some_and(is_other) {
-            return Err(log_is_foreign(disk));
+        if log_state.owner != owner || applied.is_some_and(is_mismatch) {
+            return Err(foreign_log_error(disk));
         }
         if logged.max(committed) > end && !alone {
-            return Err(log_lacks(disk, end, logged.max(committed)));
+            return Err(log_incomplete_error(disk, end, logged.max(committed)));
         }
-        // A member stores its vote in a term before that term's entries. Alone, it votes again.
+        // A vote is stored before the entries of its term. A member that continues alone votes
+        // again.
         let voted = log_state.vote.filter(|_| !alone).map_or(u64::MAX, |it| it.leader_id.term);
         if let Some(entry) = log_state.index.term_out_of_order(voted) {
-            return Err(log_is_disordered(disk, entry));
+            return Err(term_order_error(disk, entry));
         }
         if log_state.lacks_entries() {
             log_state.committed = last;
-            log_state.committed_unwritten = true;
+            log_state.is_committed_dirty = true;
         }
         if let Some(purged) = purged.filter(|purged| Some(*purged) > applied) {
-            return Err(database_lacks(disk, applied, purged));
+            return Err(database_incomplete_error(disk, applied, purged));
         }
         drop(log_state);
         let end_file = EndFile::new(log.shared.host.disk.clone(), owner);
@@ -135,7 +136,7 @@ impl LogStore {
             crate::log!(error, "the log has lost synced records at its end; writes may be missing");
             end_file.remove()?;
         }
-        log.tell_opened();
+        log.trace_opened();
         Ok(log)
     }
 
@@ -144,78 +145,78 @@ impl LogStore {
         Ok(self.last_log_id() < snapshot::load_applied(backend)?.0)
     }
 
-    /// Records that this member has acknowledged `entry`, which is not in the log. The next start
-    /// then fails, too.
-    pub async fn lacks(&self, entry: pb::LogId) -> Fatal {
+    /// Records that this member has acknowledged `entry`, which is missing from the log, and
+    /// returns the fatal error. The next start then fails, too.
+    pub async fn record_missing_entry(&self, entry: pb::LogId) -> Fatal {
         let end = {
             let mut state = self.shared.state.lock();
             state.committed = Some(entry.into());
-            state.committed_unwritten = true;
+            state.is_committed_dirty = true;
             state.index.last().map_or(0, |last| last.index)
         };
         // The member stops even if this fails.
         let _: io::Result<()> = self.flush().await;
-        log_lacks(&*self.shared.host.disk, end, entry.index)
+        log_incomplete_error(&*self.shared.host.disk, end, entry.index)
     }
 }
 
-pub(super) fn log_is_empty(disk: &dyn Disk) -> Explanation {
+pub(super) fn missing_log_explanation(disk: &dyn Disk) -> Diagnosis {
     let cause = format!(
         "there is no log in {}, and the database in {} was written from one",
-        log_folder(disk),
-        database_folder(disk)
+        log_dir(disk),
+        database_dir(disk)
     );
     let advice =
-        format!("Is a disk not mounted? Check --wal-dir, or put the log back. {OTHERWISE}");
-    Explanation::new(cause, advice)
+        format!("Is a disk not mounted? Check --wal-dir, or put the log back. {FALLBACK_ADVICE}");
+    Diagnosis::new(cause, advice)
 }
 
-fn log_lacks(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
+fn log_incomplete_error(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
     let cause = format!(
         "the log in {} ends at entry {end}, and this member has acknowledged entry {known}",
-        log_folder(disk)
+        log_dir(disk)
     );
     let advice = format!(
-        "Was the raft log corrupted, truncated, or lost? Put its newest copy back. {OTHERWISE}"
+        "Was the raft log corrupted, truncated, or lost? Put its newest copy back. {FALLBACK_ADVICE}"
     );
-    Fatal::Lost(Damage::Log, Explanation::new(cause, advice))
+    Fatal::Lost(Corruption::Log, Diagnosis::new(cause, advice))
 }
 
-fn log_is_disordered(disk: &dyn Disk, entry: u64) -> Fatal {
-    let cause = format!("entry {entry} of the log in {} has an impossible term", log_folder(disk));
-    let advice = format!("Put its newest intact copy back. {OTHERWISE}");
-    Fatal::Lost(Damage::Log, Explanation::new(cause, advice))
+fn term_order_error(disk: &dyn Disk, entry: u64) -> Fatal {
+    let cause = format!("entry {entry} of the log in {} has an impossible term", log_dir(disk));
+    let advice = format!("Put its newest intact copy back. {FALLBACK_ADVICE}");
+    Fatal::Lost(Corruption::Log, Diagnosis::new(cause, advice))
 }
 
-pub(super) fn log_is_foreign(disk: &dyn Disk) -> Fatal {
+pub(super) fn foreign_log_error(disk: &dyn Disk) -> Fatal {
     Fatal::Incomplete(format!(
         "the log in {} and the database in {} are not of the same member: check --wal-dir and \
          --data-dir",
-        log_folder(disk),
-        database_folder(disk)
+        log_dir(disk),
+        database_dir(disk)
     ))
 }
 
-fn database_lacks(disk: &dyn Disk, applied: Option<LogId>, purged: LogId) -> Fatal {
+fn database_incomplete_error(disk: &dyn Disk, applied: Option<LogId>, purged: LogId) -> Fatal {
     let found = match applied {
         Some(applied) => format!("ends at entry {}", applied.index),
         None => "is missing".to_owned(),
     };
     let cause = format!(
         "the database in {} {found}, and the log in {} begins after entry {}",
-        database_folder(disk),
-        log_folder(disk),
+        database_dir(disk),
+        log_dir(disk),
         purged.index
     );
     let advice = "Put the newest copy of the database back. If it is lost, remove the member from \
                   the cluster, delete its data and add it again";
-    Fatal::Lost(Damage::Database, Explanation::new(cause, advice))
+    Fatal::Lost(Corruption::Database, Diagnosis::new(cause, advice))
 }
 
-fn log_folder(disk: &dyn Disk) -> String {
-    disk.folder_of("wal-")
+fn log_dir(disk: &dyn Disk) -> String {
+    disk.directory_of("wal-")
 }
 
-fn database_folder(disk: &dyn Disk) -> String {
-    disk.folder_of("db-")
+fn database_dir(disk: &dyn Disk) -> String {
+    disk.directory_of("db-")
 }

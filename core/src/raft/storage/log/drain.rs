@@ -3,37 +3,39 @@
 use std::io;
 use std::sync::Arc;
 
-use super::writer::{Request, Writer};
-use super::{Failure, Queued, Shared, State};
+use super::writer::{LogRequest, LogWriter};
+use super::{LogFailure, LogShared, QueuedRequest, State};
 use crate::error::Fatal;
 use crate::raft::types::LogId;
 use crate::trace::{Event, Note};
-use crate::wal::Position;
+use crate::wal::RecordPosition;
 
-/// The next step.
-enum Work {
-    Batch(Vec<Queued>, Option<LogId>),
-    /// The queue has just become empty.
-    Mark(Option<LogId>),
+/// The drain job's next unit of work.
+enum DrainWork {
+    Batch(Vec<QueuedRequest>, Option<LogId>),
+    /// The queue has just become empty: write a sync marker, or the committed log ID if it has
+    /// changed.
+    SyncMarker(Option<LogId>),
 }
 
-impl Shared {
-    /// Works until the queue is empty. Runs on the worker, where there is never more than one.
+impl LogShared {
+    /// Writes batches until the queue is empty. Runs on the worker; at most one drain job runs at a
+    /// time.
     pub(super) fn drain(self: Arc<Self>) {
         let mut writer = self.writer.lock();
         let mut marked = false;
-        while let Some(work) = self.take(marked) {
+        while let Some(work) = self.take_work(marked) {
             // After a flush, only requested records are written, because the caller may have
             // released the disk.
             marked = match &work {
-                Work::Batch(batch, _) => {
-                    batch.iter().any(|queued| matches!(queued.request, Request::Flush))
+                DrainWork::Batch(batch, _) => {
+                    batch.iter().any(|queued| matches!(queued.request, LogRequest::Flush))
                 }
-                Work::Mark(_) => true,
+                DrainWork::SyncMarker(_) => true,
             };
             let done = match work {
-                Work::Batch(batch, committed) => self.write(&mut writer, batch, committed),
-                Work::Mark(committed) => writer.mark(committed),
+                DrainWork::Batch(batch, committed) => self.write(&mut writer, batch, committed),
+                DrainWork::SyncMarker(committed) => writer.write_sync_marker(committed),
             };
             if let Err(fatal) = done {
                 self.fail(fatal);
@@ -43,8 +45,8 @@ impl Shared {
 
     fn write(
         &self,
-        writer: &mut Writer,
-        batch: Vec<Queued>,
+        writer: &mut LogWriter,
+        batch: Vec<QueuedRequest>,
         committed: Option<LogId>,
     ) -> Result<(), Fatal> {
         let count = batch.len() as u64;
@@ -54,7 +56,7 @@ impl Shared {
         match written {
             Ok(placed) => {
                 self.durable.set(writer.last());
-                self.place(placed);
+                self.record_positions(placed);
                 self.host.trace.emit(|| Event::LogSynced { bytes, requests: count });
                 if let Some(LogId { index: last, .. }) = writer.last().filter(|_| bytes > 0) {
                     self.host.trace.emit(|| Event::Note(Note::LogDurable { last }));
@@ -68,7 +70,7 @@ impl Shared {
             let result = failure.as_ref().map_or(Ok(()), |failure| Err(failure.error()));
             (queued.done)(result);
         }
-        // Requests do not wait for the rest.
+        // The requests are complete, so they do not wait for this cleanup.
         if !self.options.keeps_page_cache {
             writer.drop_cache();
         }
@@ -76,21 +78,21 @@ impl Shared {
     }
 
     /// Records the positions of entries that have become durable. The cache may drop them now.
-    fn place(&self, placed: Vec<(LogId, Position)>) {
+    fn record_positions(&self, placed: Vec<(LogId, RecordPosition)>) {
         let mut state = self.state.lock();
         state.progress_at = self.host.clock.now();
         for (id, position) in placed {
-            state.index.place(id, position);
+            state.index.set_position(id, position);
         }
         let State { index, cache, .. } = &mut *state;
         let durable = |at| index.get(at).is_some_and(|slot| slot.position.is_some());
         cache.shrink(self.options.cache_bytes, durable);
     }
 
-    /// Records that the log can no longer be trusted; the first time, also tells the host. Returns
-    /// the error for the caller.
+    /// Records that the log can no longer be trusted; the first time, also notifies the host.
+    /// Returns the error for the caller.
     pub(super) fn fail(&self, fatal: Fatal) -> io::Error {
-        let failure = Failure::new(&fatal);
+        let failure = LogFailure::new(&fatal);
         let error = failure.error();
         let first = {
             let mut state = self.state.lock();
@@ -106,7 +108,7 @@ impl Shared {
 
     /// Takes the queued requests. `None` ends the job, under the same lock that shows the queue to
     /// be empty.
-    fn take(&self, marked: bool) -> Option<Work> {
+    fn take_work(&self, marked: bool) -> Option<DrainWork> {
         let mut state = self.state.lock();
         if state.queue.is_empty() && (marked || state.failure.is_some()) {
             state.draining = false;
@@ -120,13 +122,14 @@ impl Shared {
             bytes += queued.bytes;
             batch.push(queued);
         }
-        // The committed entry may still be queued, so this is written only after the queue.
-        let unwritten = state.queue.is_empty() && state.committed_unwritten;
+        // The committed entry may still be queued, so its log ID is written only once the queue is
+        // empty.
+        let unwritten = state.queue.is_empty() && state.is_committed_dirty;
         let committed = state.committed.filter(|_| unwritten);
-        state.committed_unwritten &= !unwritten;
+        state.is_committed_dirty &= !unwritten;
         match batch.is_empty() {
-            true => Some(Work::Mark(committed)),
-            false => Some(Work::Batch(batch, committed)),
+            true => Some(DrainWork::SyncMarker(committed)),
+            false => Some(DrainWork::Batch(batch, committed)),
         }
     }
 }

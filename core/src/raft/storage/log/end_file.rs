@@ -1,23 +1,23 @@
-//! A second file that says how far the log was synced.
+//! The end file: a separate file that records how far the log was synced.
 //!
-//! A log that is cut off looks like one that was never longer, and damage to its last records looks
+//! A truncated log looks like one that was never longer, and corruption of its last records looks
 //! like a torn write. The member would then forget a vote, or entries that it has acknowledged.
 //!
 //! The file is written after each sync of the log, so it never claims too much. It is itself synced
-//! only after a vote: following a power loss it can lag by the latest entries, for which rule 8 and
-//! `node/replication/append_receiver.rs` remain.
+//! only after a vote: following a power loss it can lag by the latest entries, which rule 8 and
+//! `node/append_entries.rs` still cover.
 
 use std::io;
 use std::sync::Arc;
 
 use super::LogOwner;
 use super::record::LogBase;
-use crate::error::{Damage, Explanation, Fatal};
+use crate::error::{Corruption, Diagnosis, Fatal};
 use crate::platform::{Disk, File};
 use crate::record_file;
 use crate::wal::Wal;
 
-/// The file's name. It belongs in the log's folder.
+/// The name of the end file, which belongs in the log's directory.
 pub const LOG_END_FILE: &str = "log-end";
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -25,13 +25,13 @@ struct LogEnd {
     #[prost(message, required, tag = "1")]
     owner: LogOwner,
     #[prost(message, required, tag = "2")]
-    end: End,
+    end: WalEnd,
 }
 
-/// The term comes first, because an older release may have begun a new log since, without removing
-/// the file.
+/// A position up to which the WAL was synced. It is ordered by term first, because an older release
+/// may have started a new log since, without removing the file.
 #[derive(Clone, Copy, PartialEq, PartialOrd, prost::Message)]
-pub(super) struct End {
+pub(super) struct WalEnd {
     #[prost(fixed64, tag = "1")]
     term: u64,
     #[prost(fixed64, tag = "2")]
@@ -40,10 +40,10 @@ pub(super) struct End {
     offset: u64,
 }
 
-impl End {
-    pub(super) fn of(wal: &Wal, base: &LogBase) -> End {
+impl WalEnd {
+    pub(super) fn from_wal(wal: &Wal, base: &LogBase) -> WalEnd {
         let (segment, offset) = wal.durable_end();
-        End { term: base.vote.map_or(0, |vote| vote.leader_id.term), segment, offset }
+        WalEnd { term: base.vote.map_or(0, |vote| vote.leader_id.term), segment, offset }
     }
 }
 
@@ -59,7 +59,7 @@ impl EndFile {
     }
 
     /// Fails if the log was once synced beyond `end`.
-    pub(super) fn check(&self, end: End) -> Result<(), Fatal> {
+    pub(super) fn check(&self, end: WalEnd) -> Result<(), Fatal> {
         let recorded = record_file::read::<LogEnd>(&*self.disk, LOG_END_FILE);
         if recorded.is_none_or(|it| it.owner != self.owner || it.end <= end) {
             return Ok(());
@@ -67,20 +67,21 @@ impl EndFile {
         let cause = format!(
             "the log in {} has lost records at its end, which the file {LOG_END_FILE} lists as \
              synced",
-            self.disk.folder_of(LOG_END_FILE)
+            self.disk.directory_of(LOG_END_FILE)
         );
         let advice = "Was the raft log corrupted, truncated, or lost? Put its newest copy back. \
                       If no other member has more of the log, start this one once with \
                       --force-new-cluster";
-        Err(Fatal::Lost(Damage::Log, Explanation::new(cause, advice)))
+        Err(Fatal::Lost(Corruption::Log, Diagnosis::new(cause, advice)))
     }
 
     pub(super) fn remove(&self) -> Result<(), Fatal> {
         self.disk.remove(LOG_END_FILE).map_err(failed)
     }
 
-    /// With `syncs`, it also replaces a deleted file.
-    pub(super) fn record(&mut self, end: End, syncs: bool) -> Result<(), Fatal> {
+    /// Writes `end` to the file. With `syncs`, it also syncs the file, and recreates it if it was
+    /// deleted.
+    pub(super) fn record(&mut self, end: WalEnd, syncs: bool) -> Result<(), Fatal> {
         let mut write = || {
             let file = match &self.file {
                 Some(file) if !syncs => file,
@@ -89,12 +90,13 @@ impl EndFile {
             record_file::write(&**file, &LogEnd { owner: self.owner, end })?;
             if syncs { file.sync() } else { Ok(()) }
         };
-        record_file::unless_full(write()).map_err(failed)
+        record_file::ignore_disk_full(write()).map_err(failed)
     }
 
-    /// Makes [`EndFile::check`] fail for any log, until the next record.
+    /// Makes [`EndFile::check`] fail for any log, until the next end is recorded.
     pub(super) fn invalidate_log(&self) -> Result<(), Fatal> {
-        let beyond = LogEnd { owner: self.owner, end: End { term: u64::MAX, ..End::default() } };
+        let beyond =
+            LogEnd { owner: self.owner, end: WalEnd { term: u64::MAX, ..WalEnd::default() } };
         record_file::store(&*self.disk, LOG_END_FILE, &beyond).map_err(failed)
     }
 }

@@ -2,43 +2,43 @@
 
 use std::collections::VecDeque;
 
-use super::record::{Change, later};
+use super::record::{LogChange, later_log_id};
 use crate::raft::types::{CommittedLeaderId, LogId};
-use crate::wal::Position;
+use crate::wal::RecordPosition;
 
 /// Up to this capacity, a purge frees no memory.
 const SPARE_SLOTS: usize = 64 * 1024;
 
 /// The term and position of each entry after the purge point, without gaps.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Index {
+pub(super) struct EntryIndex {
     purged: Option<LogId>,
     /// The index of the first entry; if there is none, of the next one.
     first: u64,
-    slots: VecDeque<Slot>,
+    slots: VecDeque<IndexSlot>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Slot {
+pub(super) struct IndexSlot {
     term: u64,
-    /// `None` while the entry is not durable.
-    pub(super) position: Option<Position>,
+    /// The entry's position in the WAL; `None` while it is not durable.
+    pub(super) position: Option<RecordPosition>,
     /// A running sum of the lengths of the durable entries before this one.
     start: u64,
 }
 
-impl Slot {
+impl IndexSlot {
     fn end(&self) -> u64 {
         self.start + self.position.map_or(0, |position| position.length.into())
     }
 }
 
-impl Index {
-    /// A log of which only the limits are known: it is purged up to `purged` and ends with `last`.
-    /// The entries in between are missing; see [`Index::hole`].
-    pub(super) fn without_entries(purged: Option<LogId>, last: Option<LogId>) -> Index {
+impl EntryIndex {
+    /// An index for a log of which only the bounds are known: it is purged up to `purged` and ends
+    /// with `last`. The entries in between are missing; see [`EntryIndex::hole`].
+    pub(super) fn without_entries(purged: Option<LogId>, last: Option<LogId>) -> EntryIndex {
         let first = last.map_or(0, |id| id.index + 1);
-        Index { purged, first, slots: VecDeque::new() }
+        EntryIndex { purged, first, slots: VecDeque::new() }
     }
 
     /// The last purged entry.
@@ -67,7 +67,7 @@ impl Index {
         self.first + self.slots.len() as u64
     }
 
-    pub(super) fn get(&self, index: u64) -> Option<&Slot> {
+    pub(super) fn get(&self, index: u64) -> Option<&IndexSlot> {
         self.slots.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
@@ -79,34 +79,34 @@ impl Index {
     /// Whether the next entry may have this `index`. A log that never had an entry may start
     /// anywhere.
     pub(super) fn accepts(&self, index: u64) -> bool {
-        let unborn = self.slots.is_empty() && self.purged.is_none() && self.first == 0;
-        index == self.next() || unborn
+        let is_new = self.slots.is_empty() && self.purged.is_none() && self.first == 0;
+        index == self.next() || is_new
     }
 
-    /// Adds the entry `id`, which [`accepts`](Index::accepts) must allow.
-    pub(super) fn append(&mut self, id: LogId, position: Option<Position>) {
+    /// Adds the entry `id`, which [`accepts`](EntryIndex::accepts) must allow.
+    pub(super) fn append(&mut self, id: LogId, position: Option<RecordPosition>) {
         assert!(self.accepts(id.index), "entry {} would leave a hole", id.index);
         assert!(self.purged.map(|it| it.index) < Some(id.index), "a purged entry is appended");
         if self.slots.is_empty() {
             self.first = id.index;
         }
-        let start = self.slots.back().map_or(0, Slot::end);
-        self.slots.push_back(Slot { term: id.leader_id.term, position, start });
+        let start = self.slots.back().map_or(0, IndexSlot::end);
+        self.slots.push_back(IndexSlot { term: id.leader_id.term, position, start });
     }
 
     /// Records that the entry `id` is durable at `position`, if the log still has it.
-    pub(super) fn place(&mut self, id: LogId, position: Position) {
+    pub(super) fn set_position(&mut self, id: LogId, position: RecordPosition) {
         if self.log_id(id.index) != Some(id) {
             return;
         }
         let start =
-            id.index.checked_sub(1).and_then(|before| self.get(before)).map_or(0, Slot::end);
+            id.index.checked_sub(1).and_then(|before| self.get(before)).map_or(0, IndexSlot::end);
         let slot = &mut self.slots[(id.index - self.first) as usize];
         (slot.position, slot.start) = (Some(position), start);
     }
 
-    /// The first of the durable entries before `end` that together have at most `bytes`; `None` if
-    /// all fit.
+    /// The first index of the longest run of durable entries before `end` that takes at most
+    /// `bytes`; `None` if all entries fit.
     pub(super) fn first_within(&self, end: u64, bytes: u64) -> Option<u64> {
         let last = self.last_durable()?.index.min(end.checked_sub(1)?);
         let start = self.get(last)?.end().saturating_sub(bytes);
@@ -114,14 +114,15 @@ impl Index {
         (skipped > 0).then_some(self.first + skipped as u64)
     }
 
-    /// The bytes of the durable entries before `end`.
+    /// The total size of the durable entries before `end`.
     pub(super) fn bytes_before(&self, end: u64) -> u64 {
         let last = self.last_durable().zip(end.checked_sub(1));
         let last = last.and_then(|(durable, last)| self.get(durable.index.min(last)));
         last.zip(self.slots.front()).map_or(0, |(last, first)| last.end() - first.start)
     }
 
-    /// The last entry of an earlier term than `term`, if it is in the log or the last purged one.
+    /// The index of the last entry with a term below `term`, if that entry is in the log or is the
+    /// last purged one.
     pub(super) fn last_before_term(&self, term: u64) -> Option<u64> {
         match self.slots.partition_point(|slot| slot.term < term) {
             0 => self.purged.filter(|purged| purged.leader_id.term < term).map(|it| it.index),
@@ -145,24 +146,28 @@ impl Index {
         let next = upto.index + 1;
         let gone = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX);
         self.slots.drain(..gone.min(self.slots.len()));
-        // Returns the memory of a long log that was kept for a member.
+        // Release the memory of a long log that was kept for a lagging member.
         if self.slots.capacity() > (self.slots.len() * 8).max(SPARE_SLOTS) {
             self.slots.shrink_to(self.slots.len() * 2);
         }
         self.first = self.first.max(next);
-        self.purged = later(self.purged, Some(upto));
+        self.purged = later_log_id(self.purged, Some(upto));
     }
 
     /// Applies a change that was read from the log. Fails if it cannot follow the earlier ones.
-    pub(super) fn replay(&mut self, change: &Change, position: Position) -> Result<(), String> {
+    pub(super) fn replay(
+        &mut self,
+        change: &LogChange,
+        position: RecordPosition,
+    ) -> Result<(), String> {
         match *change {
-            Change::Appended(id) if !self.accepts(id.index) => {
+            LogChange::Appended(id) if !self.accepts(id.index) => {
                 return Err(format!("entry {} follows entry {}", id.index, self.next() - 1));
             }
-            Change::Appended(id) => self.append(id, Some(position)),
-            Change::Truncate(after) => self.truncate(after),
-            Change::Purge(upto) => self.purge(upto),
-            Change::Vote(_) | Change::Committed(_) => {}
+            LogChange::Appended(id) => self.append(id, Some(position)),
+            LogChange::Truncate(after) => self.truncate(after),
+            LogChange::Purge(upto) => self.purge(upto),
+            LogChange::Vote(_) | LogChange::Committed(_) => {}
         }
         Ok(())
     }
@@ -170,7 +175,7 @@ impl Index {
     /// The first entry whose term is below that of the entry before it, or above `highest`.
     pub(super) fn term_out_of_order(&self, highest: u64) -> Option<u64> {
         let mut lowest = 0;
-        let is_wrong = |slot: &Slot| {
+        let is_wrong = |slot: &IndexSlot| {
             !(std::mem::replace(&mut lowest, slot.term)..=highest).contains(&slot.term)
         };
         self.slots.iter().position(is_wrong).map(|at| self.first + at as u64)

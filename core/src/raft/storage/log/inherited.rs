@@ -1,4 +1,4 @@
-//! Begins a member's log with the vote and the last entries that etcd has left.
+//! Creates a member's log from the vote and the last entries that etcd has left, during a takeover.
 
 use std::sync::Arc;
 
@@ -6,9 +6,9 @@ use openraft::EntryPayload;
 use prost::Message;
 
 use super::LogOwner;
-use super::metrics::Counters;
+use super::metrics::LogCounters;
 use super::record::LogBase;
-use super::writer::{Request, Writer};
+use super::writer::{LogRequest, LogWriter};
 use crate::api::coraclepb::Command;
 use crate::error::Fatal;
 use crate::platform::{Clock, Disk};
@@ -18,7 +18,7 @@ use crate::wal::{Wal, WalOptions};
 
 const BATCH_ENTRIES: usize = 256;
 
-/// What Raft needs beside an imported database.
+/// The Raft state that a member needs in addition to an imported database.
 pub struct InheritedLog {
     pub member_id: u64,
     pub base: Predecessor,
@@ -26,7 +26,7 @@ pub struct InheritedLog {
     pub vote: u64,
     /// The last entry that is known to be committed.
     pub commit: u64,
-    /// The entries after the database, each with its term. One without a command changes nothing.
+    /// The entries after the database, each with its term. An entry without a command is a no-op.
     pub entries: Vec<(u64, Option<Command>)>,
 }
 
@@ -39,7 +39,7 @@ impl InheritedLog {
         let owner = LogOwner { cluster_id, member_id: self.member_id };
         let base = LogBase { vote, purged: last, last, committed: last, owner };
         let wal = Wal::open(disk, options, &base.encode(), &mut |_| Ok(()))?;
-        let mut writer = Writer::new(wal, base, Default::default());
+        let mut writer = LogWriter::new(wal, base, Default::default());
         let mut entries = (index + 1..).zip(self.entries).map(|(index, (term, command))| {
             let command = command.map(|command| ProposedCommand(command.encode_to_vec().into()));
             Entry {
@@ -55,10 +55,10 @@ impl InheritedLog {
             let committed =
                 batch.iter().map(|entry| entry.log_id).rfind(|id| id.index <= self.commit);
             writer.write(
-                [Request::Append(batch)].iter(),
+                [LogRequest::Append(batch)].iter(),
                 committed,
                 &Clock::stopped(),
-                &Counters::default(),
+                &LogCounters::default(),
             )?;
         }
     }

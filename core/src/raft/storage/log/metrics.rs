@@ -7,13 +7,14 @@ use crate::sync::Mutex;
 /// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct LogMetrics {
-    /// Syncs by duration, up to 1 ms, 2 ms, 4 ms and so on up to 8.192 s. Each is counted only in
-    /// its own bucket, and slower ones only in `fsyncs` (etcd_disk_wal_fsync_duration_seconds).
+    /// A histogram of sync durations, with buckets up to 1 ms, 2 ms, 4 ms and so on up to 8.192 s.
+    /// The buckets are not cumulative, and slower syncs count only in `fsyncs`
+    /// (etcd_disk_wal_fsync_duration_seconds).
     pub fsync_buckets: [u64; LogMetrics::BUCKETS],
     pub fsyncs: u64,
     /// The total duration of all syncs.
     pub fsync_time: Duration,
-    /// The same for writes, which do not wait for the disk.
+    /// A histogram of write durations, with the same buckets. Writes do not wait for the disk.
     pub write_buckets: [u64; LogMetrics::BUCKETS],
     pub writes: u64,
     pub write_time: Duration,
@@ -31,9 +32,9 @@ impl LogMetrics {
 
 /// [`LogMetrics`], updated by the writer and read by any thread.
 #[derive(Default)]
-pub(super) struct Counters(Mutex<LogMetrics>);
+pub(super) struct LogCounters(Mutex<LogMetrics>);
 
-impl Counters {
+impl LogCounters {
     pub(super) fn get(&self) -> LogMetrics {
         *self.0.lock()
     }

@@ -19,22 +19,22 @@ use super::{LogStore, State};
 use crate::error::Fatal;
 use crate::platform::on_worker;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
-use crate::wal::{Located, Segments};
+use crate::wal::{LocatedRecord, Segments};
 
-/// [`LogStore::read`], for the state machine.
+/// A callback for [`LogStore::read`], through which the state machine reads entries.
 pub type EntryReader = Arc<dyn Fn(Range<u64>, usize) -> io::Result<Vec<Entry>> + Send + Sync>;
 
 /// Where an entry is read from.
-enum Source {
+enum EntrySource {
     Cache(Entry),
-    Segment(LogId, Located),
+    Segment(LogId, LocatedRecord),
 }
 
-impl Source {
+impl EntrySource {
     fn read(self) -> Result<Entry, Fatal> {
         let (log_id, located) = match self {
-            Source::Cache(entry) => return Ok(entry),
-            Source::Segment(log_id, located) => (log_id, located),
+            EntrySource::Cache(entry) => return Ok(entry),
+            EntrySource::Segment(log_id, located) => (log_id, located),
         };
         let entry = decode_entry(located.read()?);
         let entry = entry.map_err(|malformed| located.corrupt(malformed.to_string()))?;
@@ -53,7 +53,7 @@ impl State {
         segments: &Segments,
         range: Range<u64>,
         limit: usize,
-    ) -> Result<Vec<Source>, Fatal> {
+    ) -> Result<Vec<EntrySource>, Fatal> {
         let mut sources = Vec::new();
         let mut bytes = 0;
         for index in range.start.max(self.index.first())..range.end.min(self.index.next()) {
@@ -62,7 +62,7 @@ impl State {
             }
             if let Some(entry) = self.cache.get(index) {
                 bytes += entry_bytes(entry);
-                sources.push(Source::Cache(entry.clone()));
+                sources.push(EntrySource::Cache(entry.clone()));
                 continue;
             }
             let found = self.index.get(index).zip(self.index.log_id(index));
@@ -71,7 +71,7 @@ impl State {
                 Fatal::Invariant(format!("entry {index} is neither in memory nor on disk"))
             })?;
             bytes += position.length as usize;
-            sources.push(Source::Segment(log_id, segments.locate(position)?));
+            sources.push(EntrySource::Segment(log_id, segments.locate(position)?));
         }
         Ok(sources)
     }
@@ -88,15 +88,16 @@ impl LogStore {
         self.read_with_vote(bounds(&range), limit).map(|(_, entries)| entries)
     }
 
-    /// The first entries in `range`, for one message. Reading gigabytes for a member that catches
-    /// up would otherwise keep the node's thread waiting for the disk.
+    /// Reads the first entries in `range` for one replication message, on the reader worker unless
+    /// they are cached. Reading gigabytes for a member that catches up would otherwise block the
+    /// node's thread on the disk.
     pub(super) async fn read_for_member(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let shared = &self.shared;
         let sources =
             shared.state.lock().locate(&shared.segments, range, shared.options.read_bytes);
         let sources = sources.map_err(|fatal| shared.fail(fatal))?;
-        let is_cached = sources.iter().all(|source| matches!(source, Source::Cache(_)));
-        let read = move || sources.into_iter().map(Source::read).collect();
+        let is_cached = sources.iter().all(|source| matches!(source, EntrySource::Cache(_)));
+        let read = move || sources.into_iter().map(EntrySource::read).collect();
         let entries = match &shared.host.reader {
             Some(reader) if !is_cached => on_worker(reader, read).await,
             _ => read(),
@@ -110,10 +111,10 @@ impl LogStore {
         Arc::new(move |range, limit| log.read(range, limit))
     }
 
-    /// The command of each of the first entries in `range`, or no bytes for another entry. Empty if
-    /// the log lacks the first entry.
+    /// Returns the encoded command of each of the first entries in `range`, or empty bytes for an
+    /// entry without one. Returns nothing if the log lacks the first entry.
     pub(crate) fn commands(&self, range: Range<u64>, limit: usize) -> Vec<Bytes> {
-        // The log has reported a failure to its node.
+        // On a failure, the log has already notified its node.
         let entries = self.read(range.clone(), limit).unwrap_or_default();
         let wanted = entries.into_iter().zip(range).take_while(|(it, at)| it.log_id.index == *at);
         let command = |(entry, _): (Entry, u64)| match entry.payload {
@@ -123,7 +124,8 @@ impl LogStore {
         wanted.map(command).collect()
     }
 
-    /// The log id at `index`, and entries after it for one message, while this member has `vote`.
+    /// Returns the log id at `index`, and one message's worth of entries after it. `None` unless
+    /// this member's vote is still `vote`.
     pub(in crate::raft) fn read_after(
         &self,
         vote: Vote,
@@ -147,11 +149,12 @@ impl LogStore {
         let vote = state.vote;
         let sources = state.locate(&self.shared.segments, range, limit);
         drop(state);
-        let entries = sources.and_then(|sources| sources.into_iter().map(Source::read).collect());
+        let entries =
+            sources.and_then(|sources| sources.into_iter().map(EntrySource::read).collect());
         entries.map(|entries| (vote, entries)).map_err(|fatal| self.shared.fail(fatal))
     }
 
-    /// The entries in `range` that can be read, for display. A damaged entry stops the member only
+    /// The entries in `range` that can be read, for display. A corrupt entry stops the member only
     /// when the member needs it.
     pub(super) fn peek(&self, range: Range<u64>) -> Vec<Entry> {
         let sources = self.shared.state.lock().locate(&self.shared.segments, range, usize::MAX);
@@ -182,7 +185,7 @@ pub(super) fn leader_bounded_stream<R: AsyncRuntime>(
     range: impl RangeBounds<u64>,
 ) -> impl Stream<Item = LeaderBoundedStreamResult<TypeConfig<R>>> + Send {
     let limit = log.shared.options.read_bytes;
-    stream::iter(Pieces::new(&range, move |range| {
+    stream::iter(ChunkedEntries::new(&range, move |range| {
         let (vote, entries) = log.read_with_vote(range, limit)?;
         match vote {
             Some(vote) if vote.committed && vote.leader_id == leader => Ok(entries),
@@ -191,27 +194,27 @@ pub(super) fn leader_bounded_stream<R: AsyncRuntime>(
     }))
 }
 
-/// Iterates over entries that `read` returns in pieces. Ends after an error.
-struct Pieces<F> {
+/// Iterates over entries that `read` returns in chunks. Ends after an error.
+struct ChunkedEntries<F> {
     read: F,
     /// The range that is still to be read.
     range: Range<u64>,
-    piece: vec::IntoIter<Entry>,
+    chunk: vec::IntoIter<Entry>,
     /// Whether a read was made. Even an empty range is read once, because that may return an error.
     begun: bool,
 }
 
-impl<F> Pieces<F> {
+impl<F> ChunkedEntries<F> {
     fn new(range: &impl RangeBounds<u64>, read: F) -> Self {
-        Pieces { read, range: bounds(range), piece: Vec::new().into_iter(), begun: false }
+        ChunkedEntries { read, range: bounds(range), chunk: Vec::new().into_iter(), begun: false }
     }
 }
 
-impl<E, F: FnMut(Range<u64>) -> Result<Vec<Entry>, E>> Iterator for Pieces<F> {
+impl<E, F: FnMut(Range<u64>) -> Result<Vec<Entry>, E>> Iterator for ChunkedEntries<F> {
     type Item = Result<Entry, E>;
 
     fn next(&mut self) -> Option<Result<Entry, E>> {
-        if let Some(entry) = self.piece.next() {
+        if let Some(entry) = self.chunk.next() {
             return Some(Ok(entry));
         }
         if self.begun && self.range.is_empty() {
@@ -222,8 +225,8 @@ impl<E, F: FnMut(Range<u64>) -> Result<Vec<Entry>, E>> Iterator for Pieces<F> {
             Ok(entries) => {
                 let next = entries.last().map_or(self.range.end, |last| last.log_id.index + 1);
                 self.range.start = next;
-                self.piece = entries.into_iter();
-                self.piece.next().map(Ok)
+                self.chunk = entries.into_iter();
+                self.chunk.next().map(Ok)
             }
             Err(error) => {
                 self.range.start = self.range.end;

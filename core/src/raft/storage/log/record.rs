@@ -12,15 +12,15 @@ use prost::Message;
 use crate::api::coraclepb as pb;
 use crate::raft::convert::{Malformed, membership_message};
 use crate::raft::types::{CommittedLeaderId, Entry, LogId, Membership, ProposedCommand, Vote};
-use crate::raft::well_formed::{check_log_id, check_number};
-use crate::wal::{Batch, Kind};
+use crate::raft::validation::{check_log_id, check_number};
+use crate::wal::{Batch, RecordKind};
 
 const LOG_ID_BYTES: usize = 16;
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// The member that owns the log. Zeroes in a log of the first release, which did not record it.
+/// The member that owns the log. All zeroes in a log of the first release, which did not record it.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LogOwner {
     #[prost(fixed64, tag = "1")]
@@ -51,8 +51,8 @@ pub(super) struct StoredState {
     owner: Option<LogOwner>,
 }
 
-/// The raft log except its entries. Each record changes it in the same way when it is written and
-/// when it is read.
+/// The state of the raft log, except for its entries. Each record changes it in the same way when
+/// the record is written and when it is replayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct LogBase {
     pub(super) vote: Option<Vote>,
@@ -93,29 +93,29 @@ impl LogBase {
         })
     }
 
-    pub(super) fn apply(&mut self, change: &Change) {
+    pub(super) fn apply(&mut self, change: &LogChange) {
         match *change {
-            Change::Vote(vote) => self.vote = Some(vote),
-            Change::Appended(id) => self.last = Some(id),
-            Change::Truncate(after) => self.last = later(after, self.purged),
-            Change::Purge(id) => {
-                self.purged = later(self.purged, Some(id));
-                self.last = later(self.last, self.purged);
+            LogChange::Vote(vote) => self.vote = Some(vote),
+            LogChange::Appended(id) => self.last = Some(id),
+            LogChange::Truncate(after) => self.last = later_log_id(after, self.purged),
+            LogChange::Purge(id) => {
+                self.purged = later_log_id(self.purged, Some(id));
+                self.last = later_log_id(self.last, self.purged);
             }
-            Change::Committed(id) => self.committed = Some(id),
+            LogChange::Committed(id) => self.committed = Some(id),
         }
     }
 }
 
-/// The one with the higher index; the second if they are equal.
-pub(super) fn later(a: Option<LogId>, b: Option<LogId>) -> Option<LogId> {
+/// Returns the log ID with the higher index; `b` if the indexes are equal.
+pub(super) fn later_log_id(a: Option<LogId>, b: Option<LogId>) -> Option<LogId> {
     let index = |id: Option<LogId>| id.map(|id| id.index);
     if index(a) > index(b) { a } else { b }
 }
 
 /// The change that a record makes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Change {
+pub(super) enum LogChange {
     Vote(Vote),
     /// An entry was added after the last one. Its payload is not needed here.
     Appended(LogId),
@@ -126,22 +126,25 @@ pub(super) enum Change {
     Committed(LogId),
 }
 
-impl Change {
-    /// Decodes the change of a record; `None` for a mark, which changes nothing.
-    pub(super) fn decode(kind: Kind, mut payload: &[u8]) -> Result<Option<Change>, Malformed> {
+impl LogChange {
+    /// Decodes the change of a record; `None` for a sync marker, which changes nothing.
+    pub(super) fn decode(
+        kind: RecordKind,
+        mut payload: &[u8],
+    ) -> Result<Option<LogChange>, Malformed> {
         let change = match kind {
-            Kind::Start | Kind::Mark => return Ok(None),
-            Kind::Vote => {
+            RecordKind::Start | RecordKind::SyncMarker => return Ok(None),
+            RecordKind::Vote => {
                 let vote = pb::Vote::decode(payload).map_err(|_| NOT_A_VOTE)?;
                 check_number(vote.term)?;
-                return Ok(Some(Change::Vote(vote.into())));
+                return Ok(Some(LogChange::Vote(vote.into())));
             }
             // The payload is decoded when the entry is read.
-            Kind::Entry => return Ok(Some(Change::Appended(get_log_id(&mut payload)?))),
-            Kind::Truncate if payload.is_empty() => Change::Truncate(None),
-            Kind::Truncate => Change::Truncate(Some(get_log_id(&mut payload)?)),
-            Kind::Purge => Change::Purge(get_log_id(&mut payload)?),
-            Kind::Committed => Change::Committed(get_log_id(&mut payload)?),
+            RecordKind::Entry => return Ok(Some(LogChange::Appended(get_log_id(&mut payload)?))),
+            RecordKind::Truncate if payload.is_empty() => LogChange::Truncate(None),
+            RecordKind::Truncate => LogChange::Truncate(Some(get_log_id(&mut payload)?)),
+            RecordKind::Purge => LogChange::Purge(get_log_id(&mut payload)?),
+            RecordKind::Committed => LogChange::Committed(get_log_id(&mut payload)?),
         };
         if payload.is_empty() { Ok(Some(change)) } else { Err(Malformed("a record is too long")) }
     }
@@ -150,11 +153,11 @@ impl Change {
 const NOT_A_VOTE: Malformed = Malformed("a vote record holds no vote");
 
 pub(super) fn push_vote(batch: &mut Batch, vote: Vote) {
-    batch.push(Kind::Vote, |buffer| buffer.extend(pb::Vote::from(vote).encode_to_vec()));
+    batch.push(RecordKind::Vote, |buffer| buffer.extend(pb::Vote::from(vote).encode_to_vec()));
 }
 
 pub(super) fn push_truncate(batch: &mut Batch, after: Option<LogId>) {
-    batch.push(Kind::Truncate, |buffer| {
+    batch.push(RecordKind::Truncate, |buffer| {
         if let Some(after) = after {
             put_log_id(buffer, after);
         }
@@ -162,16 +165,16 @@ pub(super) fn push_truncate(batch: &mut Batch, after: Option<LogId>) {
 }
 
 pub(super) fn push_purge(batch: &mut Batch, upto: LogId) {
-    batch.push(Kind::Purge, |buffer| put_log_id(buffer, upto));
+    batch.push(RecordKind::Purge, |buffer| put_log_id(buffer, upto));
 }
 
 pub(super) fn push_committed(batch: &mut Batch, committed: LogId) {
-    batch.push(Kind::Committed, |buffer| put_log_id(buffer, committed));
+    batch.push(RecordKind::Committed, |buffer| put_log_id(buffer, committed));
 }
 
 /// Adds a record for `entry` to `batch`.
 pub(super) fn push_entry(batch: &mut Batch, entry: &Entry) {
-    batch.push(Kind::Entry, |buffer| {
+    batch.push(RecordKind::Entry, |buffer| {
         put_log_id(buffer, entry.log_id);
         match &entry.payload {
             EntryPayload::Blank => buffer.push(BLANK),
@@ -187,7 +190,7 @@ pub(super) fn push_entry(batch: &mut Batch, entry: &Entry) {
     });
 }
 
-/// Decodes the entry in a record's payload, and shares its bytes.
+/// Decodes the entry in a record's payload, without copying its bytes.
 pub(super) fn decode_entry(mut payload: Bytes) -> Result<Entry, Malformed> {
     let log_id = get_log_id(&mut payload)?;
     let tag = payload.try_get_u8().map_err(|_| Malformed("an entry has no payload"))?;
@@ -204,8 +207,9 @@ pub(super) fn decode_entry(mut payload: Bytes) -> Result<Entry, Malformed> {
     Ok(Entry { log_id, payload })
 }
 
-/// How much an entry counts besides its command. This is not its size in memory, because batches
-/// are limited by it, and a run must be the same on platforms with shorter pointers.
+/// The bytes that an entry is charged besides its command. This is not its real size in memory,
+/// because it limits batches, and a run must be deterministic across platforms with different
+/// pointer sizes.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// The approximate memory for an entry, in bytes.

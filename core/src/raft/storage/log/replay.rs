@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::index::Index;
-use super::record::{Change, LogBase, LogOwner};
+use super::index::EntryIndex;
+use super::record::{LogBase, LogChange, LogOwner};
 use crate::error::Fatal;
 use crate::platform::Disk;
-use crate::wal::{Kind, Recovered, Wal, WalOptions};
+use crate::wal::{RecordKind, RecoveredRecord, Wal, WalOptions};
 
 /// The result of the records read so far.
 #[derive(Default)]
-pub(super) struct Replay {
+pub(super) struct LogReplay {
     pub(super) base: LogBase,
-    pub(super) index: Index,
-    /// The highest entry in each segment.
+    pub(super) index: EntryIndex,
+    /// The highest entry index in each segment.
     pub(super) highest: BTreeMap<u64, u64>,
     started: bool,
 }
@@ -24,24 +24,24 @@ pub(super) fn open(
     disk: Arc<dyn Disk>,
     options: WalOptions,
     owner: LogOwner,
-) -> Result<(Wal, Replay), Fatal> {
-    let mut replay = Replay::default();
+) -> Result<(Wal, LogReplay), Fatal> {
+    let mut replay = LogReplay::default();
     let empty = LogBase { owner, ..replay.base }.encode();
-    let wal = Wal::open(disk, options, &empty, &mut |record| replay.take(record))?;
+    let wal = Wal::open(disk, options, &empty, &mut |record| replay.apply_record(record))?;
     match replay.index.hole() {
-        Some(entry) => Err(wal.segments().begin_too_late(entry)),
+        Some(entry) => Err(wal.segments().missing_segment_error(entry)),
         None => Ok((wal, replay)),
     }
 }
 
-impl Replay {
-    fn take(&mut self, record: Recovered<'_>) -> Result<(), String> {
-        if record.kind == Kind::Start {
-            return self.start(record.payload);
+impl LogReplay {
+    fn apply_record(&mut self, record: RecoveredRecord<'_>) -> Result<(), String> {
+        if record.kind == RecordKind::Start {
+            return self.start_segment(record.payload);
         }
-        let change = Change::decode(record.kind, record.payload).map_err(|e| e.to_string())?;
+        let change = LogChange::decode(record.kind, record.payload).map_err(|e| e.to_string())?;
         let Some(change) = change else { return Ok(()) };
-        if let Change::Appended(id) = change {
+        if let LogChange::Appended(id) = change {
             let highest = self.highest.entry(record.position.segment).or_default();
             *highest = id.index.max(*highest);
         }
@@ -50,9 +50,9 @@ impl Replay {
         Ok(())
     }
 
-    /// Begins a segment. The first remaining segment provides the state, and later ones must match
-    /// it.
-    fn start(&mut self, payload: &[u8]) -> Result<(), String> {
+    /// Handles a segment's start record. The first remaining segment provides the state, and later
+    /// ones must match it.
+    fn start_segment(&mut self, payload: &[u8]) -> Result<(), String> {
         let mut base = LogBase::decode(payload).map_err(|e| e.to_string())?;
         base.owner = base.owner.or(self.base.owner);
         self.base.owner = base.owner;
@@ -64,7 +64,7 @@ impl Replay {
                 return Err("the segment's state ends before its last purged entry".to_owned());
             }
             self.base = base;
-            self.index = Index::without_entries(base.purged, base.last);
+            self.index = EntryIndex::without_entries(base.purged, base.last);
             self.started = true;
         }
         Ok(())

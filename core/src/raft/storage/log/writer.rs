@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::end_file::{End, EndFile};
-use super::metrics::Counters;
+use super::end_file::{EndFile, WalEnd};
+use super::metrics::LogCounters;
 use super::record::{
-    Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
+    LogBase, LogChange, entry_bytes, push_committed, push_entry, push_purge, push_truncate,
+    push_vote,
 };
 use crate::error::Fatal;
 use crate::platform::Clock;
 use crate::raft::types::{Entry, LogId, Vote};
-use crate::wal::{Batch, Kind, Position, Wal};
+use crate::wal::{Batch, RecordKind, RecordPosition, Wal};
 
 /// How much of the encoding buffer is kept for the next batch, in bytes.
 const KEPT_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// A request of openraft.
-pub(super) enum Request {
+/// A queued write request to the log.
+pub(super) enum LogRequest {
     Vote(Vote),
     Append(Vec<Entry>),
     Truncate(Option<LogId>),
@@ -28,19 +29,19 @@ pub(super) enum Request {
 }
 
 /// The WAL, and the state that its records result in.
-pub(super) struct Writer {
+pub(super) struct LogWriter {
     wal: Wal,
     pub(super) end_file: Option<EndFile>,
     base: LogBase,
-    /// The highest entry in each segment, including truncated ones. A segment is needed until this
-    /// entry is purged.
+    /// The highest entry index in each segment, including truncated entries. A segment is needed
+    /// until that entry is purged.
     highest: BTreeMap<u64, u64>,
     batch: Batch,
 }
 
-impl Writer {
-    pub(super) fn new(wal: Wal, base: LogBase, highest: BTreeMap<u64, u64>) -> Writer {
-        Writer { wal, end_file: None, base, highest, batch: Batch::default() }
+impl LogWriter {
+    pub(super) fn new(wal: Wal, base: LogBase, highest: BTreeMap<u64, u64>) -> LogWriter {
+        LogWriter { wal, end_file: None, base, highest, batch: Batch::default() }
     }
 
     /// The last written entry.
@@ -52,19 +53,19 @@ impl Writer {
     /// entries.
     pub(super) fn write<'a>(
         &mut self,
-        requests: impl Iterator<Item = &'a Request> + Clone,
+        requests: impl Iterator<Item = &'a LogRequest> + Clone,
         committed: Option<LogId>,
         clock: &Clock,
-        counters: &Counters,
-    ) -> Result<Vec<(LogId, Position)>, Fatal> {
+        counters: &LogCounters,
+    ) -> Result<Vec<(LogId, RecordPosition)>, Fatal> {
         // If this batch begins a segment, the segment starts with the state before the batch.
         let before = self.base;
         let mut ids = Vec::new();
         let mut count = 0;
         self.batch.clear(KEPT_BUFFER_BYTES);
-        // Otherwise a growing buffer would copy large entries several times.
+        // Reserve up front, or a growing buffer would copy large entries several times.
         let entries = requests.clone().flat_map(|request| match request {
-            Request::Append(entries) => &entries[..],
+            LogRequest::Append(entries) => &entries[..],
             _ => &[],
         });
         self.batch.reserve(entries.map(entry_bytes).sum());
@@ -74,7 +75,7 @@ impl Writer {
         }
         if let Some(committed) = committed {
             push_committed(&mut self.batch, committed);
-            self.base.apply(&Change::Committed(committed));
+            self.base.apply(&LogChange::Committed(committed));
         }
         if self.batch.is_empty() {
             return Ok(Vec::new());
@@ -88,8 +89,8 @@ impl Writer {
         self.record_end(candidate(before) != candidate(self.base))?;
         let took = clock.since(start);
         counters.count_sync(took, count);
-        crate::logging::report_sync(took);
-        let entries = self.batch.positions().filter(|(kind, _)| *kind == Kind::Entry);
+        crate::logging::log_slow_sync(took);
+        let entries = self.batch.positions().filter(|(kind, _)| *kind == RecordKind::Entry);
         let appended = ids.len();
         let placed: Vec<_> = ids.into_iter().zip(entries.map(|(_, position)| position)).collect();
         assert_eq!(placed.len(), appended, "each appended entry has a record");
@@ -109,36 +110,36 @@ impl Writer {
         self.wal.drop_cache();
     }
 
-    pub(super) fn end(&self) -> End {
-        End::of(&self.wal, &self.base)
+    pub(super) fn end(&self) -> WalEnd {
+        WalEnd::from_wal(&self.wal, &self.base)
     }
 
-    fn push(&mut self, request: &Request, ids: &mut Vec<LogId>) {
+    fn push(&mut self, request: &LogRequest, ids: &mut Vec<LogId>) {
         match request {
-            Request::Vote(vote) => {
+            LogRequest::Vote(vote) => {
                 push_vote(&mut self.batch, *vote);
-                self.base.apply(&Change::Vote(*vote));
+                self.base.apply(&LogChange::Vote(*vote));
             }
-            Request::Append(entries) => {
+            LogRequest::Append(entries) => {
                 for entry in entries {
                     push_entry(&mut self.batch, entry);
-                    self.base.apply(&Change::Appended(entry.log_id));
+                    self.base.apply(&LogChange::Appended(entry.log_id));
                     ids.push(entry.log_id);
                 }
             }
-            Request::Truncate(after) => {
+            LogRequest::Truncate(after) => {
                 push_truncate(&mut self.batch, *after);
-                self.base.apply(&Change::Truncate(*after));
+                self.base.apply(&LogChange::Truncate(*after));
             }
-            Request::Purge(upto) => {
+            LogRequest::Purge(upto) => {
                 push_purge(&mut self.batch, *upto);
-                self.base.apply(&Change::Purge(*upto));
+                self.base.apply(&LogChange::Purge(*upto));
             }
-            Request::Rotate => {
+            LogRequest::Rotate => {
                 self.wal.end_segment();
-                self.batch.push(Kind::Mark, |_| {});
+                self.batch.push(RecordKind::SyncMarker, |_| {});
             }
-            Request::Flush => self.batch.push(Kind::Mark, |_| {}),
+            LogRequest::Flush => self.batch.push(RecordKind::SyncMarker, |_| {}),
         }
     }
 
@@ -152,17 +153,18 @@ impl Writer {
         self.wal.remove_before(needed)
     }
 
-    /// Records, without a sync, that everything before is durable, and `committed`. Losing this in
-    /// a crash does no harm. With it, recovery can tell a damaged last record from a torn one.
-    pub(super) fn mark(&mut self, committed: Option<LogId>) -> Result<(), Fatal> {
+    /// Writes a sync marker, which confirms that all earlier records are durable, or `committed` in
+    /// its place. It is not synced, and losing it in a crash does no harm. With it, recovery can
+    /// tell a corrupt last record from a torn one.
+    pub(super) fn write_sync_marker(&mut self, committed: Option<LogId>) -> Result<(), Fatal> {
         self.batch.clear(KEPT_BUFFER_BYTES);
         match committed {
             Some(committed) => push_committed(&mut self.batch, committed),
-            None => self.batch.push(Kind::Mark, |_| {}),
+            None => self.batch.push(RecordKind::SyncMarker, |_| {}),
         }
         let written = self.wal.write_if_room(&mut self.batch)?;
         if let (true, Some(committed)) = (written, committed) {
-            self.base.apply(&Change::Committed(committed));
+            self.base.apply(&LogChange::Committed(committed));
         }
         Ok(())
     }

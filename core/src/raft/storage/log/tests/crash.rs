@@ -1,9 +1,9 @@
-//! Power losses, kills and failed syncs, determined by seeds.
+//! Seeded crash tests of the log: power losses, kills and failed syncs.
 //!
 //! A model records all requested steps in order: a vote, one entry, a truncation, a purge. Because
-//! the log has one queue, a crash can leave only one thing: the result of the first steps up to
-//! some point, which is not before the last completed one. This covers everything: no acknowledged
-//! step is lost, there is no gap, and no vote is taken back.
+//! the log has one queue, a crash must leave the result of a prefix of the steps, which includes
+//! all completed ones. This covers everything: no acknowledged step is lost, there is no gap, and
+//! no vote is taken back.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -11,7 +11,7 @@ use std::pin::Pin;
 use super::*;
 use crate::platform::SplitMix64;
 
-type Waiting = Pin<Box<dyn Future<Output = io::Result<()>>>>;
+type PendingCall = Pin<Box<dyn Future<Output = io::Result<()>>>>;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -52,9 +52,10 @@ impl Model {
         self.last().map_or(0, |id| id.index + 1)
     }
 
-    fn of(log: &mut Log) -> Model {
+    fn from_log(log: &mut Log) -> Model {
         let state = log.get_log_state().now_or_never().unwrap().unwrap();
-        let entries = all(log).into_iter().map(|entry| (entry.log_id.index, entry)).collect();
+        let entries =
+            all_entries(log).into_iter().map(|entry| (entry.log_id.index, entry)).collect();
         let vote = log.read_vote().now_or_never().unwrap().unwrap();
         let model = Model { vote, purged: state.last_purged_log_id, entries };
         assert_eq!(model.last(), state.last_log_id);
@@ -62,33 +63,33 @@ impl Model {
     }
 }
 
-/// The time from opening a log until a crash.
-struct Life {
+/// One run of the log, from opening it until a crash.
+struct LogRun {
     random: SplitMix64,
     log: Log,
     term: u64,
     committed: Option<LogId>,
-    /// The state when the log was opened, and the one after all steps.
+    /// The state when the log was opened; `requested` is the state after all steps.
     opened: Model,
-    asked: Model,
+    requested: Model,
     steps: Vec<Step>,
     /// The number of completed steps.
     completed: usize,
-    waiting: VecDeque<(usize, Waiting)>,
+    waiting: VecDeque<(usize, PendingCall)>,
 }
 
-impl Life {
-    fn new(seed: u64, mut log: Log) -> Life {
-        let opened = Model::of(&mut log);
+impl LogRun {
+    fn new(seed: u64, mut log: Log) -> LogRun {
+        let opened = Model::from_log(&mut log);
         let vote_term = opened.vote.map_or(0, |vote| vote.leader_id.term);
         let term = opened.last().map_or(0, |id| id.leader_id.term).max(vote_term) + 1;
         let committed = log.read_committed().now_or_never().unwrap().unwrap();
-        Life {
+        LogRun {
             random: SplitMix64(seed),
             log,
             term,
             committed,
-            asked: opened.clone(),
+            requested: opened.clone(),
             opened,
             steps: Vec::new(),
             completed: 0,
@@ -96,18 +97,18 @@ impl Life {
         }
     }
 
-    fn ask(&mut self, step: Step) {
-        self.asked.apply(&step);
+    fn request(&mut self, step: Step) {
+        self.requested.apply(&step);
         self.steps.push(step);
     }
 
-    fn wait_for(&mut self, mut call: Waiting) {
+    fn wait_for(&mut self, mut call: PendingCall) {
         if call.as_mut().now_or_never().is_none() {
             self.waiting.push_back((self.steps.len(), call));
         }
     }
 
-    fn act(&mut self) {
+    fn random_action(&mut self) {
         let mut log = self.log.clone();
         match self.random.below(100) {
             0..60 => {
@@ -115,8 +116,8 @@ impl Life {
                 for _ in 0..1 + self.random.below(4) {
                     let fill = self.random.next_u64() as u8;
                     let command = vec![fill; self.random.below(300) as usize];
-                    entries.push(entry(self.term, self.asked.next(), command));
-                    self.ask(Step::Entry(entries[entries.len() - 1].clone()));
+                    entries.push(entry(self.term, self.requested.next(), command));
+                    self.request(Step::Entry(entries[entries.len() - 1].clone()));
                 }
                 let (done, durable) = TypeConfig::<StepRuntime>::oneshot();
                 let appended = log.append(entries, IOFlushed::signal(done)).now_or_never();
@@ -127,34 +128,35 @@ impl Life {
             60..75 => {
                 self.term += 1;
                 let vote = Vote::new(self.term, self.random.below(5));
-                self.ask(Step::Vote(vote));
+                self.request(Step::Vote(vote));
                 self.wait_for(Box::pin(async move { log.save_vote(&vote).await }));
             }
             75..85 => {
                 // Committed entries are never truncated.
                 let from = self.committed.map_or(0, |id| id.index + 1);
-                let uncommitted = self.asked.entries.range(from..).count() as u64;
-                let kept = self.asked.entries.len() as u64 - self.random.below(uncommitted + 1);
-                let after = self.asked.entries.values().take(kept as usize).next_back();
-                let after = after.map(|entry| entry.log_id).or(self.asked.purged);
+                let uncommitted = self.requested.entries.range(from..).count() as u64;
+                let kept = self.requested.entries.len() as u64 - self.random.below(uncommitted + 1);
+                let after = self.requested.entries.values().take(kept as usize).next_back();
+                let after = after.map(|entry| entry.log_id).or(self.requested.purged);
                 self.term += 1;
-                self.ask(Step::Truncate(after));
+                self.request(Step::Truncate(after));
                 self.wait_for(Box::pin(async move { log.truncate_after(after).await }));
             }
             85..93 => {
-                let ids: Vec<_> = self.asked.entries.values().map(|entry| entry.log_id).collect();
+                let ids: Vec<_> =
+                    self.requested.entries.values().map(|entry| entry.log_id).collect();
                 let mut upto = ids.get(self.random.below(ids.len() as u64) as usize).copied();
                 if self.random.chance(10) {
                     self.term += 1;
-                    upto = Some(log_id(self.term, self.asked.next() + self.random.below(9)));
+                    upto = Some(log_id(self.term, self.requested.next() + self.random.below(9)));
                 }
                 if let Some(upto) = upto {
-                    self.ask(Step::Purge(upto));
+                    self.request(Step::Purge(upto));
                     log.purge(upto).now_or_never().expect("purge never waits").ok();
                 }
             }
             _ => {
-                self.committed = self.asked.last();
+                self.committed = self.requested.last();
                 log.save_committed(self.committed).now_or_never().unwrap().unwrap();
             }
         }
@@ -177,7 +179,7 @@ impl Life {
 
     /// Checks a log that was opened after the crash; returns its content.
     fn check(&self, log: &mut Log) -> Model {
-        let found = Model::of(log);
+        let found = Model::from_log(log);
         let mut model = self.opened.clone();
         let (completed, rest) = self.steps.split_at(self.completed);
         completed.iter().for_each(|step| model.apply(step));
@@ -194,42 +196,42 @@ impl Life {
     }
 }
 
-/// How this time ends.
+/// How a run ends.
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum CrashKind {
     PowerLoss { syncs: u64 },
     SyncError { syncs: u64 },
     Kill,
 }
 
 /// Opens the log on `disk`. The power may fail meanwhile.
-fn open(disk: FaultyDisk, random: &mut SplitMix64, options: &LogOptions) -> (Bench, Log) {
-    let mut bench = Bench::new(disk);
+fn open(disk: FaultyDisk, random: &mut SplitMix64, options: &LogOptions) -> (LogFixture, Log) {
+    let mut fixture = LogFixture::new(disk);
     while random.chance(20) {
-        bench.disk.inject(Fault::PowerLoss, random.below(2));
-        let opened = bench.open(options.clone());
+        fixture.disk.inject(Fault::PowerLoss, random.below(2));
+        let opened = fixture.open(options.clone());
         assert!(!matches!(opened, Err(Fatal::Corrupt { .. })), "{:?}", opened.err());
-        bench = Bench::new(bench.disk.crash(random.next_u64()));
+        fixture = LogFixture::new(fixture.disk.crash(random.next_u64()));
     }
-    let log = bench.open(options.clone()).unwrap();
-    (bench, log)
+    let log = fixture.open(options.clone()).unwrap();
+    (fixture, log)
 }
 
-fn live(bench: &Bench, life: &mut Life, actions: usize, end: End) {
+fn run_actions(fixture: &LogFixture, log_run: &mut LogRun, actions: usize, end: CrashKind) {
     match end {
-        End::PowerLoss { syncs } => bench.disk.inject(Fault::PowerLoss, syncs),
-        End::SyncError { syncs } => bench.disk.inject(Fault::SyncError, syncs),
-        End::Kill => {}
+        CrashKind::PowerLoss { syncs } => fixture.disk.inject(Fault::PowerLoss, syncs),
+        CrashKind::SyncError { syncs } => fixture.disk.inject(Fault::SyncError, syncs),
+        CrashKind::Kill => {}
     }
     for _ in 0..actions {
-        life.act();
-        if life.random.chance(40) {
-            bench.worker.run();
-            life.poll();
-            if !bench.fatal.lock().is_empty() {
+        log_run.random_action();
+        if log_run.random.chance(40) {
+            fixture.worker.run();
+            log_run.poll();
+            if !fixture.fatal.lock().is_empty() {
                 return;
             }
-            assert_eq!(Model::of(&mut life.log), life.asked);
+            assert_eq!(Model::from_log(&mut log_run.log), log_run.requested);
         }
     }
 }
@@ -248,34 +250,35 @@ fn random_options(random: &mut SplitMix64) -> LogOptions {
     }
 }
 
-fn lives(seed: u64, ends: impl Fn(&mut SplitMix64) -> End) {
+fn run_crash_cycles(seed: u64, ends: impl Fn(&mut SplitMix64) -> CrashKind) {
     let mut random = SplitMix64(seed);
     let options = random_options(&mut random);
-    let (mut bench, log) = open(FaultyDisk::default(), &mut random, &options);
-    let mut life = Life::new(random.next_u64(), log);
+    let (mut fixture, log) = open(FaultyDisk::default(), &mut random, &options);
+    let mut log_run = LogRun::new(random.next_u64(), log);
     for _ in 0..4 {
         let end = ends(&mut random);
-        live(&bench, &mut life, 60, end);
+        run_actions(&fixture, &mut log_run, 60, end);
         // Without a power loss, the next process finds everything that was written, durable or not.
         let disk = match end {
-            End::PowerLoss { .. } => bench.disk.crash(random.next_u64()),
-            End::SyncError { .. } | End::Kill => bench.disk.clone(),
+            CrashKind::PowerLoss { .. } => fixture.disk.crash(random.next_u64()),
+            CrashKind::SyncError { .. } | CrashKind::Kill => fixture.disk.clone(),
         };
         let (opened, mut log) = open(disk, &mut random, &options);
-        let found = life.check(&mut log);
-        // What an opened log shows must be durable; otherwise a vote that it showed could be taken
-        // back.
+        let found = log_run.check(&mut log);
+        // Whatever an opened log returns must be durable; otherwise a vote that it returned could
+        // be taken back.
         let (opened, mut log) = open(opened.disk.crash(random.next_u64()), &mut random, &options);
-        assert_eq!(Model::of(&mut log), found);
-        (bench, life) = (opened, Life::new(random.next_u64(), log));
+        assert_eq!(Model::from_log(&mut log), found);
+        (fixture, log_run) = (opened, LogRun::new(random.next_u64(), log));
     }
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_in_1000_seeds_of_power_losses() {
     for seed in 0..1000 {
-        let run = || lives(seed, |random| End::PowerLoss { syncs: random.below(40) });
-        report(seed, run);
+        let run =
+            || run_crash_cycles(seed, |random| CrashKind::PowerLoss { syncs: random.below(40) });
+        with_seed_report(seed, run);
     }
 }
 
@@ -283,25 +286,25 @@ fn nothing_acknowledged_is_lost_in_1000_seeds_of_power_losses() {
 fn a_power_loss_at_every_sync_boundary() {
     for seed in 0..20 {
         for syncs in 0..40 {
-            report(seed, || lives(seed, |_| End::PowerLoss { syncs }));
+            with_seed_report(seed, || run_crash_cycles(seed, |_| CrashKind::PowerLoss { syncs }));
         }
     }
 }
 
 #[test]
-fn a_killed_process_or_a_failed_sync_leaves_nothing_that_can_be_taken_back() {
+fn records_recovered_after_a_kill_or_a_failed_sync_are_durable() {
     for seed in 0..300 {
         let run = || {
-            lives(seed, |random| match random.chance(50) {
-                true => End::Kill,
-                false => End::SyncError { syncs: random.below(30) },
+            run_crash_cycles(seed, |random| match random.chance(50) {
+                true => CrashKind::Kill,
+                false => CrashKind::SyncError { syncs: random.below(30) },
             })
         };
-        report(seed, run);
+        with_seed_report(seed, run);
     }
 }
 
-fn report(seed: u64, run: impl FnOnce()) {
+fn with_seed_report(seed: u64, run: impl FnOnce()) {
     if std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_err() {
         panic!("seed {seed}");
     }

@@ -11,7 +11,7 @@ use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
 use super::super::{LogHost, LogOptions, LogStore, RaftLog};
-use super::small;
+use super::small_options;
 use crate::apply::Reply;
 use crate::platform::step::{Executor, StepRuntime};
 use crate::platform::{Clock, MemoryDisk, Worker};
@@ -38,13 +38,13 @@ impl Worker for TaskWorker {
 }
 
 #[derive(Clone, Default)]
-struct Machine {
+struct MockStateMachine {
     applied: Option<LogId>,
     membership: StoredMembership,
     snapshot: Option<SnapshotMetaOf<Config>>,
 }
 
-impl RaftSnapshotBuilder<Config> for Machine {
+impl RaftSnapshotBuilder<Config> for MockStateMachine {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Config, ()>> {
@@ -56,9 +56,9 @@ impl RaftSnapshotBuilder<Config> for Machine {
     }
 }
 
-impl RaftStateMachine<Config> for Machine {
+impl RaftStateMachine<Config> for MockStateMachine {
     type SnapshotData = ();
-    type SnapshotBuilder = Machine;
+    type SnapshotBuilder = MockStateMachine;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
@@ -80,7 +80,7 @@ impl RaftStateMachine<Config> for Machine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Machine {
+    async fn get_snapshot_builder(&mut self) -> MockStateMachine {
         let (last_log_id, last_membership) = (self.applied, self.membership.clone());
         self.snapshot = Some(SnapshotMetaOf::<Config> { last_log_id, last_membership });
         self.clone()
@@ -103,8 +103,10 @@ struct Builder {
     options: LogOptions,
 }
 
-impl StoreBuilder<Config, RaftLog<StepRuntime>, Machine> for Builder {
-    async fn build(&self) -> Result<((), RaftLog<StepRuntime>, Machine), StorageError<Config>> {
+impl StoreBuilder<Config, RaftLog<StepRuntime>, MockStateMachine> for Builder {
+    async fn build(
+        &self,
+    ) -> Result<((), RaftLog<StepRuntime>, MockStateMachine), StorageError<Config>> {
         let host = LogHost {
             reader: None,
             disk: Arc::new(MemoryDisk::default()),
@@ -114,7 +116,7 @@ impl StoreBuilder<Config, RaftLog<StepRuntime>, Machine> for Builder {
             trace: Default::default(),
         };
         let log = LogStore::open(host, self.options.clone()).expect("an empty disk");
-        Ok(((), RaftLog::new(log), Machine::default()))
+        Ok(((), RaftLog::new(log), MockStateMachine::default()))
     }
 }
 
@@ -132,10 +134,10 @@ fn openraft_suite_on_the_callers_thread() {
 
 #[test]
 fn openraft_suite_with_small_segments_and_no_cache() {
-    run(InlineWorker, small());
+    run(InlineWorker, small_options());
 }
 
 #[test]
 fn openraft_suite_with_jobs_that_run_later() {
-    run(TaskWorker, small());
+    run(TaskWorker, small_options());
 }

@@ -8,13 +8,13 @@ use crate::raft::types::{Entry, LogId};
 use crate::trace::{Change, Event, Note, Trace, first_write_of_txn};
 
 /// When a log is opened, the contents of this many entries at its end are traced.
-const DESCRIBED_AT_OPENING: u64 = 200;
+const ENTRIES_TRACED_ON_OPEN: u64 = 200;
 
 impl LogStore {
     /// Traces the contents of a log that was just opened.
-    pub(super) fn tell_opened(&self) {
+    pub(super) fn trace_opened(&self) {
         let trace = &self.shared.host.trace;
-        if !trace.listens() {
+        if !trace.is_enabled() {
             return;
         }
         let (first, next, ids) = {
@@ -24,16 +24,17 @@ impl LogStore {
             (first, next, ids)
         };
         trace.emit(|| Event::Note(Note::LogOpened { first }));
-        tell_ids(trace, ids.into_iter());
+        trace_log_ids(trace, ids.into_iter());
         if let Some(last) = next.checked_sub(1) {
             trace.emit(|| Event::Note(Note::LogDurable { last }));
         }
-        for entry in self.peek(next.saturating_sub(DESCRIBED_AT_OPENING)..next) {
-            tell_entry(trace, &entry);
+        for entry in self.peek(next.saturating_sub(ENTRIES_TRACED_ON_OPEN)..next) {
+            trace_entry(trace, &entry);
         }
     }
 
-    /// The index, term, content and first write in a transaction of the last `count` entries.
+    /// Describes the last `count` entries: the index, term and content of each and, for a
+    /// transaction, its first write.
     pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
         let next = self.shared.state.lock().index.next();
         let described = |entry: Entry| {
@@ -48,12 +49,12 @@ impl LogStore {
 
     /// Traces appended entries. Their contents are traced only by the leader that created them,
     /// because they are the same on all members.
-    pub(super) fn tell_appended(&self, entries: &[Entry]) {
+    pub(super) fn trace_appended(&self, entries: &[Entry]) {
         let trace = &self.shared.host.trace;
-        if !trace.listens() {
+        if !trace.is_enabled() {
             return;
         }
-        tell_ids(trace, entries.iter().map(|entry| entry.log_id));
+        trace_log_ids(trace, entries.iter().map(|entry| entry.log_id));
         let vote = self.shared.state.lock().vote.filter(|vote| vote.committed);
         let own_id = self.shared.options.owner.member_id;
         let leads = vote.map(|vote| vote.leader_id).filter(|leader| leader.voted_for == own_id);
@@ -62,29 +63,30 @@ impl LogStore {
             let term = entry.log_id.leader_id.term;
             // Every initial member creates the first entry itself.
             if term == 0 || Some(term) == own_term {
-                tell_entry(trace, entry);
+                trace_entry(trace, entry);
             }
         }
     }
 }
 
 /// Traces consecutive entries, with one event for those of the same term.
-fn tell_ids(trace: &Trace, ids: impl Iterator<Item = LogId>) {
+fn trace_log_ids(trace: &Trace, ids: impl Iterator<Item = LogId>) {
     let mut run: Option<(u64, u64, u64)> = None;
-    let tell = |(first, last, term)| trace.emit(|| Event::Note(Note::Logged { first, last, term }));
+    let emit_run =
+        |(first, last, term)| trace.emit(|| Event::Note(Note::Logged { first, last, term }));
     for LogId { leader_id, index } in ids {
         run = match run {
             Some((first, _, term)) if term == leader_id.term => Some((first, index, term)),
             other => {
-                other.into_iter().for_each(tell);
+                other.into_iter().for_each(emit_run);
                 Some((index, index, leader_id.term))
             }
         };
     }
-    run.into_iter().for_each(tell);
+    run.into_iter().for_each(emit_run);
 }
 
-fn tell_entry(trace: &Trace, entry: &Entry) {
+fn trace_entry(trace: &Trace, entry: &Entry) {
     let (change, command) = describe(&entry.payload);
     let LogId { leader_id, index } = entry.log_id;
     trace.emit(|| Event::Note(Note::Entry { index, term: leader_id.term, command, change }));

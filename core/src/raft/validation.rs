@@ -1,14 +1,16 @@
-//! Refuses messages and stored numbers that no correct member writes.
+//! Validates messages and stored numbers, and rejects those that no correct member writes.
 //!
-//! openraft assumes all that is checked here, and panics otherwise. The checks need no state, so
-//! they do not find a member that is consistently wrong; `node/divergence` does that.
+//! openraft assumes everything that is checked here, and panics otherwise. The checks are
+//! stateless, so they do not detect a member that is consistently wrong; `node/divergence` does
+//! that.
 
 use super::convert::Malformed;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 
-/// No cluster reaches this term or index, and sums of such numbers do not overflow.
+/// Upper bound for terms and indexes. No cluster reaches it, and sums of valid numbers do not
+/// overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 pub(crate) fn check_number(term_or_index: u64) -> Result<(), Malformed> {
@@ -63,7 +65,7 @@ fn check_append(append: &pb::AppendEntries, own_id: u64) -> Result<(), Malformed
     let first = append.prev_log_id.map_or(0, |previous| previous.index + 1);
     require(entries.zip(first..).all(|(id, index)| id.index == index), "entries with a gap")?;
     if let Some(commit) = append.leader_commit {
-        let fits = |id| is_one_log(id, commit);
+        let fits = |id| fit_in_one_log(id, commit);
         require(sent.clone().all(fits), "a commit that is not in the leader's log")?;
     }
     Ok(())
@@ -81,14 +83,14 @@ fn check_leader(
     for id in ids {
         check_log_id(id)?;
         require(id.term <= vote.term, "an entry of a later term than its leader's")?;
-        let is_in_order = before.replace(id).is_none_or(|before| is_one_log(before, id));
+        let is_in_order = before.replace(id).is_none_or(|before| fit_in_one_log(before, id));
         require(is_in_order, "an entry of an earlier term than the one before it")?;
     }
     Ok(())
 }
 
-/// Whether one log can have both entries: its terms never decrease.
-fn is_one_log(one: pb::LogId, other: pb::LogId) -> bool {
+/// Whether both entries can be in the same log, whose terms never decrease.
+fn fit_in_one_log(one: pb::LogId, other: pb::LogId) -> bool {
     one.term == other.term || one.term.cmp(&other.term) == one.index.cmp(&other.index)
 }
 
@@ -97,6 +99,6 @@ fn check_numbers(vote: Option<pb::Vote>, ids: &[Option<pb::LogId>]) -> Result<()
     ids.iter().flatten().copied().try_for_each(check_log_id)
 }
 
-fn require(condition: bool, otherwise: &'static str) -> Result<(), Malformed> {
-    if condition { Ok(()) } else { Err(Malformed(otherwise)) }
+fn require(condition: bool, reason: &'static str) -> Result<(), Malformed> {
+    if condition { Ok(()) } else { Err(Malformed(reason)) }
 }
