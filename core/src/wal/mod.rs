@@ -2,7 +2,7 @@
 //! acknowledges them.
 //!
 //! The log consists of segments: files named `wal-` and a number of 16 hex digits. A segment is a
-//! sequence of [records](Kind). Only the newest segment grows; the others never change:
+//! sequence of [records](RecordKind). Only the newest segment grows; the others never change:
 //!
 //! ```text
 //! wal-0000000000000001          wal-0000000000000002
@@ -18,13 +18,14 @@
 //! Invariants:
 //!
 //! * A record is durable only after a sync that began after its write has succeeded. After an error
-//!   the log's content is unknown, so all further writes are refused: the member must stop and read
-//!   the log again. (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020.)
-//! * After the last record there are only zeroes, which are written ahead in steps. So a sync need
-//!   not change the file's length and extents, and recovery can tell the end from damage. After
+//!   the log's content is unknown, so all further writes are rejected: the member must stop and
+//!   read the log again. (Rebello et al., "Can Applications Recover from fsync Failures?", ATC
+//!   2020.)
+//! * After the last record there are only zeroes, which are preallocated in steps. So a sync need
+//!   not change the file's length and extents, and recovery can tell the end from corruption. After
 //!   large records the zeroes are a hole in the file.
-//! * A segment is begun only when all earlier ones are durable, and its `Start` is durable before
-//!   the next record is written. So only the newest segment can have a torn tail.
+//! * A new segment is started only when all earlier ones are durable, and its `Start` is durable
+//!   before the next record is written. So only the newest segment can have a torn tail.
 //! * Opening the log removes a torn tail durably, and writes the last unconfirmed records again
 //!   before anything follows them: if only the process crashed, they may be in the page cache
 //!   alone.
@@ -44,32 +45,32 @@ pub(crate) use self::segment::PREFIX as SEGMENT_PREFIX;
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
 
-pub use record::{Batch, Kind, Position};
-pub use recovery::{Recovered, Visit};
-pub(crate) use segment::set_aside;
-pub use segment::{Located, Segments};
+pub use record::{Batch, RecordKind, RecordPosition};
+pub use recovery::{RecordVisitor, RecoveredRecord};
+pub(crate) use segment::quarantine;
+pub use segment::{LocatedRecord, Segments};
 use segment::{corrupt, create_segment, io_error, remove_segment, segment_numbers};
 
 /// The only format that this code writes and reads.
 const FORMAT: u32 = 1;
 /// The format and the end of the previous segment, which precede the user's state in a `Start`.
 const START_BYTES: usize = 8;
-/// Zeroes are written in pieces of at most this many bytes.
-const ZERO_PIECE: u64 = 256 * 1024;
-/// After a record of this many bytes, no zeroes are written ahead: for such records, writing every
-/// byte twice costs more than the syncs that allocate blocks.
-const LARGE_RECORD: usize = 2_000;
+/// Zeroes are written in chunks of at most this many bytes.
+const ZERO_CHUNK_BYTES: u64 = 256 * 1024;
+/// After a record of this many bytes, space is preallocated sparsely instead of with zeroes: for
+/// such records, writing every byte twice costs more than the syncs that allocate blocks.
+const LARGE_RECORD_BYTES: usize = 2_000;
 
-/// Synced records leave the page cache in steps of this many bytes.
-const CACHE_STEP: u64 = 1024 * 1024;
+/// Synced records are evicted from the page cache in multiples of this many bytes.
+const CACHE_DROP_BYTES: u64 = 1024 * 1024;
 
-/// Sizes, in bytes.
+/// The WAL's segment and preallocation sizes, in bytes.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
-    /// When a segment would grow beyond this, the next one begins. A single larger batch gets a
-    /// segment of its own.
+    /// The size at which the WAL rotates to a new segment. A single larger batch gets a segment of
+    /// its own.
     pub segment_bytes: u64,
-    /// How far ahead of the records zeroes are written at a time.
+    /// How many bytes are preallocated with zeroes at a time.
     pub preallocate_bytes: u64,
 }
 
@@ -80,11 +81,11 @@ impl Default for WalOptions {
 }
 
 /// Whether `disk` has a log.
-pub fn is_on(disk: &dyn Disk) -> Result<bool, Fatal> {
+pub fn exists_on(disk: &dyn Disk) -> Result<bool, Fatal> {
     Ok(!segment_numbers(disk)?.is_empty())
 }
 
-/// Writes the log.
+/// The single writer of the write-ahead log.
 pub struct Wal {
     disk: Arc<dyn Disk>,
     options: WalOptions,
@@ -99,23 +100,23 @@ pub struct Wal {
     zeroed_to: u64,
     /// The records before this offset were dropped from the page cache.
     uncached_to: u64,
-    /// The offset after the newest segment's `Start`; 0 if the segment was opened, not begun.
+    /// The offset after the newest segment's `Start`; 0 if an existing segment was opened.
     start_end: u64,
     failed: bool,
     is_segment_ended: bool,
 }
 
 impl Wal {
-    /// Opens the log on `disk`, or begins a new one, and passes every record to `visit` in order.
+    /// Opens the log on `disk`, or creates a new one, and passes every record to `visit` in order.
     ///
     /// `visit` returns an error for a record that contradicts earlier ones. This becomes
-    /// [`Fatal::Corrupt`], and so does damage that is not a torn tail. A new log starts with
+    /// [`Fatal::Corrupt`], and so does corruption that is not a torn tail. A new log starts with
     /// `state`. When this returns, all visited records are durable.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: WalOptions,
         state: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut RecordVisitor<'_>,
     ) -> Result<Wal, Fatal> {
         let segments = Segments::default();
         let newest = match recovery::recover(&*disk, &segments, visit)? {
@@ -152,7 +153,7 @@ impl Wal {
         batch: &mut Batch,
         state: impl FnOnce() -> Vec<u8>,
     ) -> Result<(), Fatal> {
-        self.guarded(|wal| {
+        self.poison_on_error(|wal| {
             let full = wal.end + batch.len() as u64 > wal.options.segment_bytes;
             if std::mem::take(&mut wal.is_segment_ended) || (full && wal.end > wal.start_end) {
                 wal.rotate(&state())?;
@@ -168,21 +169,21 @@ impl Wal {
         if self.end + batch.len() as u64 > self.zeroed_to {
             return Ok(false);
         }
-        self.guarded(|wal| wal.append(batch)).map(|()| true)
+        self.poison_on_error(|wal| wal.append(batch)).map(|()| true)
     }
 
     /// Makes all written records durable.
     pub fn sync(&mut self) -> Result<(), Fatal> {
-        self.guarded(|wal| wal.sync_newest())
+        self.poison_on_error(|wal| wal.sync_newest())
     }
 
     /// Drops synced records from the page cache, so that the next writes reuse their pages. New
     /// pages cost more than the copy into them, especially in a virtual machine.
     pub fn drop_cache(&mut self) {
-        let end = self.durable_to - self.durable_to % CACHE_STEP;
+        let end = self.durable_to - self.durable_to % CACHE_DROP_BYTES;
         if end > self.uncached_to {
-            // The kernel has kept a large folio that crossed the end of the previous range.
-            let start = self.uncached_to.saturating_sub(CACHE_STEP);
+            // Overlap the previous range: the kernel has kept any large folio that crossed its end.
+            let start = self.uncached_to.saturating_sub(CACHE_DROP_BYTES);
             self.file.drop_cache(start, end - start);
             self.uncached_to = end;
         }
@@ -194,7 +195,7 @@ impl Wal {
     /// durable.
     pub fn remove_before(&mut self, segment: u64) -> Result<(), Fatal> {
         let limit = segment.min(self.newest);
-        self.guarded(|wal| {
+        self.poison_on_error(|wal| {
             while let Some(oldest) = wal.segments.oldest().filter(|oldest| *oldest < limit) {
                 wal.segments.remove(oldest);
                 remove_segment(&*wal.disk, oldest)?;
@@ -218,8 +219,8 @@ impl Wal {
         self.segments.clone()
     }
 
-    /// Runs a change; after the first failure all changes are refused.
-    fn guarded<T>(
+    /// Runs `change`, and poisons the WAL if it fails: all later changes are rejected.
+    fn poison_on_error<T>(
         &mut self,
         change: impl FnOnce(&mut Wal) -> Result<T, Fatal>,
     ) -> Result<T, Fatal> {
@@ -248,7 +249,7 @@ impl Wal {
 
     fn write_start(&mut self, previous_end: u64, state: &[u8]) -> Result<(), Fatal> {
         let mut start = Batch::default();
-        start.push(Kind::Start, |buffer| {
+        start.push(RecordKind::Start, |buffer| {
             buffer.extend(FORMAT.to_le_bytes());
             buffer.extend((previous_end as u32).to_le_bytes());
             buffer.extend(state);
@@ -269,7 +270,7 @@ impl Wal {
         let written = self.file.write_at(start, bytes);
         written.map_err(|error| io_error("write", self.newest, error))?;
         if end > self.zeroed_to {
-            self.zero_ahead(end, batch.largest_record() >= LARGE_RECORD)?;
+            self.preallocate(end, batch.largest_record() >= LARGE_RECORD_BYTES)?;
         }
         self.end = end;
         Ok(())
@@ -277,7 +278,7 @@ impl Wal {
 
     /// Writes zeroes from `from` to the next step, but not beyond the segment's size limit. With
     /// `sparse`, it only extends the file, which also reads as zeroes.
-    fn zero_ahead(&mut self, from: u64, sparse: bool) -> Result<(), Fatal> {
+    fn preallocate(&mut self, from: u64, sparse: bool) -> Result<(), Fatal> {
         assert!(from >= self.end, "zeroes would overwrite records");
         let step = self.options.preallocate_bytes.max(1);
         let to = from.next_multiple_of(step).min(self.options.segment_bytes).max(from);
@@ -285,13 +286,13 @@ impl Wal {
         if sparse {
             return self.file.set_len(to).map_err(|error| io_error("write", self.newest, error));
         }
-        let zeroes = vec![0; (to - from).min(ZERO_PIECE) as usize];
+        let zeroes = vec![0; (to - from).min(ZERO_CHUNK_BYTES) as usize];
         let mut at = from;
         while at < to {
-            let piece = &zeroes[..(to - at).min(ZERO_PIECE) as usize];
-            let written = self.file.write_at(at, piece);
+            let chunk = &zeroes[..(to - at).min(ZERO_CHUNK_BYTES) as usize];
+            let written = self.file.write_at(at, chunk);
             written.map_err(|error| io_error("write", self.newest, error))?;
-            at += piece.len() as u64;
+            at += chunk.len() as u64;
         }
         Ok(())
     }
@@ -300,7 +301,7 @@ impl Wal {
         assert!(!self.failed, "a sync after a failure");
         self.file.sync().map_err(|error| io_error("sync", self.newest, error))?;
         self.durable_to = self.end;
-        self.segments.note_durable(self.newest, self.end);
+        self.segments.set_durable_end(self.newest, self.end);
         Ok(())
     }
 }

@@ -7,13 +7,14 @@
 //!
 //! All numbers are little-endian 32-bit, and records start at multiples of four. `header_crc` is
 //! the CRC-32C of the segment's number, the offset in the segment and the first twelve bytes, so a
-//! record is valid only where it was written: bytes that the disk wrote to the wrong place, or old
-//! bytes, fail. `payload_crc` continues `header_crc` over payload and padding, so the checksums
-//! cover the whole record. The header has its own checksum because recovery tries every offset
-//! after a damaged record, which must be cheap.
+//! record is valid only where it was written: bytes that the disk wrote to the wrong place, or
+//! stale bytes, fail the check. `payload_crc` continues `header_crc` over payload and padding, so
+//! the checksums cover the whole record. The header has its own checksum because recovery tries
+//! every offset after a corrupt record, which must be cheap.
 //!
 //! `durable_to` is the offset up to which the segment was synced when the record was written. With
-//! it, recovery can tell a torn tail from damage in the middle, see [`recovery`](super::recovery).
+//! it, recovery can tell a torn tail from corruption in the middle, see
+//! [`recovery`](super::recovery).
 
 use bytes::Buf;
 
@@ -24,11 +25,11 @@ pub(super) const ALIGNMENT: usize = 4;
 
 /// The kind of a record. The WAL itself writes `Start`; its user writes the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum RecordKind {
     /// The first record of a segment: the state in which it starts.
     Start = 1,
-    /// Only confirms with its `durable_to` that everything before it was synced.
-    Mark = 2,
+    /// A sync marker: only confirms, with its `durable_to`, that everything before it was synced.
+    SyncMarker = 2,
     /// The member's vote.
     Vote = 3,
     /// A log entry.
@@ -41,17 +42,17 @@ pub enum Kind {
     Committed = 7,
 }
 
-impl Kind {
-    fn from_u32(number: u32) -> Option<Kind> {
-        use Kind::*;
-        let all = [Start, Mark, Vote, Entry, Truncate, Purge, Committed];
+impl RecordKind {
+    fn from_u32(number: u32) -> Option<RecordKind> {
+        use RecordKind::*;
+        let all = [Start, SyncMarker, Vote, Entry, Truncate, Purge, Committed];
         all.into_iter().find(|kind| *kind as u32 == number)
     }
 }
 
 /// The position of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
+pub struct RecordPosition {
     /// The segment's number.
     pub segment: u64,
     /// Where the record starts in the segment, in bytes.
@@ -60,7 +61,7 @@ pub struct Position {
     pub length: u32,
 }
 
-impl Position {
+impl RecordPosition {
     /// The size of the whole record, including padding.
     pub(super) fn record_bytes(&self) -> usize {
         record_bytes(self.length as usize)
@@ -70,7 +71,7 @@ impl Position {
 /// A valid header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     pub(super) length: usize,
     pub(super) durable_to: u64,
     header_crc: u32,
@@ -87,7 +88,7 @@ impl Header {
         let checked = &bytes[..12];
         let length = bytes.get_u32_le();
         // Most offsets fail here, before the checksum is computed.
-        let kind = Kind::from_u32(bytes.get_u32_le())?;
+        let kind = RecordKind::from_u32(bytes.get_u32_le())?;
         let durable_to = bytes.get_u32_le();
         let header_crc = bytes.get_u32_le();
         if header_crc != position_crc(segment, offset, checked) {
@@ -98,7 +99,8 @@ impl Header {
         Some(Header { kind, length: length as usize, durable_to, header_crc, payload_crc })
     }
 
-    /// The payload of the record at the beginning of `bytes`, if it is complete and undamaged.
+    /// The payload of the record at the beginning of `bytes`, if it is complete and passes its
+    /// checksum.
     pub(super) fn payload<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
         let padded = bytes.get(HEADER_BYTES..record_bytes(self.length))?;
         (crc32c::crc32c_append(self.header_crc, padded) == self.payload_crc)
@@ -122,28 +124,28 @@ fn position_crc(segment: u64, offset: u64, header: &[u8]) -> u32 {
 #[derive(Default)]
 pub struct Batch {
     bytes: Vec<u8>,
-    records: Vec<Pending>,
+    records: Vec<PendingRecord>,
     /// The segment and offset of the first record, once the batch is written.
     segment: u64,
     base: u64,
 }
 
-struct Pending {
-    kind: Kind,
+struct PendingRecord {
+    kind: RecordKind,
     start: usize,
     length: usize,
 }
 
 impl Batch {
     /// Adds a record; `write` appends its payload to the buffer.
-    pub fn push(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) {
+    pub fn push(&mut self, kind: RecordKind, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
         self.bytes.resize(start + HEADER_BYTES, 0);
         write(&mut self.bytes);
         assert!(self.bytes.len() >= start + HEADER_BYTES, "a payload must only be appended");
         let length = self.bytes.len() - start - HEADER_BYTES;
         self.bytes.resize(start + record_bytes(length), 0);
-        self.records.push(Pending { kind, start, length });
+        self.records.push(PendingRecord { kind, start, length });
     }
 
     /// The size of the batch in a segment.
@@ -155,7 +157,7 @@ impl Batch {
         self.records.is_empty()
     }
 
-    /// Makes room for `bytes` more.
+    /// Reserves capacity for `bytes` more.
     pub fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes);
     }
@@ -181,7 +183,11 @@ impl Batch {
         (self.segment, self.base) = (segment, base);
         for record in &self.records {
             let offset = base + record.start as u64;
-            assert_eq!(record.kind == Kind::Start, offset == 0, "a start is first, and only first");
+            assert_eq!(
+                record.kind == RecordKind::Start,
+                offset == 0,
+                "a start is first, and only first"
+            );
             let end = record.start + record_bytes(record.length);
             let (header, payload) = self.bytes[record.start..end].split_at_mut(HEADER_BYTES);
             header[0..4].copy_from_slice(&(record.length as u32).to_le_bytes());
@@ -196,11 +202,11 @@ impl Batch {
     }
 
     /// The positions of the records, in order. Only valid after the batch was written.
-    pub fn positions(&self) -> impl Iterator<Item = (Kind, Position)> {
+    pub fn positions(&self) -> impl Iterator<Item = (RecordKind, RecordPosition)> {
         self.records.iter().map(|record| {
             let offset = (self.base + record.start as u64) as u32;
             let length = record.length as u32;
-            (record.kind, Position { segment: self.segment, offset, length })
+            (record.kind, RecordPosition { segment: self.segment, offset, length })
         })
     }
 }

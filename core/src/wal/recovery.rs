@@ -1,10 +1,11 @@
 //! Reads a segment: which records are valid, and what the rest of the file means.
 //!
-//! Records are read in order until one is invalid. The bytes from there on are judged by one rule:
+//! Records are read in order until one is invalid. The bytes from there on are classified by one
+//! rule:
 //!
 //! * **Clean end**: only zeroes follow. Segments are zeroed ahead of the records.
 //! * **Corrupt**: a later valid record was written when the segment was already synced beyond the
-//!   invalid place ([`durable_to`](super::record)). So the bytes there were durable and may have
+//!   invalid record ([`durable_to`](super::record)). So the bytes there were durable and may have
 //!   been acknowledged: dropping them could lose a vote or a committed entry. The member must not
 //!   start. An earlier segment that ends before the position in the next one's `Start` is corrupt,
 //!   too.
@@ -13,40 +14,40 @@
 //!   without the first. All of them are dropped.
 //!
 //! If a bit flips in what the very last sync made durable, this looks like a torn tail until the
-//! next write. [`Kind::Mark`](super::Kind::Mark) closes most of that gap: it is written without a
-//! sync once the log is idle.
+//! next write. [`RecordKind::SyncMarker`](super::RecordKind::SyncMarker) closes most of that gap:
+//! it is written without a sync once the log is idle.
 //!
 //! Protocol-Aware Recovery (Alagappan et al., FAST 2018) shows what happens otherwise: a log that
-//! is cut at any invalid checksum silently loses committed data.
+//! is truncated at any invalid checksum silently loses committed data.
 
 use std::sync::Arc;
 
-use super::record::{ALIGNMENT, HEADER_BYTES, Header, Kind, Position, record_bytes};
+use super::record::{ALIGNMENT, HEADER_BYTES, Header, RecordKind, RecordPosition, record_bytes};
 use super::segment::{
     NewestSegment, Segments, corrupt, io_error, remove_segment, segment_name, segment_numbers,
 };
-use super::window::{READ_BYTES, Window};
+use super::window::{READ_BYTES, ReadWindow};
 use super::{FORMAT, START_BYTES};
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
 
 /// A record of an existing log.
-pub struct Recovered<'a> {
-    pub kind: Kind,
-    pub position: Position,
-    /// For a [`Kind::Start`], the user's state.
+pub struct RecoveredRecord<'a> {
+    pub kind: RecordKind,
+    pub position: RecordPosition,
+    /// For a [`RecordKind::Start`], the user's state.
     pub payload: &'a [u8],
 }
 
 /// Receives the records in order. Returns an error for a record that contradicts earlier ones.
-pub type Visit<'a> = dyn FnMut(Recovered<'_>) -> Result<(), String> + 'a;
+pub type RecordVisitor<'a> = dyn FnMut(RecoveredRecord<'_>) -> Result<(), String> + 'a;
 
 /// A segment that was read.
-struct Opened {
+struct ScannedSegment {
     number: u64,
     file: Arc<dyn File>,
     length: u64,
-    tail: Tail,
+    tail: SegmentTail,
     /// The bytes of the last records, which no later record confirms as durable.
     unconfirmed: Vec<u8>,
 }
@@ -56,31 +57,31 @@ struct Opened {
 pub(super) fn recover(
     disk: &dyn Disk,
     segments: &Segments,
-    visit: &mut Visit<'_>,
+    visit: &mut RecordVisitor<'_>,
 ) -> Result<Option<NewestSegment>, Fatal> {
     let numbers = segment_numbers(disk)?;
-    let mut last: Option<Opened> = None;
+    let mut last: Option<ScannedSegment> = None;
     for (at, number) in numbers.iter().enumerate() {
         if let Some(last) = last.as_ref().filter(|last| last.number + 1 != *number) {
             return Err(corrupt(last.number + 1, 0u64, "the segment is missing"));
         }
-        let mut scanner = Scanner::new(Window::open(disk, *number)?);
+        let mut scanner = Scanner::new(ReadWindow::open(disk, *number)?);
         let Some(start) = scanner.next()? else {
             let newest = at + 1 == numbers.len();
-            drop_unborn(disk, *number, &scanner.tail()?, newest, last.as_ref())?;
+            drop_unfinished_segment(disk, *number, &scanner.tail()?, newest, last.as_ref())?;
             break;
         };
         check_start(&start, last.as_ref())?;
-        hand_out(Recovered { payload: &start.payload[START_BYTES..], ..start }, visit)?;
+        visit_record(RecoveredRecord { payload: &start.payload[START_BYTES..], ..start }, visit)?;
         while let Some(record) = scanner.next()? {
-            hand_out(record, visit)?;
+            visit_record(record, visit)?;
         }
         let unconfirmed = scanner.unconfirmed()?;
         let tail = scanner.tail()?;
-        let Window { file, length, .. } = scanner.window;
+        let ReadWindow { file, length, .. } = scanner.window;
         segments.insert(*number, file.clone());
-        segments.note_durable(*number, tail.end);
-        last = Some(Opened { number: *number, file, length, tail, unconfirmed });
+        segments.set_durable_end(*number, tail.end);
+        last = Some(ScannedSegment { number: *number, file, length, tail, unconfirmed });
     }
     match last {
         Some(last) => repair(last).map(Some),
@@ -89,10 +90,10 @@ pub(super) fn recover(
 }
 
 /// Checks a segment's first record, and that the previous segment ends where this record says.
-fn check_start(start: &Recovered<'_>, before: Option<&Opened>) -> Result<(), Fatal> {
+fn check_start(start: &RecoveredRecord<'_>, before: Option<&ScannedSegment>) -> Result<(), Fatal> {
     let segment = start.position.segment;
     let payload = match (start.kind, start.payload.first_chunk::<START_BYTES>()) {
-        (Kind::Start, Some(payload)) => payload,
+        (RecordKind::Start, Some(payload)) => payload,
         _ => {
             return Err(corrupt(segment, 0u64, "the segment does not begin with its start record"));
         }
@@ -116,9 +117,9 @@ fn check_start(start: &Recovered<'_>, before: Option<&Opened>) -> Result<(), Fat
     }
 }
 
-fn hand_out(record: Recovered<'_>, visit: &mut Visit<'_>) -> Result<(), Fatal> {
-    let Position { segment, offset, .. } = record.position;
-    if record.kind == Kind::Start && offset != 0 {
+fn visit_record(record: RecoveredRecord<'_>, visit: &mut RecordVisitor<'_>) -> Result<(), Fatal> {
+    let RecordPosition { segment, offset, .. } = record.position;
+    if record.kind == RecordKind::Start && offset != 0 {
         return Err(corrupt(segment, offset, "a start within a segment"));
     }
     visit(record).map_err(|reason| corrupt(segment, offset, reason))
@@ -126,15 +127,15 @@ fn hand_out(record: Recovered<'_>, visit: &mut Visit<'_>) -> Result<(), Fatal> {
 
 /// Removes a segment whose first sync did not finish. It must be the newest one. The segment
 /// `before`, if there is one, was synced to its end then.
-fn drop_unborn(
+fn drop_unfinished_segment(
     disk: &dyn Disk,
     number: u64,
-    tail: &Tail,
+    tail: &SegmentTail,
     newest: bool,
-    before: Option<&Opened>,
+    before: Option<&ScannedSegment>,
 ) -> Result<(), Fatal> {
     let orphan = before.is_none() && number > 1;
-    if !newest || orphan || tail.witness.is_some() {
+    if !newest || orphan || tail.durability_proof.is_some() {
         return Err(corrupt(number, 0u64, "the segment's start record is invalid"));
     }
     if let Some(before) = before.filter(|before| before.tail.dirty_to > before.tail.end) {
@@ -148,11 +149,12 @@ fn drop_unborn(
 
 /// Prepares the newest segment for writing: only zeroes after its last record, and everything
 /// durable.
-fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
-    let Opened { number, file, length, tail, unconfirmed } = segment;
-    if let Some(witness) = tail.witness {
-        let detail =
-            format!("a record is invalid, but the one at {witness} proves that it was durable");
+fn repair(segment: ScannedSegment) -> Result<NewestSegment, Fatal> {
+    let ScannedSegment { number, file, length, tail, unconfirmed } = segment;
+    if let Some(durability_proof) = tail.durability_proof {
+        let detail = format!(
+            "a record is invalid, but the one at {durability_proof} proves that it was durable"
+        );
         return Err(corrupt(number, tail.end, detail));
     }
     assert!(tail.end <= length, "the records end beyond the file");
@@ -169,8 +171,8 @@ fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
             "dropped a torn tail that no sync confirmed"
         );
     }
-    // Records that no later one confirms may be in the page cache only, even if this process has
-    // synced the file: write them again.
+    // Records that no later record confirms may be in the page cache only, even if this process has
+    // synced the file, so rewrite them.
     let zeroes = vec![0; dirty as usize];
     file.write_at(tail.durable_to, &unconfirmed)
         .and_then(|()| file.write_at(tail.end, &zeroes))
@@ -181,7 +183,7 @@ fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
 
 /// How a segment ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Tail {
+pub(super) struct SegmentTail {
     /// The end of the last valid record.
     pub(super) end: u64,
     /// The segment is known to be synced up to this offset.
@@ -190,36 +192,38 @@ pub(super) struct Tail {
     pub(super) dirty_to: u64,
     /// The offset of a later record which proves that the bytes at `end` were durable, so they are
     /// corrupt.
-    pub(super) witness: Option<u64>,
+    pub(super) durability_proof: Option<u64>,
 }
 
 /// Reads the valid records at the beginning of a segment.
 struct Scanner {
-    window: Window,
+    window: ReadWindow,
     offset: u64,
     durable_to: u64,
 }
 
 impl Scanner {
-    fn new(window: Window) -> Scanner {
+    fn new(window: ReadWindow) -> Scanner {
         Scanner { window, offset: 0, durable_to: 0 }
     }
 
-    fn next(&mut self) -> Result<Option<Recovered<'_>>, Fatal> {
+    fn next(&mut self) -> Result<Option<RecoveredRecord<'_>>, Fatal> {
         let (segment, at) = (self.window.segment, self.offset);
         let Ok(offset) = u32::try_from(at) else { return Ok(None) };
-        let Some(Valid { header, payload }) = valid_at(&mut self.window, at, self.durable_to)?
+        let Some(ValidRecord { header, payload }) =
+            valid_at(&mut self.window, at, self.durable_to)?
         else {
             return Ok(None);
         };
         self.durable_to = self.durable_to.max(header.durable_to);
         self.offset += record_bytes(header.length) as u64;
-        let position = Position { segment, offset, length: header.length as u32 };
-        Ok(Some(Recovered { kind: header.kind, position, payload }))
+        let position = RecordPosition { segment, offset, length: header.length as u32 };
+        Ok(Some(RecoveredRecord { kind: header.kind, position, payload }))
     }
 
-    /// The last records, which no later one confirms as durable. They are still in the window. A
-    /// second read could return other bytes, if a failed sync has left them only in the page cache.
+    /// Returns the bytes of the last records, which no later record confirms as durable. They are
+    /// still in the window. A second read could return different bytes, if a failed sync has left
+    /// them only in the page cache.
     fn unconfirmed(&mut self) -> Result<Vec<u8>, Fatal> {
         if self.durable_to > self.offset {
             let detail = "a record claims a sync beyond the last one";
@@ -229,7 +233,7 @@ impl Scanner {
     }
 
     /// Examines everything after the last record, up to the end of the file.
-    fn tail(&mut self) -> Result<Tail, Fatal> {
+    fn tail(&mut self) -> Result<SegmentTail, Fatal> {
         let (window, end) = (&mut self.window, self.offset);
         let mut dirty_to = end;
         for start in (end..window.length).step_by(READ_BYTES as usize) {
@@ -238,25 +242,29 @@ impl Scanner {
                 dirty_to = start + last as u64 + 1;
             }
         }
-        let mut witness = None;
+        let mut durability_proof = None;
         for offset in (end..dirty_to).step_by(ALIGNMENT) {
             if valid_at(window, offset, offset)?.is_some_and(|it| it.header.durable_to > end) {
-                witness = Some(offset);
+                durability_proof = Some(offset);
                 break;
             }
         }
-        Ok(Tail { end, durable_to: self.durable_to, dirty_to, witness })
+        Ok(SegmentTail { end, durable_to: self.durable_to, dirty_to, durability_proof })
     }
 }
 
 /// A record whose checksums are correct.
-struct Valid<'a> {
+struct ValidRecord<'a> {
     header: Header,
     payload: &'a [u8],
 }
 
 /// The record at `offset`, if it is valid. The window keeps the bytes from `keep_from` on.
-fn valid_at(window: &mut Window, offset: u64, keep_from: u64) -> Result<Option<Valid<'_>>, Fatal> {
+fn valid_at(
+    window: &mut ReadWindow,
+    offset: u64,
+    keep_from: u64,
+) -> Result<Option<ValidRecord<'_>>, Fatal> {
     let (segment, start) = (window.segment, keep_from.min(offset));
     let skipped = (offset - start) as usize;
     let bytes = window.read(start..offset + HEADER_BYTES as u64)?;
@@ -265,5 +273,5 @@ fn valid_at(window: &mut Window, offset: u64, keep_from: u64) -> Result<Option<V
         return Ok(None);
     }
     let bytes = window.read(start..offset + record_bytes(header.length) as u64)?;
-    Ok(header.payload(&bytes[skipped..]).map(|payload| Valid { header, payload }))
+    Ok(header.payload(&bytes[skipped..]).map(|payload| ValidRecord { header, payload }))
 }

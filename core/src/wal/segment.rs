@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::record::{HEADER_BYTES, Header, Position, record_bytes};
+use super::record::{HEADER_BYTES, Header, RecordPosition, record_bytes};
 use crate::error::Fatal;
 use crate::limits::SCRUB_STEP_BYTES;
 use crate::platform::{Disk, File};
-use crate::set_aside::SetAside;
+use crate::quarantine::QuarantineSet;
 use crate::sync::{Mutex, RwLock};
 
 pub(crate) const PREFIX: &str = "wal-";
-const DAMAGED: &str = "a record that was written here is invalid";
+const CORRUPT_RECORD: &str = "a record that was written here is invalid";
 
 /// The reader of the log. Clones share the segments, and any thread may read.
 #[derive(Clone, Default)]
@@ -29,16 +29,16 @@ impl Segments {
     ///
     /// If its segment is removed afterwards, the record stays readable. Fails with
     /// [`io::ErrorKind::NotFound`] if the segment was removed before.
-    pub fn locate(&self, position: Position) -> Result<Located, Fatal> {
+    pub fn locate(&self, position: RecordPosition) -> Result<LocatedRecord, Fatal> {
         let files = self.files.read();
         match files.get(&position.segment) {
-            Some(file) => Ok(Located { file: file.clone(), position }),
+            Some(file) => Ok(LocatedRecord { file: file.clone(), position }),
             None => Err(io_error("read", position.segment, io::ErrorKind::NotFound.into())),
         }
     }
 
     /// The error for a log whose first segment is later than the first one needed.
-    pub fn begin_too_late(&self, entry: u64) -> Fatal {
+    pub fn missing_segment_error(&self, entry: u64) -> Fatal {
         let detail = format!("entry {entry} is in an earlier segment, which is missing");
         corrupt(self.oldest().unwrap_or_default(), 0u64, detail)
     }
@@ -53,15 +53,15 @@ impl Segments {
         Ok((files.len(), bytes))
     }
 
-    pub(super) fn note_durable(&self, number: u64, end: u64) {
+    pub(super) fn set_durable_end(&self, number: u64, end: u64) {
         let before = self.ends.lock().insert(number, end);
         assert!(before.unwrap_or(0) <= end, "a segment's durable end moved back");
     }
 
-    /// Checks the next durable records on the medium, and advances `at`, a segment and an offset.
-    /// Returns how many bytes it has read, 0 at the end.
+    /// Scrubs the next durable records: verifies them on the medium, and advances the cursor `at`,
+    /// a segment and an offset. Returns how many bytes it has read, 0 at the end.
     ///
-    /// Purged entries count too, because a start reads whole segments.
+    /// Purged entries are checked too, because startup reads whole segments.
     pub(crate) fn scrub(&self, at: &mut (u64, u64)) -> Result<usize, Fatal> {
         let ends = self.ends.lock().clone();
         let Some((number, end)) = ends.into_iter().find(|end| end > at) else { return Ok(0) };
@@ -76,16 +76,16 @@ impl Segments {
         while checked == 0 || checked + HEADER_BYTES <= read {
             let (rest, offset) = (&bytes[checked..read], start + checked as u64);
             let header = Header::parse(rest, number, offset)
-                .ok_or_else(|| corrupt(number, offset, DAMAGED))?;
+                .ok_or_else(|| corrupt(number, offset, CORRUPT_RECORD))?;
             if header.payload(rest).is_none() {
-                // The record is damaged, or ends behind these bytes.
-                let position = Position {
+                // The record is corrupt, or extends beyond these bytes.
+                let position = RecordPosition {
                     segment: number,
                     offset: offset as u32,
                     length: header.length as u32,
                 };
                 file.drop_cache(offset, position.record_bytes() as u64);
-                Located { file: file.clone(), position }.read()?;
+                LocatedRecord { file: file.clone(), position }.read()?;
             }
             checked += record_bytes(header.length);
         }
@@ -93,7 +93,8 @@ impl Segments {
         Ok(checked)
     }
 
-    /// Fails if a segment was deleted, which stays readable while it is open.
+    /// Fails if a segment's file was deleted. Reads would not notice, because an open file stays
+    /// readable.
     pub(crate) fn check_listed(&self, disk: &dyn Disk) -> Result<(), Fatal> {
         let (newest, listed) = (self.newest(), segment_numbers(disk)?);
         match (self.oldest().unwrap_or(u64::MAX)..=newest).find(|it| !listed.contains(it)) {
@@ -129,16 +130,16 @@ impl Segments {
     }
 }
 
-/// A record that was found but not read yet.
-pub struct Located {
+/// A record that was located but not read yet.
+pub struct LocatedRecord {
     file: Arc<dyn File>,
-    position: Position,
+    position: RecordPosition,
 }
 
-impl Located {
-    /// Reads the payload. Fails with [`Fatal::Corrupt`] if it is damaged.
+impl LocatedRecord {
+    /// Reads the payload. Fails with [`Fatal::Corrupt`] if it is corrupt.
     pub fn read(&self) -> Result<Bytes, Fatal> {
-        let Position { segment, offset, length } = self.position;
+        let RecordPosition { segment, offset, length } = self.position;
         let length = length as usize;
         let mut bytes = vec![0; self.position.record_bytes()];
         let read = self.file.read_exact_at(u64::from(offset), &mut bytes);
@@ -149,12 +150,13 @@ impl Located {
         let header = Header::parse(&bytes, segment, u64::from(offset));
         let valid = header.filter(|header| header.length == length);
         if valid.and_then(|header| header.payload(&bytes)).is_none() {
-            return Err(corrupt(segment, offset, DAMAGED));
+            return Err(corrupt(segment, offset, CORRUPT_RECORD));
         }
         Ok(Bytes::from(bytes).slice(HEADER_BYTES..HEADER_BYTES + length))
     }
 
-    /// The error for a payload that is undamaged, but not what its user wrote.
+    /// The error for a payload whose checksum is valid, but whose content is not what the WAL's
+    /// user wrote.
     pub fn corrupt(&self, detail: String) -> Fatal {
         corrupt(self.position.segment, self.position.offset, detail)
     }
@@ -186,11 +188,11 @@ pub(super) fn remove_segment(disk: &dyn Disk, number: u64) -> Result<(), Fatal> 
     }
 }
 
-/// Renames all segments, so that `disk` has no log.
-pub(crate) fn set_aside(disk: &dyn Disk, set: SetAside) -> Result<(), Fatal> {
+/// Quarantines the log: renames all segments, so that `disk` has no log.
+pub(crate) fn quarantine(disk: &dyn Disk, quarantine: QuarantineSet) -> Result<(), Fatal> {
     segment_numbers(disk)?.into_iter().try_for_each(|number| {
         let name = segment_name(number);
-        let renamed = disk.rename(&name, &set.name(&name));
+        let renamed = disk.rename(&name, &quarantine.name(&name));
         renamed.map_err(|error| io_error("rename", number, error))
     })
 }

@@ -1,9 +1,9 @@
-//! Recovery from every kind of damage.
+//! Tests WAL recovery from every kind of corruption.
 
 use super::*;
 use crate::platform::{FaultyDisk, MemoryDisk};
 
-type Records = Vec<(Kind, Vec<u8>)>;
+type Records = Vec<(RecordKind, Vec<u8>)>;
 
 const SMALL: WalOptions = WalOptions { segment_bytes: 512, preallocate_bytes: 128 };
 const FIRST: &str = "wal-0000000000000001";
@@ -19,10 +19,10 @@ fn open(disk: &(impl Disk + Clone)) -> Result<(Wal, Records), Fatal> {
 }
 
 /// Writes one batch of entries, and syncs it.
-fn commit(wal: &mut Wal, payloads: &[&[u8]]) -> Vec<Position> {
+fn commit(wal: &mut Wal, payloads: &[&[u8]]) -> Vec<RecordPosition> {
     let mut batch = Batch::default();
     for payload in payloads {
-        batch.push(Kind::Entry, |buffer| buffer.extend_from_slice(payload));
+        batch.push(RecordKind::Entry, |buffer| buffer.extend_from_slice(payload));
     }
     wal.write(&mut batch, || b"state".to_vec()).unwrap();
     wal.sync().unwrap();
@@ -30,7 +30,7 @@ fn commit(wal: &mut Wal, payloads: &[&[u8]]) -> Vec<Position> {
 }
 
 fn entries(records: &Records) -> Vec<&[u8]> {
-    let entries = records.iter().filter(|(kind, _)| *kind == Kind::Entry);
+    let entries = records.iter().filter(|(kind, _)| *kind == RecordKind::Entry);
     entries.map(|(_, payload)| payload.as_slice()).collect()
 }
 
@@ -50,7 +50,7 @@ fn disk_with(files: &[(&str, &[u8])]) -> MemoryDisk {
     disk
 }
 
-/// The file and offset in the error when the log is opened.
+/// Opens a corrupt log, and returns the file and offset that the error reports.
 fn corrupt_at(disk: &(impl Disk + Clone)) -> (String, u64) {
     match open(disk) {
         Err(Fatal::Corrupt { file, offset, .. }) => (file, offset),
@@ -76,13 +76,13 @@ fn records_come_back_in_order_and_segments_start_with_the_state() {
     let (_, records) = open(&disk).unwrap();
     assert_eq!(entries(&records).len(), 80);
     assert_eq!(entries(&records)[78], [39; 30]);
-    let states: Vec<_> = records.iter().filter(|(kind, _)| *kind == Kind::Start).collect();
+    let states: Vec<_> = records.iter().filter(|(kind, _)| *kind == RecordKind::Start).collect();
     assert_eq!(states[0].1, b"new");
     assert!(states[1..].iter().all(|(_, state)| state == b"state"));
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_has_one_for_itself() {
+fn a_batch_larger_than_a_segment_gets_its_own_segment() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     commit(&mut wal, &[b"small"]);
@@ -107,9 +107,10 @@ fn removal_takes_segments_from_the_front_and_never_the_newest() {
     assert_eq!(entries(&open(&disk).unwrap().1).last(), Some(&b"more".as_slice()));
 }
 
-/// Cuts the last batch at every byte: the earlier records remain, and complete ones of the batch.
+/// Truncates the last batch at every byte: the earlier records survive, and so do the batch's
+/// complete records.
 #[test]
-fn an_incomplete_last_record_is_dropped_wherever_it_is_cut() {
+fn a_torn_last_record_is_dropped_wherever_it_is_truncated() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     commit(&mut wal, &[b"one", b"two"]);
@@ -122,10 +123,10 @@ fn an_incomplete_last_record_is_dropped_wherever_it_is_cut() {
         let disk = disk_with(&[(FIRST, &bytes)]);
         let (mut wal, records) = open(&disk).unwrap();
         let kept = entries(&records);
-        // Padding is zeroes, so cutting it changes nothing.
+        // Padding is zeroes, so truncating it changes nothing.
         let third = cut >= last[0].offset as usize + record::HEADER_BYTES + b"three".len();
         assert_eq!(kept, [b"one".as_slice(), b"two", b"three"][..2 + usize::from(third)]);
-        // Nothing of the cut batch may remain, because it could be taken for a record later.
+        // Nothing of the torn batch may remain, because it could be mistaken for a record later.
         commit(&mut wal, &[b"after"]);
         let bytes = contents(&disk, FIRST);
         assert!(bytes[wal.end as usize..].iter().all(|byte| *byte == 0), "cut at {cut}");
@@ -151,7 +152,7 @@ fn a_last_batch_that_lost_its_first_record_is_dropped_whole() {
 
 /// Flips every bit that a later record proves to be durable.
 #[test]
-fn a_flipped_bit_in_the_middle_is_refused_with_file_and_offset() {
+fn a_flipped_bit_in_the_middle_is_reported_with_file_and_offset() {
     let disk = FaultyDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let mut starts = vec![0];
@@ -161,8 +162,8 @@ fn a_flipped_bit_in_the_middle_is_refused_with_file_and_offset() {
     for offset in 0..u64::from(confirmed) {
         for bit in 0..8 {
             disk.flip_bit(FIRST, offset, bit).unwrap();
-            let damaged = starts.iter().rfind(|start| **start <= offset).unwrap();
-            assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), *damaged), "{offset} bit {bit}");
+            let corrupted = starts.iter().rfind(|start| **start <= offset).unwrap();
+            assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), *corrupted), "{offset} bit {bit}");
             disk.flip_bit(FIRST, offset, bit).unwrap();
         }
     }
@@ -170,19 +171,19 @@ fn a_flipped_bit_in_the_middle_is_refused_with_file_and_offset() {
 }
 
 #[test]
-fn a_mark_proves_that_the_last_batch_was_durable() {
+fn a_sync_marker_proves_that_the_last_batch_was_durable() {
     let disk = FaultyDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let offset = u64::from(commit(&mut wal, &[b"last"])[0].offset);
     let mut mark = Batch::default();
-    mark.push(Kind::Mark, |_| {});
+    mark.push(RecordKind::SyncMarker, |_| {});
     assert!(wal.write_if_room(&mut mark).unwrap());
     disk.flip_bit(FIRST, offset + 21, 0).unwrap();
     assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), offset));
 }
 
 #[test]
-fn a_flipped_bit_in_an_earlier_segment_is_refused() {
+fn a_flipped_bit_in_an_earlier_segment_is_rejected() {
     let disk = FaultyDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let positions: Vec<_> = (0..20u8).flat_map(|_| commit(&mut wal, &[&[1; 60]])).collect();
@@ -193,7 +194,8 @@ fn a_flipped_bit_in_an_earlier_segment_is_refused() {
         assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), offset));
         disk.flip_bit(FIRST, offset + 30, 5).unwrap();
     }
-    // Also in the `Start` of each segment, even the last one, because entries follow it.
+    // A flipped bit is also detected in each segment's `Start`, even in the last segment, because
+    // entries follow it.
     for name in disk.list().unwrap() {
         disk.flip_bit(&name, 22, 1).unwrap();
         assert_eq!(corrupt_at(&disk), (name.clone(), 0));
@@ -202,7 +204,7 @@ fn a_flipped_bit_in_an_earlier_segment_is_refused() {
 }
 
 #[test]
-fn lost_writes_and_cut_segments_are_refused() {
+fn lost_writes_and_truncated_segments_are_rejected() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let positions: Vec<_> = (0..12u8).flat_map(|at| commit(&mut wal, &[&[at; 60]])).collect();
@@ -214,18 +216,18 @@ fn lost_writes_and_cut_segments_are_refused() {
 
     let mut lost = first.clone();
     lost[last..].fill(0);
-    let damaged = disk_with(&[(FIRST, &lost), (SECOND, &second), (third_name, &third)]);
-    assert_eq!(corrupt_at(&damaged), (FIRST.to_owned(), last as u64), "a lost write");
+    let corrupted = disk_with(&[(FIRST, &lost), (SECOND, &second), (third_name, &third)]);
+    assert_eq!(corrupt_at(&corrupted), (FIRST.to_owned(), last as u64), "a lost write");
 
     let cut = &first[..last];
-    let damaged = disk_with(&[(FIRST, cut), (SECOND, &second), (third_name, &third)]);
-    assert_eq!(corrupt_at(&damaged), (FIRST.to_owned(), last as u64), "a cut segment");
+    let corrupted = disk_with(&[(FIRST, cut), (SECOND, &second), (third_name, &third)]);
+    assert_eq!(corrupt_at(&corrupted), (FIRST.to_owned(), last as u64), "a cut segment");
 
-    let damaged = disk_with(&[(FIRST, &first), (third_name, &third)]);
-    assert_eq!(corrupt_at(&damaged), (SECOND.to_owned(), 0), "a missing segment");
+    let corrupted = disk_with(&[(FIRST, &first), (third_name, &third)]);
+    assert_eq!(corrupt_at(&corrupted), (SECOND.to_owned(), 0), "a missing segment");
 
-    let damaged = disk_with(&[(FIRST, &first), (SECOND, &first), (third_name, &third)]);
-    assert_eq!(corrupt_at(&damaged), (SECOND.to_owned(), 0), "a misdirected write");
+    let corrupted = disk_with(&[(FIRST, &first), (SECOND, &first), (third_name, &third)]);
+    assert_eq!(corrupt_at(&corrupted), (SECOND.to_owned(), 0), "a misdirected write");
 }
 
 #[test]
@@ -248,23 +250,23 @@ fn an_unfinished_segment_is_dropped() {
     commit(&mut wal, &[b"one"]);
     let first = contents(&disk, FIRST);
     let start = &first[..30];
-    for unborn in [b"".as_slice(), &[0; 100], &start[..25]] {
-        let disk = disk_with(&[(FIRST, &first), (SECOND, unborn)]);
+    for unfinished in [b"".as_slice(), &[0; 100], &start[..25]] {
+        let disk = disk_with(&[(FIRST, &first), (SECOND, unfinished)]);
         let (mut wal, records) = open(&disk).unwrap();
         assert_eq!(entries(&records), [b"one"]);
         commit(&mut wal, &[b"two"]);
         assert_eq!(entries(&open(&disk).unwrap().1), [b"one", b"two"]);
-        // An unfinished first segment begins again.
-        let disk = disk_with(&[(FIRST, unborn)]);
+        // An unfinished first segment is recreated.
+        let disk = disk_with(&[(FIRST, unfinished)]);
         assert!(open(&disk).unwrap().1.is_empty());
         // An unfinished second segment proves that the first was durable to its end.
         let mut torn = first.clone();
         torn[wal.end as usize - 30] ^= 1;
-        let disk = disk_with(&[(FIRST, &torn), (SECOND, unborn)]);
+        let disk = disk_with(&[(FIRST, &torn), (SECOND, unfinished)]);
         assert_eq!(corrupt_at(&disk).0, FIRST);
         assert_eq!(corrupt_at(&disk).0, FIRST, "and still does at the next try");
         // Without the previous segment, part of the log is missing.
-        assert_eq!(corrupt_at(&disk_with(&[(SECOND, unborn)])), (SECOND.to_owned(), 0));
+        assert_eq!(corrupt_at(&disk_with(&[(SECOND, unfinished)])), (SECOND.to_owned(), 0));
     }
 }
 
@@ -273,12 +275,12 @@ fn records_that_the_caller_rejects_are_reported_as_corrupt() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let offset = commit(&mut wal, &[b"one"])[0].offset;
-    let refused = Wal::open(Arc::new(disk), SMALL, b"", &mut |record| match record.kind {
-        Kind::Entry => Err("not one of mine".to_owned()),
+    let rejected = Wal::open(Arc::new(disk), SMALL, b"", &mut |record| match record.kind {
+        RecordKind::Entry => Err("not one of mine".to_owned()),
         _ => Ok(()),
     });
-    let told = refused.err().map(|error| error.to_string()).unwrap_or_default();
-    assert_eq!(told, format!("{FIRST} is corrupt at offset {offset}: not one of mine"));
+    let message = rejected.err().map(|error| error.to_string()).unwrap_or_default();
+    assert_eq!(message, format!("{FIRST} is corrupt at offset {offset}: not one of mine"));
 }
 
 #[test]
@@ -291,13 +293,13 @@ fn other_files_are_not_changed() {
 }
 
 #[test]
-fn a_segment_of_a_newer_release_is_not_called_corrupt() {
+fn a_segment_of_a_newer_release_is_not_reported_as_corrupt() {
     let mut start = Batch::default();
-    start.push(Kind::Start, |buffer| buffer.extend([2, 0, 0, 0, 0, 0, 0, 0]));
+    start.push(RecordKind::Start, |buffer| buffer.extend([2, 0, 0, 0, 0, 0, 0, 0]));
     let disk = disk_with(&[("wal-0000000000000001", start.seal(1, 0, 0))]);
-    let Err(refused) = open(&disk) else { panic!("it is read as if it were of this release") };
+    let Err(rejected) = open(&disk) else { panic!("it is read as if it were of this release") };
     assert_eq!(
-        refused.to_string(),
+        rejected.to_string(),
         "wal-0000000000000001 was written by a newer release of Coracle (format 2; this one knows \
          1): start that release again, or restore a snapshot"
     );
@@ -341,10 +343,11 @@ fn synced_records_leave_the_page_cache_in_whole_steps_in_each_segment() {
         let dropped = Arc::new(DroppedRanges::default());
         wal.file = dropped.clone();
         for _ in 0..13 {
-            commit(&mut wal, &[&vec![7; CACHE_STEP as usize / 4]]);
+            commit(&mut wal, &[&vec![7; CACHE_DROP_BYTES as usize / 4]]);
             wal.drop_cache();
         }
-        let steps = [0..1, 0..2, 1..3].map(|it| it.start * CACHE_STEP..it.end * CACHE_STEP);
+        let steps =
+            [0..1, 0..2, 1..3].map(|it| it.start * CACHE_DROP_BYTES..it.end * CACHE_DROP_BYTES);
         assert_eq!(*dropped.0.lock(), steps);
         wal.end_segment();
         commit(&mut wal, &[]);
@@ -354,7 +357,7 @@ fn synced_records_leave_the_page_cache_in_whole_steps_in_each_segment() {
 #[test]
 fn a_segment_with_the_highest_number_has_no_successor() {
     let mut start = Batch::default();
-    start.push(Kind::Start, |buffer| buffer.extend([1, 0, 0, 0, 0, 0, 0, 0]));
+    start.push(RecordKind::Start, |buffer| buffer.extend([1, 0, 0, 0, 0, 0, 0, 0]));
     let disk = disk_with(&[("wal-ffffffffffffffff", start.seal(u64::MAX, 0, 0))]);
     let (mut wal, _) = open(&disk).unwrap();
     wal.end_segment();
@@ -372,7 +375,7 @@ fn any_claim_of_durability_and_any_truncation_is_an_error_or_a_usable_log() {
     let truncated = (0..whole.len()).map(|length| whole[..length].to_vec());
     let forged = (0..200).chain([u32::MAX]).map(|claim| {
         let mut batch = Batch::default();
-        batch.push(Kind::Entry, |buffer| buffer.extend(b"two"));
+        batch.push(RecordKind::Entry, |buffer| buffer.extend(b"two"));
         let mut record = batch.seal(1, last.offset.into(), 0).to_vec();
         record[8..12].copy_from_slice(&claim.to_le_bytes());
         let place = [1, u64::from(last.offset)].map(u64::to_le_bytes).concat();
@@ -397,7 +400,7 @@ fn any_claim_of_durability_and_any_truncation_is_an_error_or_a_usable_log() {
 fn writing_a_start_within_a_segment_panics() {
     let (mut wal, _) = open(&MemoryDisk::default()).unwrap();
     let mut batch = Batch::default();
-    batch.push(Kind::Start, |_| {});
+    batch.push(RecordKind::Start, |_| {});
     wal.write(&mut batch, Vec::new).unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Reads a segment piece by piece, so that recovery needs little memory.
+//! Reads a segment in chunks, so that recovery needs little memory.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use super::segment::{io_error, segment_name};
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
 
-/// The minimum size of a read. In tests, a small one puts records across the boundaries.
+/// The minimum size of a read. Tests use a small size, so that records cross the chunk boundaries.
 pub(super) const READ_BYTES: u64 = if cfg!(test) { 100 } else { 256 * 1024 };
 
 /// A segment's file, with one range of it in memory.
-pub(super) struct Window {
+pub(super) struct ReadWindow {
     pub(super) segment: u64,
     pub(super) file: Arc<dyn File>,
     /// The file's length.
@@ -21,12 +21,12 @@ pub(super) struct Window {
     bytes: Vec<u8>,
 }
 
-impl Window {
-    pub(super) fn open(disk: &dyn Disk, segment: u64) -> Result<Window, Fatal> {
+impl ReadWindow {
+    pub(super) fn open(disk: &dyn Disk, segment: u64) -> Result<ReadWindow, Fatal> {
         let failed = |error| io_error("read", segment, error);
         let file = disk.open(&segment_name(segment), false).map_err(failed)?;
         let length = file.len().map_err(failed)?;
-        Ok(Window { segment, file, length, start: 0, bytes: Vec::new() })
+        Ok(ReadWindow { segment, file, length, start: 0, bytes: Vec::new() })
     }
 
     /// The bytes of `range`, or fewer at the end of the file. Earlier bytes may be discarded. While
@@ -34,9 +34,9 @@ impl Window {
     pub(super) fn read(&mut self, range: Range<u64>) -> Result<&[u8], Fatal> {
         let end = range.end.min(self.length);
         let start = range.start.min(end);
-        let held = self.start..self.start + self.bytes.len() as u64;
-        if start < held.start || end > held.end {
-            let kept = if held.contains(&start) { held.end - start } else { 0 };
+        let buffered = self.start..self.start + self.bytes.len() as u64;
+        if start < buffered.start || end > buffered.end {
+            let kept = if buffered.contains(&start) { buffered.end - start } else { 0 };
             let read_to = end.max(start + kept + READ_BYTES).min(self.length);
             self.bytes.drain(..self.bytes.len() - kept as usize);
             self.bytes.resize((read_to - start) as usize, 0);
@@ -59,7 +59,7 @@ mod tests {
             (MemoryDisk::default(), Vec::from_iter((0..5_000).map(|at| at as u8)));
         let file = disk.open(&segment_name(1), true).unwrap();
         file.write_at(0, &content).unwrap();
-        let mut window = Window::open(&disk, 1).unwrap();
+        let mut window = ReadWindow::open(&disk, 1).unwrap();
         for start in (0..5_000).step_by(70) {
             let end = content.len().min(start + 330);
             assert_eq!(
@@ -67,7 +67,7 @@ mod tests {
                 &content[start..end]
             );
             assert!(window.bytes.len() <= 330 + READ_BYTES as usize);
-            // A second read would now return other bytes.
+            // Overwrite the range, so that a second read of the file would return different bytes.
             file.write_at(start as u64, &vec![0xff; end - start]).unwrap();
         }
         assert!(window.read(6_000..6_010).unwrap().is_empty());
