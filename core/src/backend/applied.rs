@@ -1,4 +1,5 @@
-//! The record of how far the backend's content is applied. Raft's state machine writes it.
+//! The applied-state record: the last log entry that the backend's contents reflect. Raft's state
+//! machine writes it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,18 +11,18 @@ use crate::error::Fatal;
 /// The key in the Meta bucket for the applied log ID and Raft's membership.
 const APPLIED_KEY: &[u8] = b"applied";
 
-/// The key in the Meta bucket and the value for the applied state.
+/// Encodes the applied state as a key and a value for the Meta bucket.
 pub fn applied_record(state: &AppliedState) -> (Bytes, Bytes) {
     (Bytes::from_static(APPLIED_KEY), state.encode_to_vec().into())
 }
 
 /// Reads the record of [`applied_record`]; empty in a new backend.
 pub fn load_state(backend: &Backend) -> Result<AppliedState, Fatal> {
-    state_in(backend)
+    load_state_from(backend)
 }
 
-/// The same for a view.
-pub(crate) fn state_in(contents: &dyn Contents) -> Result<AppliedState, Fatal> {
+/// Reads the applied state from `contents`, such as a view; empty in a new backend.
+pub(crate) fn load_state_from(contents: &dyn Contents) -> Result<AppliedState, Fatal> {
     AppliedState::decode(contents.get(Bucket::Meta, APPLIED_KEY)?.unwrap_or_default())
         .map_err(|error| Fatal::Backend(format!("the applied-state record: {error}")))
 }

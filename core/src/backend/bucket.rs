@@ -1,6 +1,6 @@
 //! The buckets into which the state is divided.
 
-/// A part of the state; the names on disk are etcd's bucket names.
+/// A table of the state. The names on disk are etcd's bucket names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bucket {
     /// Every version of every key, by revision.
@@ -11,15 +11,15 @@ pub enum Bucket {
     MembersRemoved,
     Alarm,
     /// Single values: compaction revisions, the applied log ID, Raft's membership, and the member's
-    /// [`own`] records.
+    /// [`local_records`].
     Meta,
-    /// Whether authentication is on, and the auth revision.
+    /// Whether authentication is enabled, and the auth revision.
     Auth,
     /// Users, by name.
     AuthUsers,
     /// Roles, by name.
     AuthRoles,
-    /// Facts about the whole cluster: its version, its protocol, a current downgrade.
+    /// Cluster-wide state: the cluster version, the protocol, and any downgrade in progress.
     Cluster,
 }
 

@@ -1,21 +1,22 @@
-//! The interface for reading that the backend and its views share.
+//! The read interface that the backend and its views share.
 
 use bytes::Bytes;
 
 use super::Bucket;
 use crate::error::Fatal;
 
-/// Entries that [`Pages`] reads at a time, and approximately how many bytes of them.
+/// The maximum number of entries that [`Pager`] reads at a time, and their approximate maximum
+/// size.
 pub(super) const PAGE_ENTRIES: usize = 1_024;
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 
-/// A readable state: the current one or a fixed view.
+/// A readable state: the live backend or a point-in-time view.
 pub trait Contents {
     /// The value at `key`.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, Fatal>;
 
-    /// Up to `limit` entries from `from` on (inclusive), in key order. Stops once those from the
-    /// disk have `bytes`. Empty only if there are no entries.
+    /// Returns up to `limit` entries starting at `from` (inclusive), in key order. Stops once the
+    /// entries read from disk total `bytes`. Empty only if there are no entries.
     fn scan(
         &self,
         bucket: Bucket,
@@ -25,7 +26,7 @@ pub trait Contents {
     ) -> Result<Entries, Fatal>;
 
     /// Calls `visit` for all entries of a bucket, in key order, until it fails.
-    fn visit(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Fatal>;
+    fn visit(&self, bucket: Bucket, visit: &mut VisitFn<'_>) -> Result<(), Fatal>;
 
     /// All entries of a small bucket.
     fn all(&self, bucket: Bucket) -> Result<Entries, Fatal> {
@@ -33,25 +34,25 @@ pub trait Contents {
     }
 }
 
-/// Receives a key and its value.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Fatal> + 'a;
+/// A callback that receives a key and its value.
+pub type VisitFn<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Fatal> + 'a;
 
 /// Keys and values.
 pub type Entries = Vec<(Bytes, Bytes)>;
 
-/// Reads a bucket page by page, with one page in memory. A page's size depends neither on the
-/// bucket's size nor on the entries'.
-pub struct Pages {
+/// Paginates over a bucket, with one page in memory. A page's size is bounded regardless of the
+/// size of the bucket or its entries.
+pub struct Pager {
     bucket: Bucket,
     from: Bytes,
 }
 
-impl Pages {
-    pub fn new(bucket: Bucket, from: impl Into<Bytes>) -> Pages {
-        Pages { bucket, from: from.into() }
+impl Pager {
+    pub fn new(bucket: Bucket, from: impl Into<Bytes>) -> Pager {
+        Pager { bucket, from: from.into() }
     }
 
-    /// The next entries; empty at the end.
+    /// Returns the next page of entries; empty at the end of the bucket.
     pub fn next(&mut self, contents: &dyn Contents) -> Result<Entries, Fatal> {
         let page = contents.scan(self.bucket, &self.from, PAGE_ENTRIES, PAGE_BYTES)?;
         if let Some((last, _)) = page.last() {
@@ -63,7 +64,7 @@ impl Pages {
     pub(super) fn visit(
         mut self,
         contents: &dyn Contents,
-        visit: &mut Visit<'_>,
+        visit: &mut VisitFn<'_>,
     ) -> Result<(), Fatal> {
         loop {
             let page = self.next(contents)?;

@@ -1,8 +1,8 @@
 //! Defragmentation: copies the current file in steps, with flushes in between.
 //!
-//! A flush also writes into the copy, as far as the copying has come; the rest will be copied later
-//! with the flush's changes. So once everything is copied, the copy is equal to the file, and
-//! replaces it.
+//! A flush also writes to the part of the copy that is already done; the rest is copied later,
+//! including the flush's changes. So once everything is copied, the copy equals the current file,
+//! and replaces it.
 //!
 //! Until then nothing depends on the copy. If it cannot be written, it is removed, and the backend
 //! continues with the current file.
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::database::Database;
 use super::layer::Layer;
 use super::reserve::ReservingDisk;
-use super::{Backend, BackendOptions, Bucket, Restored, Restorer, files};
+use super::{Backend, BackendOptions, Bucket, RestoredDatabase, Restorer, files};
 use crate::error::Fatal;
 
 /// Approximate number of bytes copied in one step.
@@ -33,7 +33,7 @@ pub enum DefragmentError {
 }
 
 impl DefragmentError {
-    /// The failure of the disk.
+    /// The underlying storage error.
     pub fn into_cause(self) -> Fatal {
         let (DefragmentError::Aborted(cause) | DefragmentError::Fatal(cause)) = self;
         cause
@@ -41,10 +41,12 @@ impl DefragmentError {
 }
 
 /// An unfinished copy of the current file without its free pages.
-pub(super) struct FileCopy {
-    /// After a failed write, the error; the file is removed then.
+pub(super) struct DefragCopy {
+    /// Writes the new file. After a failed write this holds the error, and the file has been
+    /// removed.
     restorer: Result<Restorer, Fatal>,
-    /// Buckets before this one are copied, and in this one all keys before `from`.
+    /// The copy's progress: all earlier buckets are copied, and in this bucket all keys before
+    /// `from`.
     bucket: usize,
     from: Bytes,
 }
@@ -61,13 +63,13 @@ impl Backend {
     /// Starts or continues a defragmentation; returns false when it is done. Reads and writes
     /// continue all the time, and flushes run between the steps.
     ///
-    /// Does nothing while a raft snapshot is being received, which will replace the file anyway. If
-    /// a snapshot is installed meanwhile, the defragmentation ends.
+    /// Does nothing while a raft snapshot is being received, which will replace the file anyway.
+    /// Installing a snapshot cancels a running defragmentation.
     pub fn defragment_step(&self) -> Result<bool, DefragmentError> {
         self.defragment_step_with(self.options)
     }
 
-    /// The same with other options for a copy that this step begins.
+    /// Like [`Backend::defragment_step`], but uses `options` if this step starts a new copy.
     pub(crate) fn defragment_step_with(
         &self,
         options: BackendOptions,
@@ -82,7 +84,7 @@ impl Backend {
             },
         };
         let database = self.state().database.clone();
-        if copy.go_on(&database)? {
+        if copy.copy_step(&database)? {
             *writing = Some(copy);
             return Ok(true);
         }
@@ -92,51 +94,52 @@ impl Backend {
         drop(database);
         let copied = self.finish_copy(copy.restorer.map_err(DefragmentError::Aborted)?)?;
         // The copy equals the file; only pending writes are not in either.
-        let replaced = Restored::new(self, copied, writing).adopt_beside_pending();
+        let replaced = RestoredDatabase::new(self, copied, writing).install_keeping_pending();
         replaced.remove().map_err(DefragmentError::Aborted)?;
         Ok(false)
     }
 
     fn begin_copy(
         &self,
-        writing: &mut Writing<'_>,
+        writing: &mut WriteGuard<'_>,
         options: BackendOptions,
-    ) -> Result<Option<FileCopy>, DefragmentError> {
-        self.flush_while(writing)?;
+    ) -> Result<Option<DefragCopy>, DefragmentError> {
+        self.flush_locked(writing)?;
         let restorer = self.create_copy(options).map_err(DefragmentError::Aborted)?;
-        Ok(restorer.map(|new| FileCopy { restorer: Ok(new), bucket: 0, from: Bytes::new() }))
+        Ok(restorer.map(|new| DefragCopy { restorer: Ok(new), bucket: 0, from: Bytes::new() }))
     }
 
     /// Creates the file for a copy, unless another new file is being written.
     fn create_copy(&self, options: BackendOptions) -> Result<Option<Restorer>, Fatal> {
         let _numbering = self.numbering.lock();
         let database = self.state().database.clone();
-        if files::highest(&*self.disk)? > database.number() {
+        if files::highest_number(&*self.disk)? > database.number() {
             return Ok(None);
         }
         let name = files::name(database.number());
-        let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries())?;
+        let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries_bytes())?;
         Restorer::create(Arc::new(disk), options).map(Some)
     }
 
-    /// Completes the copy and opens it, or else removes it.
+    /// Completes the copy and opens it. On failure, removes it.
     fn finish_copy(&self, restorer: Restorer) -> Result<Database, DefragmentError> {
         let number = restorer.number();
         let open = |()| Database::open(self.disk.clone(), number, self.options);
         restorer.complete().and_then(open).or_else(|cause| {
-            // The next start would use a complete copy, which lacks all later flushes.
-            files::remove_database(&*self.disk, number).inspect_err(|_| self.fail())?;
+            // Remove the copy: if it is marked complete, the next startup would use it, although it
+            // lacks all later flushes.
+            files::remove_database(&*self.disk, number).inspect_err(|_| self.mark_failed())?;
             Err(DefragmentError::Aborted(cause))
         })
     }
 }
 
-/// The lock for writing files, with the unfinished copy.
-pub(super) type Writing<'a> = MutexGuard<'a, Option<FileCopy>>;
+/// The guard of the file-writing lock, which holds the unfinished defragmentation copy.
+pub(super) type WriteGuard<'a> = MutexGuard<'a, Option<DefragCopy>>;
 
-impl FileCopy {
+impl DefragCopy {
     /// Copies part of `database`; returns false if there was nothing left, or the copy has failed.
-    fn go_on(&mut self, database: &Database) -> Result<bool, Fatal> {
+    fn copy_step(&mut self, database: &Database) -> Result<bool, Fatal> {
         let mut copied = 0;
         while let Some(bucket) = Bucket::ALL.get(self.bucket)
             && self.restorer.is_ok()
@@ -157,8 +160,8 @@ impl FileCopy {
         Ok(false)
     }
 
-    /// Repeats the changes of `layer` to entries that are copied already.
-    pub(super) fn follow(&mut self, layer: &Layer) {
+    /// Replays the changes in `layer` on the part that has already been copied.
+    pub(super) fn mirror_flush(&mut self, layer: &Layer) {
         for (number, bucket) in Bucket::ALL.into_iter().enumerate().take(self.bucket + 1) {
             for (key, value) in layer.entries(bucket) {
                 if number < self.bucket || *key < self.from {
@@ -172,7 +175,7 @@ impl FileCopy {
     fn write(&mut self, bucket: Bucket, key: Bytes, value: Option<Bytes>) {
         let Ok(restorer) = &mut self.restorer else { return };
         let written = match value {
-            Some(value) => restorer.record(bucket, key, value),
+            Some(value) => restorer.put(bucket, key, value),
             None => restorer.remove(bucket, key),
         };
         if let Err(cause) = written {

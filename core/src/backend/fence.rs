@@ -1,4 +1,4 @@
-//! Stops a member from writing to a disk that the next one uses.
+//! Fencing: keeps a stopped member from writing to a disk that its successor uses.
 
 use std::io;
 use std::sync::Arc;
@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::platform::{Disk, File};
 use crate::sync::RwLock;
 
-/// A disk whose files no longer change after [`FencedDisk::fence_off`], even through open files.
-/// Reads continue.
+/// A disk that rejects all changes after [`FencedDisk::fence_off`], even through open files. Reads
+/// still work.
 ///
-/// redb writes once more when the last reference to its database is dropped, and every current read
-/// holds one. That may be long after the member has stopped, when the next one uses the disk.
+/// redb writes once more when the last reference to its database is dropped, and every in-flight
+/// read holds a reference. That may be long after the member has stopped, when a restarted member
+/// is using the disk.
 pub(super) struct FencedDisk {
     disk: Arc<dyn Disk>,
     fence: Arc<Fence>,
@@ -19,9 +20,9 @@ pub(super) struct FencedDisk {
 
 #[derive(Default)]
 struct Fence {
-    /// Whether changes are refused; locked for reading during a change.
-    up: RwLock<bool>,
-    /// The number of finished reads and changes.
+    /// Whether changes are rejected. Read-locked for the duration of each change.
+    is_fenced: RwLock<bool>,
+    /// The number of completed I/O operations.
     operations: AtomicU64,
     written_bytes: AtomicU64,
 }
@@ -31,12 +32,12 @@ impl FencedDisk {
         FencedDisk { disk, fence: Arc::default() }
     }
 
-    /// Waits for current changes to end, and refuses all later ones.
+    /// Waits for in-flight changes to finish, and rejects all later ones.
     pub(super) fn fence_off(&self) {
-        *self.fence.up.write() = true;
+        *self.fence.is_fenced.write() = true;
     }
 
-    /// The number of finished reads and changes.
+    /// The number of completed I/O operations.
     pub(super) fn operations(&self) -> u64 {
         self.fence.operations.load(Ordering::Relaxed)
     }
@@ -48,22 +49,22 @@ impl FencedDisk {
 }
 
 impl Fence {
-    fn pass<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        match *self.up.read() {
+    fn unless_fenced<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match *self.is_fenced.read() {
             true => Err(io::Error::other("the member to which the disk belonged has stopped")),
             false => self.count(change()),
         }
     }
 
-    fn count<T>(&self, ended: T) -> T {
+    fn count<T>(&self, result: T) -> T {
         self.operations.fetch_add(1, Ordering::Relaxed);
-        ended
+        result
     }
 }
 
 impl Disk for FencedDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        let file = self.fence.pass(|| self.disk.open(name, create))?;
+        let file = self.fence.unless_fenced(|| self.disk.open(name, create))?;
         Ok(Arc::new(FencedFile { file, fence: self.fence.clone() }))
     }
 
@@ -72,19 +73,19 @@ impl Disk for FencedDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.fence.pass(|| self.disk.remove(name))
+        self.fence.unless_fenced(|| self.disk.remove(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.fence.pass(|| self.disk.rename(from, to))
+        self.fence.unless_fenced(|| self.disk.rename(from, to))
     }
 
     fn free_bytes(&self, name: &str) -> Option<u64> {
         self.disk.free_bytes(name)
     }
 
-    fn folder_of(&self, name: &str) -> String {
-        self.disk.folder_of(name)
+    fn directory_of(&self, name: &str) -> String {
+        self.disk.directory_of(name)
     }
 }
 
@@ -100,11 +101,11 @@ impl File for FencedFile {
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.fence.written_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
-        self.fence.pass(|| self.file.write_at(offset, data))
+        self.fence.unless_fenced(|| self.file.write_at(offset, data))
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.fence.pass(|| self.file.set_len(length))
+        self.fence.unless_fenced(|| self.file.set_len(length))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -120,6 +121,6 @@ impl File for FencedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.fence.pass(|| self.file.sync())
+        self.fence.unless_fenced(|| self.file.sync())
     }
 }

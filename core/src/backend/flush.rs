@@ -1,15 +1,15 @@
-//! Makes the pending writes durable, and stops writing at a close or after a failure.
+//! Makes the pending writes durable, and stops all writing on close or after a failure.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::defragment::Writing;
+use super::defragment::WriteGuard;
 use super::layer::Layer;
 use super::{Backend, Bucket};
 use crate::error::Fatal;
 
-/// Flushed entries that are added to `recent` under one lock.
-const REMEMBER_BATCH: usize = 1_000;
+/// The number of flushed entries that are added to the write cache per lock acquisition.
+const CACHE_FILL_BATCH: usize = 1_000;
 
 impl Backend {
     /// Moves all writes so far into one durable transaction. Blocks, so call it off the node's
@@ -17,14 +17,14 @@ impl Backend {
     ///
     /// After a failure the file's content is unknown, and every later flush fails, too.
     pub fn flush(&self) -> Result<(), Fatal> {
-        self.flush_while(&mut self.writing.lock())
+        self.flush_locked(&mut self.writing.lock())
     }
 
-    pub(super) fn flush_while(&self, writing: &mut Writing<'_>) -> Result<(), Fatal> {
+    pub(super) fn flush_locked(&self, writing: &mut WriteGuard<'_>) -> Result<(), Fatal> {
         let (layer, database) = {
             let _batch = self.batch.lock();
-            // Checked while no batch is open: a batch that was aborted reports that before it
-            // releases the lock.
+            // Check under the batch lock, because an aborted batch marks the backend as failed
+            // before it releases that lock.
             self.check_not_failed()?;
             let mut state = self.state_mut();
             if state.pending.is_empty() {
@@ -35,30 +35,30 @@ impl Backend {
             state.flushing = Some(layer.clone());
             (layer, state.database.clone())
         };
-        let committed = database.commit(&layer).inspect_err(|_| self.fail())?;
+        let committed = database.commit(&layer).inspect_err(|_| self.mark_failed())?;
         if let Some(copy) = writing.as_mut() {
-            copy.follow(&layer);
+            copy.mirror_flush(&layer);
         }
         self.limit_client_views(&database, &committed);
-        self.remember(&layer);
+        self.fill_write_cache(&layer);
         let flushed = {
             let mut state = self.state_mut();
             assert!(Arc::ptr_eq(&state.database, &database), "the database changed during a flush");
             state.database = Arc::new(committed);
             state.flushing.take()
         };
-        // Dropped without the lock, because freeing many entries takes a while.
+        // Drop the layer outside the lock, because freeing many entries takes a while.
         drop((layer, flushed));
         Ok(())
     }
 
-    /// Flushes, and stores which pages are free. Until the next flush, a start that
-    /// [trusts the disk](BackendOptions::trusts_disk) then reads only a few pages.
+    /// Flushes, and persists the free-page state. Until the next flush, a startup that [trusts the
+    /// disk](BackendOptions::trusts_disk) then reads only a few pages.
     pub fn record_free_pages(&self) -> Result<(), Fatal> {
         let mut writing = self.writing.lock();
-        self.flush_while(&mut writing)?;
+        self.flush_locked(&mut writing)?;
         let database = self.state().database.clone();
-        database.record_free_pages().inspect_err(|_| self.fail())
+        database.record_free_pages().inspect_err(|_| self.mark_failed())
     }
 
     /// Flushes, and releases the disk: this backend does not change its files afterwards. Reads
@@ -67,10 +67,10 @@ impl Backend {
         let mut writing = self.writing.lock();
         // An unfinished copy removes its file when it is dropped.
         drop(writing.take());
-        let flushed = self.flush_while(&mut writing);
+        let flushed = self.flush_locked(&mut writing);
         if flushed.is_ok() {
             let database = self.state().database.clone();
-            if let Err(error) = database.record_close(&*self.disk) {
+            if let Err(error) = database.record_clean_shutdown(&*self.disk) {
                 crate::log!(warn, %error, "the next start will check all pages of the database");
             }
         }
@@ -78,20 +78,20 @@ impl Backend {
         flushed
     }
 
-    /// Releases the disk without writing to it, so that the next start checks every page.
+    /// Releases the disk without writing to it, so that the next startup verifies every page.
     pub(crate) fn abandon(&self) {
-        self.fail();
+        self.mark_failed();
         self.disk.fence_off();
     }
 
-    /// Adds the key values in `layer` to `recent`. Readers still use the layer as `flushing`
-    /// meanwhile.
-    fn remember(&self, layer: &Layer) {
+    /// Adds the key-values in `layer` to the write cache. In the meantime, readers still find them
+    /// in `flushing`.
+    fn fill_write_cache(&self, layer: &Layer) {
         let mut entries = layer.entries(Bucket::Key).iter().peekable();
         while entries.peek().is_some() {
             let mut state = self.state_mut();
-            for (key, value) in entries.by_ref().take(REMEMBER_BATCH) {
-                state.recent.set(key, value);
+            for (key, value) in entries.by_ref().take(CACHE_FILL_BATCH) {
+                state.write_cache.set(key, value);
             }
         }
     }
@@ -103,8 +103,9 @@ impl Backend {
         }
     }
 
-    /// Refuses all further flushes, because the pending writes are incomplete.
-    pub(crate) fn fail(&self) {
+    /// Marks the backend as failed. All further flushes are rejected, because the pending writes
+    /// are incomplete.
+    pub(crate) fn mark_failed(&self) {
         self.failed.store(true, Ordering::Release);
     }
 }

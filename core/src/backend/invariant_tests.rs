@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::size::Size;
+use super::size::SimulatedSize;
 use super::space::FreeSpace;
 use super::values::{Epoch, ValueFile};
 use super::{Backend, BackendOptions, Bucket, Contents, Locator, files};
-use crate::error::{Damage, Fatal};
+use crate::error::{Corruption, Fatal};
 use crate::platform::{Disk, MemoryDisk};
 
 const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,
-    recent_bytes: 0,
+    write_cache_bytes: 0,
     large_value_bytes: 100,
     ..BackendOptions::DEFAULT
 };
@@ -25,7 +25,7 @@ fn locator(offset: u64, length: u32) -> Option<Locator> {
 #[test]
 #[should_panic(expected = "an extent is freed twice")]
 fn freeing_an_extent_twice_panics() {
-    let mut space = FreeSpace::around(vec![(0, 10), (10, 10), (20, 10)]);
+    let mut space = FreeSpace::from_used(vec![(0, 10), (10, 10), (20, 10)]);
     space.free(10, 10);
     space.free(10, 10);
 }
@@ -33,7 +33,7 @@ fn freeing_an_extent_twice_panics() {
 #[test]
 #[should_panic(expected = "used extents overlap")]
 fn overlapping_extents_panic() {
-    FreeSpace::around(vec![(0, 10), (9, 10)]);
+    FreeSpace::from_used(vec![(0, 10), (9, 10)]);
 }
 
 #[test]
@@ -48,24 +48,24 @@ fn completing_a_partly_received_snapshot_panics() {
 #[test]
 fn impossible_locators_and_sizes_are_not_decoded() {
     assert_eq!([locator(0, 0), locator(u64::MAX, 1)], [None, None]);
-    assert!(Size::from_record(&[0xff; 40]).is_none());
+    assert!(SimulatedSize::from_record(&[0xff; 40]).is_none());
 }
 
 #[test]
 fn locators_that_contradict_each_other_are_corruption_of_the_database() {
     let value = Bytes::from(vec![7; 100]);
     let new = || ValueFile::new(Arc::new(MemoryDisk::default()), 1);
-    let damage = |error: Option<Fatal>| error.and_then(|error| error.damage());
+    let damage = |error: Option<Fatal>| error.and_then(|error| error.corruption());
     for offset in 0..40 {
         let (stored, other) = (locator(10, 10).unwrap(), locator(offset, 5).unwrap());
         let written = new().write(&[&value], || Ok(vec![stored, other]));
         let overlaps = (6..20).contains(&offset);
-        assert_eq!(damage(written.err()), overlaps.then_some(Damage::Database), "{offset}");
+        assert_eq!(damage(written.err()), overlaps.then_some(Corruption::Database), "{offset}");
 
         let values = new();
         values.write(&[&value], || Ok(vec![stored, locator(45, 5).unwrap()])).unwrap();
         values.retire(&Epoch::default(), vec![stored, other]);
-        assert_eq!(damage(values.reclaim().err()), Some(Damage::Database), "{offset}");
+        assert_eq!(damage(values.reclaim().err()), Some(Corruption::Database), "{offset}");
     }
 }
 
@@ -89,7 +89,7 @@ fn a_truncated_or_flipped_file_is_an_error_or_the_stored_data() {
         (name, bytes)
     };
     let intact = Vec::from_iter(disk.list().unwrap().into_iter().map(read));
-    for target in [files::name(1), files::values(1), files::closed(1)] {
+    for target in [files::name(1), files::values_name(1), files::shutdown_record_name(1)] {
         for (step, truncates) in (0..24).flat_map(|step| [(step, false), (step, true)]) {
             let copy = MemoryDisk::default();
             for (name, mut bytes) in intact.clone() {

@@ -1,4 +1,4 @@
-//! Writes in memory that wait for a flush or are being flushed.
+//! The write buffer: in-memory writes that wait for a flush or are being flushed.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::Bucket;
 use super::size::entry_bytes;
 
-/// The memory for an entry besides its bytes: two handles and a place in the tree.
+/// The memory overhead of an entry: two `Bytes` handles and a slot in the B-tree.
 const ENTRY_OVERHEAD: usize = 96;
 
 /// The last write to each key, by bucket. `None` means that the key was deleted.
@@ -19,7 +19,7 @@ pub(super) struct Layer {
     bytes: usize,
     /// Bytes of the entries written to [`Bucket::Key`].
     revision_bytes: u64,
-    /// The number of deletions in that bucket.
+    /// The number of deletions in the key bucket.
     deleted_revisions: usize,
 }
 
@@ -68,7 +68,8 @@ impl Layer {
         self.bytes
     }
 
-    /// The size of the layer's revisions, for [`Size::total_with`](super::size::Size).
+    /// The bytes of the layer's revisions, for
+    /// [`SimulatedSize::total_with`](super::size::SimulatedSize).
     pub(super) fn revision_bytes(&self) -> u64 {
         self.revision_bytes
     }
@@ -86,12 +87,12 @@ impl Layer {
 pub(super) struct Overlay {
     entries: BTreeMap<Bytes, Option<Bytes>>,
     /// The last key that the overlay covers; `None` if it covers everything from its start on.
-    horizon: Option<Bytes>,
+    upper_bound: Option<Bytes>,
 }
 
 impl Overlay {
-    /// The writes of `layers` (newest first) to `bucket` from `from` on. It visits at most `limit`
-    /// entries of each layer, because a lock is held meanwhile.
+    /// Collects the writes of `layers` (newest first) to `bucket`, starting at `from`. Visits at
+    /// most `limit` entries per layer, because the caller holds a lock.
     pub(super) fn new<'a>(
         layers: impl Iterator<Item = &'a Layer>,
         bucket: Bucket,
@@ -99,38 +100,38 @@ impl Overlay {
         limit: usize,
     ) -> Overlay {
         let mut entries = BTreeMap::new();
-        let mut horizon: Option<Bytes> = None;
+        let mut upper_bound: Option<Bytes> = None;
         for layer in layers {
-            let stretch =
+            let range =
                 layer.entries(bucket).range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
-            for (seen, (key, value)) in stretch.enumerate() {
-                if horizon.as_ref().is_some_and(|horizon| key > horizon) {
+            for (visited, (key, value)) in range.enumerate() {
+                if upper_bound.as_ref().is_some_and(|upper_bound| key > upper_bound) {
                     break;
                 }
                 entries.entry(key.clone()).or_insert_with(|| value.clone());
-                if seen + 1 >= limit {
-                    horizon = Some(key.clone());
+                if visited + 1 >= limit {
+                    upper_bound = Some(key.clone());
                     break;
                 }
             }
         }
-        Overlay { entries, horizon }
+        Overlay { entries, upper_bound }
     }
 
-    /// How many stored entries the overlay may hide.
+    /// The number of deletions in the overlay, each of which may hide a stored entry.
     pub(super) fn removals(&self) -> usize {
         self.entries.values().filter(|value| value.is_none()).count()
     }
 
     /// Limits the overlay to keys up to `last`.
     pub(super) fn end_at(&mut self, last: &Bytes) {
-        if self.horizon.as_ref().is_none_or(|horizon| last < horizon) {
-            self.horizon = Some(last.clone());
+        if self.upper_bound.as_ref().is_none_or(|upper_bound| last < upper_bound) {
+            self.upper_bound = Some(last.clone());
         }
     }
 
-    pub(super) fn horizon(&self) -> Option<Bytes> {
-        self.horizon.clone()
+    pub(super) fn upper_bound(&self) -> Option<Bytes> {
+        self.upper_bound.clone()
     }
 
     /// Merges the overlay with `stored`, up to the last key that it covers, into at most `limit`
@@ -141,7 +142,8 @@ impl Overlay {
         limit: usize,
         page: &mut Vec<(Bytes, V)>,
     ) {
-        let within = |key: &Bytes| self.horizon.as_ref().is_none_or(|horizon| key <= horizon);
+        let within =
+            |key: &Bytes| self.upper_bound.as_ref().is_none_or(|upper_bound| key <= upper_bound);
         let mut newer = self.entries.into_iter().take_while(|(key, _)| within(key)).peekable();
         let mut older = stored.into_iter().take_while(|(key, _)| within(key)).peekable();
         while page.len() < limit {

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 
 use super::Bucket;
-use super::values::{Locator, Stored};
+use super::values::{Locator, StoredValue};
 
 /// The length of the checksum after each value, in bytes.
-pub(super) const CHECKSUM: usize = 4;
-/// Added to the bucket's number in the checksum of a locator, which marks it as one.
-pub(super) const LOCATOR_MARK: u8 = 0x80;
+pub(super) const CHECKSUM_BYTES: usize = 4;
+/// Added to the bucket's number in a locator's checksum, to distinguish locators from inline
+/// values.
+pub(super) const LOCATOR_TAG: u8 = 0x80;
 
 /// A record without its checksum.
 #[derive(Clone, Copy)]
@@ -19,37 +20,37 @@ pub(super) enum Record<'a> {
 
 impl Record<'_> {
     /// The record in `stored`; `None` if it fails its checksum.
-    pub(super) fn verified<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
+    pub(super) fn verify<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
         // Few values have a locator's length, so this order rarely computes two checksums.
         if let Some(locator) = stored_locator(bucket, key, stored) {
             return Some(Record::Locator(locator));
         }
-        let (value, sum) = stored.split_last_chunk::<CHECKSUM>()?;
+        let (value, sum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
         let is_intact = u32::from_le_bytes(*sum) == checksum(bucket as u8, key, value);
         is_intact.then_some(Record::Value(value))
     }
 }
 
-impl From<Record<'_>> for Stored {
-    fn from(record: Record<'_>) -> Stored {
+impl From<Record<'_>> for StoredValue {
+    fn from(record: Record<'_>) -> StoredValue {
         match record {
-            Record::Value(value) => Stored::Value(Bytes::copy_from_slice(value)),
-            Record::Locator(locator) => Stored::Located(locator),
+            Record::Value(value) => StoredValue::Value(Bytes::copy_from_slice(value)),
+            Record::Locator(locator) => StoredValue::Located(locator),
         }
     }
 }
 
-/// The locator in `stored`; `None` if that is a value, or damaged.
+/// The locator in `stored`; `None` if the record is an inline value or is corrupt.
 pub(super) fn stored_locator(bucket: Bucket, key: &[u8], stored: &[u8]) -> Option<Locator> {
-    let (bytes, sum) = stored.split_last_chunk::<CHECKSUM>()?;
+    let (bytes, sum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
     let locator = Locator::decode(bytes)?;
-    let expected = checksum(bucket as u8 + LOCATOR_MARK, key, bytes);
+    let expected = checksum(bucket as u8 + LOCATOR_TAG, key, bytes);
     (u32::from_le_bytes(*sum) == expected).then_some(locator)
 }
 
-/// The checksum of a record. It includes the bucket's number and the key, so that a record in the
-/// wrong place is noticed.
+/// The checksum of a record. It includes the bucket's number and the key, so that a misplaced
+/// record is detected.
 pub(super) fn checksum(bucket: u8, key: &[u8], value: &[u8]) -> u32 {
-    let of_place = crc32c::crc32c_append(crc32c::crc32c(&[bucket]), key);
-    crc32c::crc32c_append(of_place, value)
+    let key_checksum = crc32c::crc32c_append(crc32c::crc32c(&[bucket]), key);
+    crc32c::crc32c_append(key_checksum, value)
 }

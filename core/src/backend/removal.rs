@@ -1,6 +1,6 @@
 //! Removes many keys from a table.
 //!
-//! redb rewrites a leaf for each key that is removed by itself, but only once for all keys that
+//! redb rewrites a leaf for each key that is removed individually, but only once for all keys that
 //! `retain_in` rejects. That call visits its whole range, so it is given only dense runs of keys.
 
 use bytes::Bytes;
@@ -8,10 +8,11 @@ use redb::ReadableTable;
 
 type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
-/// A run ends at this many consecutive entries that stay.
-const GAP: usize = 16;
-/// The most keys in a run. Its pages are read twice, and should still be cached.
-const RUN_KEYS: usize = 512;
+/// A run of keys to remove ends after this many consecutive entries that are kept.
+const MAX_GAP: usize = 16;
+/// The maximum number of keys in a run. Its pages are read twice, and should still be cached the
+/// second time.
+const MAX_RUN_KEYS: usize = 512;
 
 /// Removes the ascending `keys`, and passes each that exists to `removed`, with its stored value.
 pub(super) fn remove_all(
@@ -21,7 +22,7 @@ pub(super) fn remove_all(
 ) -> Result<(), redb::Error> {
     assert!(keys.is_sorted(), "the keys to remove must ascend");
     while !keys.is_empty() {
-        let (run, rest) = keys.split_at(run_length(table, &keys[..keys.len().min(RUN_KEYS)])?);
+        let (run, rest) = keys.split_at(run_length(table, &keys[..keys.len().min(MAX_RUN_KEYS)])?);
         let mut pending = run.iter().peekable();
         table.retain_in(&run[0][..]..=&run[run.len() - 1][..], |key, value| {
             while pending.next_if(|missing| missing[..] < *key).is_some() {}
@@ -32,11 +33,11 @@ pub(super) fn remove_all(
     Ok(())
 }
 
-/// How many of the first `keys` are close to each other in the table; at least one.
+/// How many leading `keys` are close to each other in the table; at least one.
 fn run_length(table: &Table<'_>, keys: &[&Bytes]) -> Result<usize, redb::Error> {
     let (mut length, mut gap) = (1, 0);
     let mut entries = table.range(&keys[0][..]..)?;
-    while length < keys.len() && gap <= GAP {
+    while length < keys.len() && gap <= MAX_GAP {
         let Some(entry) = entries.next() else { return Ok(keys.len()) };
         let (key, _) = entry?;
         gap += 1;
@@ -71,11 +72,11 @@ mod tests {
                 table.insert(&key[..], &key[..]).unwrap();
             }
             let mut removed = Vec::new();
-            let note = |key: &Bytes, value: &[u8]| {
+            let on_removed = |key: &Bytes, value: &[u8]| {
                 assert_eq!(key, value);
                 removed.push(key.clone());
             };
-            remove_all(&mut table, &Vec::from_iter(&keys), note).unwrap();
+            remove_all(&mut table, &Vec::from_iter(&keys), on_removed).unwrap();
             assert!(removed.iter().eq(stored.intersection(&keys)), "{percent}%");
             let left = table.iter().unwrap().map(|entry| entry.unwrap().0.value().to_vec());
             assert!(left.eq(stored.difference(&keys).map(|key| key.to_vec())), "{percent}%");

@@ -4,42 +4,44 @@
 use std::sync::Arc;
 
 use super::database::Database;
-use super::defragment::Writing;
+use super::defragment::WriteGuard;
 use super::layer::Layer;
-use super::recent::Recent;
-use super::{Backend, BackendOptions, BackendView, Restorer, files, own};
+use super::write_cache::WriteCache;
+use super::{Backend, BackendOptions, BackendView, Restorer, files, local_records};
 use crate::error::Fatal;
 
-/// A complete file, newer than the current one, that can replace it. Flushes wait meanwhile.
-pub struct Restored<'a> {
+/// A complete database file that is newer than the current one and ready to replace it. Flushes are
+/// blocked while this exists.
+pub struct RestoredDatabase<'a> {
     backend: &'a Backend,
     database: Arc<Database>,
-    writing: Writing<'a>,
+    writing: WriteGuard<'a>,
 }
 
 /// The replaced file. Closing it takes a while, so this is done after the swap.
-pub struct Replaced<'a> {
+pub struct ReplacedDatabase<'a> {
     backend: &'a Backend,
-    _writing: Writing<'a>,
-    /// The writes in memory that the new state replaces.
-    void: (Layer, Recent),
+    _writing: WriteGuard<'a>,
+    /// The old pending writes and write cache, kept here to be dropped after the swap.
+    discarded: (Layer, WriteCache),
     old: Arc<Database>,
     /// The number of the new file.
     number: u64,
 }
 
 impl Backend {
-    /// Begins a new database file for the chunks of another member's [`BackendView`] (a raft
-    /// snapshot). It keeps this member's [`own`] records.
+    /// Creates a new database file for the chunks of another member's [`BackendView`] (a raft
+    /// snapshot). This member's [`local_records`] are preserved.
     pub fn restorer(&self) -> Result<Restorer, Fatal> {
-        let own = own::records(self)?;
+        let local = local_records::records(self)?;
         let _numbering = self.numbering.lock();
-        Ok(Restorer::create(self.disk.clone(), self.same_format())?.keeping(own))
+        Ok(Restorer::create(self.disk.clone(), self.same_format_options())?
+            .with_local_records(local))
     }
 
-    /// The options for a new database that an operator has not asked for. It must keep the current
-    /// format, so that the member can return to an older release.
-    pub(crate) fn same_format(&self) -> BackendOptions {
+    /// The options for a new database that the operator has not requested. They keep the current
+    /// file format, so that the member can still be downgraded.
+    pub(crate) fn same_format_options(&self) -> BackendOptions {
         BackendOptions {
             large_value_bytes: self.state().database.large_value_bytes(),
             ..self.options
@@ -47,9 +49,9 @@ impl Backend {
     }
 
     /// Opens the file that a [`Restorer`](super::Restorer) has finished.
-    pub fn restored(&self) -> Result<Restored<'_>, Fatal> {
+    pub fn open_restored(&self) -> Result<RestoredDatabase<'_>, Fatal> {
         let mut writing = self.writing.lock();
-        // A copy of the current file is no longer needed.
+        // Cancel any running defragmentation: its copy is no longer needed.
         drop(writing.take());
         // The layer of a failed flush stays visible, and would hide the restored values.
         self.check_not_failed()?;
@@ -58,13 +60,13 @@ impl Backend {
             return Err(Fatal::Invariant("there is no restored database to adopt".into()));
         };
         let database = Database::open(self.disk.clone(), number, self.options)?;
-        Ok(Restored::new(self, database, writing))
+        Ok(RestoredDatabase::new(self, database, writing))
     }
 }
 
-impl<'a> Restored<'a> {
-    pub(super) fn new(backend: &'a Backend, database: Database, writing: Writing<'a>) -> Self {
-        Restored { backend, database: Arc::new(database), writing }
+impl<'a> RestoredDatabase<'a> {
+    pub(super) fn new(backend: &'a Backend, database: Database, writing: WriteGuard<'a>) -> Self {
+        RestoredDatabase { backend, database: Arc::new(database), writing }
     }
 
     /// A view of the new state.
@@ -73,37 +75,43 @@ impl<'a> Restored<'a> {
     }
 
     /// Replaces the state. All pending writes are dropped; open views keep the old state.
-    pub fn adopt(self) -> Replaced<'a> {
+    pub fn install(self) -> ReplacedDatabase<'a> {
         self.swap(true)
     }
 
     /// Replaces only the file, and keeps the pending writes.
-    pub(super) fn adopt_beside_pending(self) -> Replaced<'a> {
+    pub(super) fn install_keeping_pending(self) -> ReplacedDatabase<'a> {
         self.swap(false)
     }
 
-    fn swap(self, replaces_pending: bool) -> Replaced<'a> {
-        let Restored { backend, database, writing } = self;
+    fn swap(self, replaces_pending: bool) -> ReplacedDatabase<'a> {
+        let RestoredDatabase { backend, database, writing } = self;
         let number = database.number();
         let mut state = backend.state_mut();
         let pending =
             if replaces_pending { std::mem::take(&mut state.pending) } else { Layer::default() };
-        let empty = Recent::new(backend.options.recent_bytes);
-        let recent = std::mem::replace(&mut state.recent, empty);
+        let empty = WriteCache::new(backend.options.write_cache_bytes);
+        let write_cache = std::mem::replace(&mut state.write_cache, empty);
         let old = std::mem::replace(&mut state.database, database);
         drop(state);
-        Replaced { backend, _writing: writing, void: (pending, recent), old, number }
+        ReplacedDatabase {
+            backend,
+            _writing: writing,
+            discarded: (pending, write_cache),
+            old,
+            number,
+        }
     }
 }
 
-impl Replaced<'_> {
+impl ReplacedDatabase<'_> {
     /// Closes and removes the old file and all earlier ones.
     pub fn remove(self) -> Result<(), Fatal> {
-        let Replaced { backend, _writing, void, old, number } = self;
+        let ReplacedDatabase { backend, _writing, discarded, old, number } = self;
         let database = backend.state().database.clone();
         backend.limit_client_views(&old, &database);
         // Closing a file syncs it, which takes a while.
-        drop((void, old));
+        drop((discarded, old));
         files::remove_below(&*backend.disk, number)
     }
 }

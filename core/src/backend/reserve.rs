@@ -1,7 +1,7 @@
 //! Keeps the copy of a defragmentation from filling the disk.
 //!
-//! The log and the database are written meanwhile, and the member stops if one of their writes
-//! fails. So the copy's writes fail earlier, while there is still room for those.
+//! The log and the database are written during a defragmentation, and the member stops if one of
+//! those writes fails. So the copy's writes fail early, while there is still space for them.
 
 use std::io;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use crate::error::Fatal;
 use crate::humanize::humanize_bytes;
 use crate::platform::{Disk, File};
 
-/// The reserve is a quarter of the space that is free at first, but at most this many bytes. With a
-/// fixed size, a nearly full disk could not get space back from a nearly empty database.
-const LARGEST_RESERVE: u64 = 64 << 20;
+/// The reserve is a quarter of the initially free space, but at most this many bytes. With a fixed
+/// reserve, a nearly full disk could not reclaim space from a nearly empty database.
+const MAX_RESERVE_BYTES: u64 = 64 << 20;
 /// The free space is measured again after this many bytes were written.
-const MEASURE_BYTES: u64 = 256 << 10;
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 
 /// A disk on which writes fail if they would leave less than the reserve.
 #[derive(Clone)]
@@ -26,21 +26,22 @@ pub(super) struct ReservingDisk {
 }
 
 impl ReservingDisk {
-    /// The disk for a copy of the file `name`. Fails if not even `least` bytes fit.
-    pub(super) fn new(disk: Arc<dyn Disk>, name: &str, least: u64) -> Result<Self, Fatal> {
-        let reserve = disk.free_bytes(name).map_or(0, |free| LARGEST_RESERVE.min(free / 4));
+    /// Wraps `disk` for a copy of the file `name`. Fails if not even `min_bytes` fit.
+    pub(super) fn new(disk: Arc<dyn Disk>, name: &str, min_bytes: u64) -> Result<Self, Fatal> {
+        let reserve = disk.free_bytes(name).map_or(0, |free| MAX_RESERVE_BYTES.min(free / 4));
         let disk = ReservingDisk { disk, reserve };
-        disk.check_room(name, least).map_err(|error| files::failed("copying", name, error))?;
+        disk.check_free_space(name, min_bytes)
+            .map_err(|error| files::io_error("copying", name, error))?;
         Ok(disk)
     }
 
-    fn check_room(&self, name: &str, bytes: u64) -> io::Result<()> {
+    fn check_free_space(&self, name: &str, bytes: u64) -> io::Result<()> {
         if self.disk.free_bytes(name).is_none_or(|free| free >= bytes + self.reserve) {
             return Ok(());
         }
         let text = format!(
             "no space left on device: {} must hold a copy of the data and {} for current writes",
-            self.disk.folder_of(name),
+            self.disk.directory_of(name),
             humanize_bytes(self.reserve)
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, text))
@@ -79,16 +80,16 @@ impl File for ReservingFile {
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let bytes = data.len() as u64;
         let before = self.written.fetch_add(bytes, Ordering::Relaxed);
-        if before % MEASURE_BYTES + bytes >= MEASURE_BYTES {
-            self.disk.check_room(&self.name, bytes)?;
+        if before % SPACE_CHECK_INTERVAL_BYTES + bytes >= SPACE_CHECK_INTERVAL_BYTES {
+            self.disk.check_free_space(&self.name, bytes)?;
         }
         self.file.write_at(offset, data)
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.file.set_len(length)?;
-        // On most file systems a longer file takes no space yet, so this is measured afterwards.
-        self.disk.check_room(&self.name, 0)
+        // On most file systems, extending a file allocates no space yet, so check afterwards.
+        self.disk.check_free_space(&self.name, 0)
     }
 
     fn len(&self) -> io::Result<u64> {

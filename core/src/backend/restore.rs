@@ -7,20 +7,20 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::database::Database;
 use super::layer::Layer;
-use super::snapshot::{END, FRAME_HEADER, RECORD_HEADER};
-use super::{BackendOptions, Bucket, Entries, files, own};
+use super::snapshot::{END_MARKER, FRAME_HEADER, RECORD_HEADER};
+use super::{BackendOptions, Bucket, Entries, files, local_records};
 use crate::error::Fatal;
 use crate::limits::PEER_MESSAGE_BYTES;
 use crate::platform::Disk;
 
-/// How many bytes are collected before they are written to the file.
+/// How many bytes are buffered before they are written to the file.
 const STAGE_BYTES: usize = 8 << 20;
 
 /// Writes a new database file. If it is dropped before [`Restorer::finish`], the file is removed.
 pub struct Restorer {
     disk: Arc<dyn Disk>,
     number: u64,
-    /// `None` once the last commit has begun.
+    /// The new database; `None` once the final commit has begun.
     database: Option<Database>,
     layer: Layer,
     /// The size at which `layer` is written.
@@ -29,18 +29,18 @@ pub struct Restorer {
     sync_bytes: usize,
     unsynced_bytes: usize,
     /// Received bytes of an incomplete frame.
-    partial: BytesMut,
+    partial_frame: BytesMut,
     records: u64,
-    ended: bool,
-    /// The receiving member's own records, which replace the sender's.
-    own: Entries,
+    is_stream_ended: bool,
+    /// The receiving member's local records, which replace the sender's.
+    local: Entries,
 }
 
 impl Restorer {
-    /// Creates a new file. No other file may be created on the disk meanwhile; see
+    /// Creates a new file. No other file may be created on the disk concurrently; see
     /// [`Backend::restorer`](super::Backend::restorer).
     pub(crate) fn create(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Restorer, Fatal> {
-        let number = files::highest(&*disk)?.checked_add(1).ok_or_else(|| {
+        let number = files::highest_number(&*disk)?.checked_add(1).ok_or_else(|| {
             let detail = "its number is impossibly high".to_owned();
             Fatal::Corrupt { file: files::name(u64::MAX), offset: 0, detail }
         })?;
@@ -55,10 +55,10 @@ impl Restorer {
             stage_bytes,
             sync_bytes: stage_bytes,
             unsynced_bytes: 0,
-            partial: BytesMut::new(),
+            partial_frame: BytesMut::new(),
             records: 0,
-            ended: false,
-            own: Entries::new(),
+            is_stream_ended: false,
+            local: Entries::new(),
         })
     }
 
@@ -67,63 +67,64 @@ impl Restorer {
         self.number
     }
 
-    /// Writes in smaller stages, without syncing more often.
-    pub(crate) fn in_stages_of(mut self, bytes: usize) -> Restorer {
+    /// Sets a smaller write buffer, without syncing more often.
+    pub(crate) fn with_stage_bytes(mut self, bytes: usize) -> Restorer {
         self.stage_bytes = bytes;
         self
     }
 
-    /// Replaces the sender's own records by `own`.
-    pub(crate) fn keeping(mut self, own: Entries) -> Restorer {
-        self.own = own;
+    /// Replaces the sender's local records with `local`.
+    pub(crate) fn with_local_records(mut self, local: Entries) -> Restorer {
+        self.local = local;
         self
     }
 
-    /// Takes the next bytes of the stream from [`Chunks`](super::Chunks), cut anywhere.
+    /// Consumes the next bytes of the stream from [`Chunks`](super::Chunks), which may be split at
+    /// any offset.
     ///
-    /// Fails if they are damaged; the restorer cannot be used any more then.
+    /// Fails if the bytes are corrupt, after which the restorer must not be used.
     pub fn write_chunk(&mut self, bytes: &[u8]) -> Result<(), Fatal> {
-        self.partial.extend_from_slice(bytes);
-        while self.partial.len() >= FRAME_HEADER {
-            let mut header = &self.partial[..FRAME_HEADER];
+        self.partial_frame.extend_from_slice(bytes);
+        while self.partial_frame.len() >= FRAME_HEADER {
+            let mut header = &self.partial_frame[..FRAME_HEADER];
             let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
-            let end = length == END;
+            let end = length == END_MARKER;
             let length = if end { 8 } else { length as usize };
-            if self.ended || length > PEER_MESSAGE_BYTES {
-                return Err(damaged("it has trailing data or an oversized frame"));
+            if self.is_stream_ended || length > PEER_MESSAGE_BYTES {
+                return Err(corrupt_snapshot("it has trailing data or an oversized frame"));
             }
-            if self.partial.len() < FRAME_HEADER + length {
+            if self.partial_frame.len() < FRAME_HEADER + length {
                 break;
             }
-            self.partial.advance(FRAME_HEADER);
-            let mut payload = self.partial.split_to(length).freeze();
+            self.partial_frame.advance(FRAME_HEADER);
+            let mut payload = self.partial_frame.split_to(length).freeze();
             if crc32c::crc32c(&payload) != checksum {
-                return Err(damaged("a frame fails its checksum"));
+                return Err(corrupt_snapshot("a frame fails its checksum"));
             }
             if end {
-                self.ended = true;
+                self.is_stream_ended = true;
                 if payload.get_u64_le() != self.records {
-                    return Err(damaged("records are missing"));
+                    return Err(corrupt_snapshot("records are missing"));
                 }
             } else {
-                self.records_of(payload)?;
+                self.write_records(payload)?;
             }
         }
         Ok(())
     }
 
-    fn records_of(&mut self, mut payload: Bytes) -> Result<(), Fatal> {
+    fn write_records(&mut self, mut payload: Bytes) -> Result<(), Fatal> {
         while !payload.is_empty() {
             if payload.len() < RECORD_HEADER {
-                return Err(damaged("a record is truncated"));
+                return Err(corrupt_snapshot("a record is truncated"));
             }
             let number = payload.get_u8();
             let (key, value) = (payload.get_u32_le() as usize, payload.get_u32_le() as usize);
             if key.saturating_add(value) > payload.len() {
-                return Err(damaged("a record is truncated"));
+                return Err(corrupt_snapshot("a record is truncated"));
             }
             let Some(bucket) = Bucket::from_number(number) else {
-                // The checksum is correct, so the sender did mean this bucket.
+                // The checksum is correct, so the unknown bucket is not corruption.
                 return Err(Fatal::Backend(format!(
                     "the received snapshot was made by a newer release of Coracle: it has bucket \
                      {number}, which this one does not know; start that release here too"
@@ -131,15 +132,15 @@ impl Restorer {
             };
             let (key, value) = (payload.split_to(key), payload.split_to(value));
             self.records += 1;
-            if !own::is_own(bucket, &key) {
-                self.record(bucket, key, value)?;
+            if !local_records::is_local(bucket, &key) {
+                self.put(bucket, key, value)?;
             }
         }
         Ok(())
     }
 
     /// Adds one entry.
-    pub(crate) fn record(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
+    pub(crate) fn put(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
         self.layer.put(bucket, key, value);
         self.stage_if_full()
     }
@@ -167,18 +168,18 @@ impl Restorer {
 
     /// Makes the file durable and marks it as complete. Fails if the stream has not ended.
     pub fn finish(mut self) -> Result<(), Fatal> {
-        if !self.ended || !self.partial.is_empty() {
-            return Err(damaged("it ended early"));
+        if !self.is_stream_ended || !self.partial_frame.is_empty() {
+            return Err(corrupt_snapshot("it ended early"));
         }
-        for (key, value) in take(&mut self.own) {
-            self.record(Bucket::Meta, key, value)?;
+        for (key, value) in take(&mut self.local) {
+            self.put(Bucket::Meta, key, value)?;
         }
         self.complete()
     }
 
     pub(crate) fn complete(mut self) -> Result<(), Fatal> {
-        assert!(self.partial.is_empty(), "a database is completed within a frame");
-        assert!(self.own.is_empty(), "a database is completed without the member's records");
+        assert!(self.partial_frame.is_empty(), "a database is completed within a frame");
+        assert!(self.local.is_empty(), "a database is completed without the member's records");
         let Some(database) = self.database.take() else {
             return Err(Fatal::Invariant("a restorer finishes once".into()));
         };
@@ -186,8 +187,8 @@ impl Restorer {
         // This commit also makes the staged ones durable.
         let committed = database.commit_packed(&self.layer)?;
         drop(database);
-        // Closed first, because the next process must open the file alone, and closing writes to
-        // it.
+        // Close before marking the file complete: the next opener needs exclusive access, and
+        // closing writes to the file.
         committed.close()?;
         files::mark_complete(&*self.disk, number)
     }
@@ -209,6 +210,6 @@ fn discard(disk: &dyn Disk, number: u64) {
     }
 }
 
-fn damaged(detail: &str) -> Fatal {
+fn corrupt_snapshot(detail: &str) -> Fatal {
     Fatal::Backend(format!("the received snapshot is corrupt: {detail}"))
 }

@@ -1,9 +1,9 @@
-//! Reads what is left of a damaged database file.
+//! Salvages the intact entries of a corrupt database file.
 //!
-//! If one page fails its checksum, redb reads nothing of the file. This module reads the pages by
-//! their documented layout. It ignores the pages' checksums and checks that of every value, so a
-//! damaged byte costs only its entry. Missing entries are then looked for in all pages of the file,
-//! some of which are older copies: a revision never changes.
+//! If one page fails its checksum, redb reads nothing of the file. This module parses the pages by
+//! their documented layout. It ignores the page checksums and verifies the checksum of every value,
+//! so a corrupt byte costs only its entry. It then searches all pages of the file for missing
+//! entries. Some of those pages are older copies, which is safe because a revision never changes.
 
 use std::collections::{BTreeSet, HashSet};
 use std::io;
@@ -18,7 +18,7 @@ use crate::platform::File;
 /// The first bytes of our database files.
 pub const MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
 
-/// Offsets in the header.
+/// Byte offsets in redb's file header.
 const PRIMARY_SLOT: usize = 9;
 const LAYOUT: usize = 12;
 const SLOTS: [usize; 2] = [64, 192];
@@ -28,40 +28,47 @@ const HEADER_BYTES: usize = 320;
 
 const LEAF: u8 = 1;
 const BRANCH: u8 = 2;
-/// Where a table's definition has the number of its root page.
+/// The offset of the root page number in a table's definition.
 const ROOT_IN_DEFINITION: usize = 10;
 
-/// Receives an entry.
-pub type Take<'a> = dyn FnMut(Bucket, Bytes, Bytes) + 'a;
+/// A callback that receives each salvaged entry.
+pub type EntrySink<'a> = dyn FnMut(Bucket, Bytes, Bytes) + 'a;
 
-/// What could not be read.
+/// The data that could not be salvaged.
 #[derive(Debug, Default)]
 pub struct Losses {
     /// Keys whose values are missing or fail their checksums.
     pub entries: Vec<(Bucket, Bytes)>,
     /// Unreadable pages. Their entries may have been found elsewhere.
     pub pages: u64,
-    /// Whether the database refers to a file of large values that was not given.
-    pub lacks_values: bool,
+    /// Whether the database refers to a value file that was not provided.
+    pub is_value_file_missing: bool,
 }
 
-/// Passes all intact entries of `file` to `take`, each once. `values` is its file of large values.
+/// Passes each intact entry of `file` to `sink`, once. `values` is the database's value file.
 pub fn salvage(
     file: &dyn File,
     values: Option<&dyn File>,
-    take: &mut Take<'_>,
+    sink: &mut EntrySink<'_>,
 ) -> io::Result<Losses> {
     let mut header = vec![0; HEADER_BYTES];
     file.read_exact_at(0, &mut header)?;
     let length = file.len()?;
-    let layout = Layout::of(&header);
-    let mut reader = Reader { file, length, layout, pages: HashSet::new(), losses: 0 };
-    let (keys, damaged) = (BTreeSet::new(), BTreeSet::new());
-    let mut found =
-        Found { take, values, keys, damaged, torn: 0, has_locators: false, takes_strays: false };
+    let layout = Layout::parse(&header);
+    let mut reader = PageReader { file, length, layout, pages: HashSet::new(), losses: 0 };
+    let (keys, corrupt) = (BTreeSet::new(), BTreeSet::new());
+    let mut found = Collector {
+        sink,
+        values,
+        keys,
+        corrupt,
+        torn_leaves: 0,
+        has_locators: false,
+        includes_orphans: false,
+    };
     let primary = usize::from(header[PRIMARY_SLOT] & 1);
     let (slot, other) = (SLOTS[primary], SLOTS[1 - primary]);
-    // The other slot has the previous commit, unless the header is damaged or the last write was
+    // The other slot has the previous commit, unless the header is corrupt or the last write was
     // interrupted.
     let transaction = |slot| number(&header, slot + TRANSACTION_IN_SLOT);
     let is_newest = transaction(slot) > transaction(other);
@@ -83,20 +90,20 @@ pub fn salvage(
         }
         for leaf in reader.leaves(number(table, ROOT_IN_DEFINITION).unwrap_or_default()) {
             let page = reader.read(leaf)?;
-            found.take_all(&page, Some(bucket));
+            found.collect_leaf(&page, Some(bucket));
         }
     }
-    found.takes_strays = reader.losses + found.torn > 0 || !is_newest;
-    if found.takes_strays || !found.damaged.is_empty() {
+    found.includes_orphans = reader.losses + found.torn_leaves > 0 || !is_newest;
+    if found.includes_orphans || !found.corrupt.is_empty() {
         for at in (0..length).step_by(reader.layout.page as usize) {
             if let Some(page) = reader.leaf(at)? {
-                found.take_all(&page, None);
+                found.collect_leaf(&page, None);
             }
         }
     }
-    let lost = found.damaged.difference(&found.keys).cloned().collect();
-    let lacks_values = found.has_locators && values.is_none();
-    Ok(Losses { entries: lost, pages: reader.losses + found.torn, lacks_values })
+    let lost = found.corrupt.difference(&found.keys).cloned().collect();
+    let is_value_file_missing = found.has_locators && values.is_none();
+    Ok(Losses { entries: lost, pages: reader.losses + found.torn_leaves, is_value_file_missing })
 }
 
 /// The positions of pages in the file, in bytes.
@@ -108,10 +115,11 @@ struct Layout {
 }
 
 impl Layout {
-    /// The layout in `header` or, if that is invalid, the one of all our files.
-    fn of(header: &[u8]) -> Layout {
-        let field = |place: usize| {
-            let bytes = header.get(LAYOUT + 4 * place..).and_then(|rest| rest.first_chunk());
+    /// Parses the layout from `header`. If that is invalid, falls back to the layout that all our
+    /// files use.
+    fn parse(header: &[u8]) -> Layout {
+        let field = |index: usize| {
+            let bytes = header.get(LAYOUT + 4 * index..).and_then(|rest| rest.first_chunk());
             bytes.map_or(0, |bytes| u64::from(u32::from_le_bytes(*bytes)))
         };
         let page = Some(field(0)).filter(|page| page.is_power_of_two() && *page >= 512);
@@ -120,20 +128,20 @@ impl Layout {
         Layout { page, region_header, region: region_header + field(2) * page }
     }
 
-    /// The position of the page that its parent calls `number`. The number consists of the size as
-    /// a power of two, the region, and the index in it.
+    /// The byte range of the page with page number `number`, which encodes the page's size as a
+    /// power of two, its region, and its index in the region.
     fn range(&self, number: u64) -> Option<Range<u64>> {
         let order = number >> 59;
-        let place = number & (0xf_ffff >> order);
+        let index = number & (0xf_ffff >> order);
         let region = (number >> 20) & 0xf_ffff;
         let length = self.page.checked_mul(1 << order)?;
-        let start = region.checked_mul(self.region)?.checked_add(place.checked_mul(length)?)?;
+        let start = region.checked_mul(self.region)?.checked_add(index.checked_mul(length)?)?;
         let start = start.checked_add(self.page + self.region_header)?;
         Some(start..start.checked_add(length)?)
     }
 }
 
-struct Reader<'a> {
+struct PageReader<'a> {
     file: &'a dyn File,
     length: u64,
     layout: Layout,
@@ -142,7 +150,7 @@ struct Reader<'a> {
     losses: u64,
 }
 
-impl Reader<'_> {
+impl PageReader<'_> {
     fn read(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
         let mut page = vec![0; usize::try_from(range.end - range.start).unwrap_or(0)];
         self.file.read_exact_at(range.start, &mut page)?;
@@ -152,22 +160,22 @@ impl Reader<'_> {
     /// The leaves of the tree below page `root`, in order.
     fn leaves(&mut self, root: u64) -> Vec<Range<u64>> {
         let mut leaves = Vec::new();
-        let mut waiting = vec![root];
-        while let Some(number) = waiting.pop() {
+        let mut stack = vec![root];
+        while let Some(number) = stack.pop() {
             let range = self.layout.range(number).filter(|range| range.end <= self.length);
             // Follows a page only once, because no page has two parents.
             let range = range.filter(|range| self.pages.insert(range.start));
             let page = range.clone().and_then(|range| self.read(range).ok());
             match (range, page.as_deref()) {
                 (Some(range), Some([LEAF, ..])) => leaves.push(range),
-                (_, Some(page @ [BRANCH, ..])) => waiting.extend(children(page).rev()),
+                (_, Some(page @ [BRANCH, ..])) => stack.extend(children(page).rev()),
                 _ => self.losses += 1,
             }
         }
         leaves
     }
 
-    /// The leaf at `at`, if there is one. It may be one that was read before, but as part of the
+    /// Reads the leaf at offset `at`, if there is one. It may have been read before as part of the
     /// wrong tree.
     fn leaf(&self, at: u64) -> io::Result<Option<Vec<u8>>> {
         let end = (at + self.layout.page).min(self.length);
@@ -177,7 +185,7 @@ impl Reader<'_> {
         }
         // A leaf with a long value is longer than a page. The length is only used if the offsets
         // are plausible, since the page may not be a leaf at all.
-        let ends = (0..2 * count(&page)).map_while(|place| offset(&page, place));
+        let ends = (0..2 * count(&page)).map_while(|index| offset(&page, index));
         let ends: Vec<u64> = ends.map(|end| end as u64).collect();
         let last = ends.last().filter(|_| ends.is_sorted()).copied().unwrap_or(0);
         let end = end.max(at + last).min(self.length);
@@ -185,39 +193,41 @@ impl Reader<'_> {
     }
 }
 
-/// The entries that were found so far.
-struct Found<'a, 'b> {
-    take: &'a mut Take<'b>,
+/// Collects the salvaged entries, and tracks the corrupt ones.
+struct Collector<'a, 'b> {
+    sink: &'a mut EntrySink<'b>,
     values: Option<&'a dyn File>,
     keys: BTreeSet<(Bucket, Bytes)>,
-    damaged: BTreeSet<(Bucket, Bytes)>,
-    /// Leaves with invalid offsets.
-    torn: u64,
+    corrupt: BTreeSet<(Bucket, Bytes)>,
+    /// The number of leaves with invalid offsets.
+    torn_leaves: u64,
     has_locators: bool,
-    /// Whether to take other entries than the damaged ones from pages outside the trees.
-    /// Some of them may have been compacted since.
-    takes_strays: bool,
+    /// Whether to salvage all entries from pages outside the trees, rather than only replacements
+    /// for corrupt ones. Some of them may have been compacted since.
+    includes_orphans: bool,
 }
 
-impl Found<'_, '_> {
-    /// Takes the intact entries of a leaf that are new; `bucket` is `None` if it is unknown whose
-    /// leaf it is.
-    fn take_all(&mut self, page: &[u8], bucket: Option<Bucket>) {
-        self.torn += u64::from(bucket.is_some() && entries(page).any(|entry| entry.is_none()));
+impl Collector<'_, '_> {
+    /// Salvages the intact entries of a leaf that have not been seen yet. `bucket` is `None` if the
+    /// leaf's table is unknown.
+    fn collect_leaf(&mut self, page: &[u8], bucket: Option<Bucket>) {
+        self.torn_leaves +=
+            u64::from(bucket.is_some() && entries(page).any(|entry| entry.is_none()));
         for (key, stored) in entries(page).flatten() {
-            let record = |bucket| Some((bucket, Record::verified(bucket, key, stored)?));
+            let record = |bucket| Some((bucket, Record::verify(bucket, key, stored)?));
             let record = match bucket {
                 Some(bucket) => record(bucket),
                 None => Bucket::ALL.into_iter().find_map(record),
             };
             let key = Bytes::copy_from_slice(key);
             let Some((found, record)) = record else {
-                self.damaged.extend(bucket.map(|bucket| (bucket, key)));
+                self.corrupt.extend(bucket.map(|bucket| (bucket, key)));
                 continue;
             };
             let entry = (found, key.clone());
-            let is_lost = found == Bucket::Key && self.damaged.contains(&entry);
-            if !(bucket.is_some() || self.takes_strays || is_lost) || self.keys.contains(&entry) {
+            let is_lost = found == Bucket::Key && self.corrupt.contains(&entry);
+            if !(bucket.is_some() || self.includes_orphans || is_lost) || self.keys.contains(&entry)
+            {
                 continue;
             }
             self.has_locators |= bucket.is_some() && matches!(record, Record::Locator(_));
@@ -228,46 +238,46 @@ impl Found<'_, '_> {
             match value {
                 Some(value) => {
                     self.keys.insert(entry);
-                    (self.take)(found, key, value);
+                    (self.sink)(found, key, value);
                 }
-                // Outside the trees, a locator may be of a value whose space was used again.
-                None => self.damaged.extend(bucket.map(|_| entry)),
+                // In a page outside the trees, a locator may point to space that has been reused.
+                None => self.corrupt.extend(bucket.map(|_| entry)),
             }
         }
     }
 }
 
-/// The number of entries in a leaf, or of keys in an inner page.
+/// The number of entries in a leaf, or of keys in a branch page.
 fn count(page: &[u8]) -> usize {
     let bytes = page.get(2..).and_then(|rest| rest.first_chunk());
     bytes.map_or(0, |bytes| usize::from(u16::from_le_bytes(*bytes)))
 }
 
-/// The numbers of the pages below an inner page. They come after their checksums.
+/// The page numbers of a branch page's children, which are stored after their checksums.
 fn children(page: &[u8]) -> impl DoubleEndedIterator<Item = u64> {
     let count = count(page) + 1;
-    (0..count).map(move |place| number(page, 8 + 16 * count + 8 * place).unwrap_or(u64::MAX))
+    (0..count).map(move |index| number(page, 8 + 16 * count + 8 * index).unwrap_or(u64::MAX))
 }
 
 fn number(bytes: &[u8], at: usize) -> Option<u64> {
     bytes.get(at..)?.first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
 }
 
-/// One of the offsets at the beginning of a leaf: first the ends of all keys, then those of all
-/// values.
-fn offset(page: &[u8], place: usize) -> Option<usize> {
-    let bytes = page.get(4 + 4 * place..)?.first_chunk()?;
+/// Reads an entry of the offset table at the start of a leaf, which lists the ends of all keys and
+/// then the ends of all values.
+fn offset(page: &[u8], index: usize) -> Option<usize> {
+    let bytes = page.get(4 + 4 * index..)?.first_chunk()?;
     usize::try_from(u32::from_le_bytes(*bytes)).ok()
 }
 
 /// Keys and values of a leaf; `None` for an entry with invalid offsets.
 fn entries(page: &[u8]) -> impl Iterator<Item = Option<(&[u8], &[u8])>> {
     let count = count(page);
-    let end = move |place: usize| offset(page, place);
-    (0..count).map(move |place| {
-        let key = if place == 0 { 4 + 8 * count } else { end(place - 1)? };
+    let end = move |index: usize| offset(page, index);
+    (0..count).map(move |index| {
+        let key = if index == 0 { 4 + 8 * count } else { end(index - 1)? };
         // The values follow the last key.
-        let value = end(count + place - 1)?;
-        Some((page.get(key..end(place)?)?, page.get(value..end(count + place)?)?))
+        let value = end(count + index - 1)?;
+        Some((page.get(key..end(index)?)?, page.get(value..end(count + index)?)?))
     })
 }

@@ -1,4 +1,4 @@
-//! Checks the database's files in steps, and writes damaged large values again.
+//! Scrubs the database's files incrementally, and rewrites corrupt large values.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use bytes::Bytes;
 use super::contents::PAGE_ENTRIES;
 use super::database::Database;
 use super::values::locators;
-use super::{Backend, Bucket, Stored, files};
-use crate::error::{Damage, Explanation, Fatal};
+use super::{Backend, Bucket, StoredValue, files};
+use crate::error::{Corruption, Diagnosis, Fatal};
 use crate::limits::SCRUB_STEP_BYTES;
 
-/// The large values among some revisions that fail their checksums.
-pub(crate) struct DamagedValues {
+/// The result of one scrub step: the large values that fail their checksums.
+pub(crate) struct CorruptValues {
     database: Arc<Database>,
-    entries: Vec<(Bytes, Stored)>,
-    /// The error for the first of them; `None` if there are none.
+    entries: Vec<(Bytes, StoredValue)>,
+    /// The error for the first corrupt value; `None` if all values are intact.
     pub cause: Option<Fatal>,
     /// The size of all revisions that were checked.
     pub checked_bytes: usize,
-    /// Where the next step begins.
+    /// The stored key at which the next scrub step starts.
     pub next: Bytes,
 }
 
@@ -29,14 +29,14 @@ impl Backend {
         let _writing = self.writing.lock();
         let database = self.state().database.clone();
         if offset == 0 {
-            // A deleted file stays readable while it is open.
+            // A deleted file stays readable while it is open, so check that the files still exist.
             let (names, number) = (files::list(&*self.disk)?, database.number());
             files::mark_complete(&*self.disk, number)?;
             let has_values =
-                database.values().file().is_none() || names.contains(&files::values(number));
+                database.values().file().is_none() || names.contains(&files::values_name(number));
             if !has_values || !names.contains(&files::name(number)) {
                 let cause = format!("a file of the database {} was deleted", files::name(number));
-                return Err(Fatal::Lost(Damage::Database, Explanation { cause, advice: None }));
+                return Err(Fatal::Lost(Corruption::Database, Diagnosis { cause, advice: None }));
             }
         }
         database.scrub(offset, SCRUB_STEP_BYTES)
@@ -44,7 +44,7 @@ impl Backend {
 
     /// Checks the large values of the next revisions, from the stored key `from` on; `None` at the
     /// end.
-    pub(crate) fn scrub_values(&self, from: &[u8]) -> Result<Option<DamagedValues>, Fatal> {
+    pub(crate) fn scrub_values(&self, from: &[u8]) -> Result<Option<CorruptValues>, Fatal> {
         let database = self.state().database.clone();
         let entries = database.scan_stored(Bucket::Key, from, PAGE_ENTRIES, SCRUB_STEP_BYTES)?;
         let (Some((last, _)), Some(_)) = (entries.last(), database.values().file()) else {
@@ -52,12 +52,14 @@ impl Backend {
         };
         let next = [last, &[0][..]].concat().into();
         let checked_bytes = entries.iter().map(|(_, stored)| stored.length()).sum();
-        Ok(Some(DamagedValues { database, entries, cause: None, checked_bytes, next }.checked()))
+        Ok(Some(
+            CorruptValues { database, entries, cause: None, checked_bytes, next }.retain_corrupt(),
+        ))
     }
 }
 
-impl DamagedValues {
-    fn checked(mut self) -> DamagedValues {
+impl CorruptValues {
+    fn retain_corrupt(mut self) -> CorruptValues {
         let values = self.database.values();
         self.cause = values.scrub(&locators(&self.entries)).err();
         self.entries
@@ -65,16 +67,16 @@ impl DamagedValues {
         self
     }
 
-    /// Their keys in [`Bucket::Key`], which are the same on all members.
+    /// The corrupt values' keys in [`Bucket::Key`], which are the same on all members.
     pub(crate) fn keys(&self) -> Vec<Bytes> {
         self.entries.iter().map(|(key, _)| key.clone()).collect()
     }
 
-    /// Takes another member's values for [`DamagedValues::keys`]. Returns those that are still
-    /// damaged.
-    pub(crate) fn repair(self, copies: Vec<Bytes>) -> Result<DamagedValues, Fatal> {
+    /// Overwrites the corrupt values with another member's `copies`, in the order of
+    /// [`CorruptValues::keys`]. Returns the values that are still corrupt.
+    pub(crate) fn repair(self, copies: Vec<Bytes>) -> Result<CorruptValues, Fatal> {
         let copies: Vec<_> = locators(&self.entries).into_iter().zip(copies).collect();
         self.database.values().repair(&copies)?;
-        Ok(self.checked())
+        Ok(self.retain_corrupt())
     }
 }

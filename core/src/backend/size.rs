@@ -1,8 +1,8 @@
 //! Computes how large the state would be in etcd's database file. Quotas, alerts and operators use
 //! this as a member's size.
 //!
-//! The size of the files is not suitable: redb's doubles when it is full, and a quota would be
-//! reached at another amount of data than in etcd. So this module simulates what bbolt, etcd's
+//! The actual file size is unsuitable: redb's file doubles when it is full, and a quota would be
+//! reached at a different amount of data than in etcd. So this module simulates what bbolt, etcd's
 //! database, does with the same entries, commit by commit:
 //!
 //! - Entries are in leaves of one page, or of several pages if the entries are large. A commit
@@ -11,45 +11,47 @@
 //!   free only after the next commit.
 //! - The file keeps free pages for later entries until it is defragmented.
 //!
-//! The position of free pages is not simulated: [`HOLES`] estimates the gaps that are too small for
-//! large leaves.
+//! The position of free pages is not simulated: [`HOLE_DIVISOR`] estimates the gaps that are too
+//! small for large leaves.
 
 use bytes::Bytes;
 
 use super::Bucket;
 
 const PAGE: u64 = 4096;
-/// Bytes in front of a leaf's entries, and of each entry.
-const HEADER: u64 = 16;
-/// How full a split makes a leaf of revisions: nine tenths.
-const FILL: u64 = PAGE * 9 / 10;
+/// The size of a leaf's header, and of each entry's header, in bytes.
+const HEADER_BYTES: u64 = 16;
+/// The bytes to which a split fills a leaf of revisions: 90% of a page.
+const LEAF_FILL_BYTES: u64 = PAGE * 9 / 10;
 /// Leaves with this many entries or fewer are not split.
-const LEAST_TO_SPLIT: usize = 4;
-/// Bytes for a leaf in the pages above it.
-const BRANCH_ENTRY: u64 = 37;
+const MAX_UNSPLIT_ENTRIES: usize = 4;
+/// The bytes that each leaf adds to the branch pages above it.
+const BRANCH_ENTRY_BYTES: u64 = 37;
 /// The size of an empty store.
-const FIXED: u64 = 6 * PAGE;
-/// Other buckets are written in random order, which leaves their pages about half full.
-const OTHERS: u64 = 2;
-/// One part in this many of the bytes that a commit moves becomes gaps that are too small for the
-/// next leaf. (Measured by filling etcd 3.5 with values of 10 kB to 1 MB, in small and large
-/// commits.)
-const HOLES: u64 = 7;
+const EMPTY_STORE_BYTES: u64 = 6 * PAGE;
+/// The space factor for buckets other than `key`. They are written in random order, which leaves
+/// their pages about half full.
+const OTHER_BUCKETS_FACTOR: u64 = 2;
+/// Fragmentation estimate: one in this many of the bytes that a commit moves ends up in gaps that
+/// are too small for the next leaf. (Measured by filling etcd 3.5 with values of 10 kB to 1 MB, in
+/// small and large commits.)
+const HOLE_DIVISOR: u64 = 7;
 
-/// The files may take twice the size and this many bytes, before the size follows them.
+/// The files may use twice the simulated size plus this many bytes before the simulated size is
+/// raised to track them.
 const DISK_SLACK: u64 = 16 << 20;
 /// No store reaches this size, and sums of such sizes do not overflow.
 const RECORDED_MAX: u64 = 1 << 56;
 
-/// The simulated size, and the changes since the last [`Size::commit`].
+/// The simulated size, and the changes since the last [`SimulatedSize::commit`].
 #[derive(Clone, Default)]
-pub(super) struct Size {
+pub(super) struct SimulatedSize {
     /// Bytes of the entries in the bucket `key`, except those in its last leaf.
     stored: u64,
-    /// Bytes of the leaves with these entries.
+    /// Bytes of the leaf pages that hold the `stored` entries.
     leaves: u64,
     /// Bytes of the entries in other buckets.
-    others: u64,
+    other_buckets: u64,
     /// Free space in gaps that are too small for a leaf.
     holes: u64,
     /// The largest size that the file has needed so far.
@@ -62,7 +64,7 @@ pub(super) struct Size {
     removed: u64,
 }
 
-impl Size {
+impl SimulatedSize {
     /// Counts a new entry. A revision goes to the end of its bucket.
     pub(super) fn add(&mut self, bucket: Bucket, key: &Bytes, value: usize) {
         let bytes = entry_bytes(key, value);
@@ -70,7 +72,7 @@ impl Size {
             self.last.push((key.clone(), bytes));
             self.added += bytes;
         } else {
-            self.others += bytes;
+            self.other_buckets += bytes;
         }
     }
 
@@ -78,7 +80,7 @@ impl Size {
     pub(super) fn remove(&mut self, bucket: Bucket, key: &Bytes, value: usize) {
         let bytes = entry_bytes(key, value);
         if bucket != Bucket::Key {
-            self.others = self.others.saturating_sub(bytes);
+            self.other_buckets = self.other_buckets.saturating_sub(bytes);
         } else if self.last.first().is_some_and(|(first, _)| first <= key) {
             self.last.retain(|(last, _)| last != key);
         } else {
@@ -86,14 +88,14 @@ impl Size {
         }
     }
 
-    /// Ends a commit. `packed` means that the file is written from front to back, and has no free
+    /// Simulates a commit. `packed` means that the file is written sequentially, and has no free
     /// pages.
     pub(super) fn commit(&mut self, packed: bool) {
         if self.removed > 0 {
-            // Which leaves lose entries is not known, so all are assumed to lose the same share.
+            // It is unknown which leaves lose entries, so assume that all shrink proportionally.
             let left = self.stored.saturating_sub(self.removed);
-            self.leaves = part(self.leaves, left, self.stored);
-            self.holes = part(self.holes, left, self.stored);
+            self.leaves = scale(self.leaves, left, self.stored);
+            self.holes = scale(self.holes, left, self.stored);
             self.stored = left;
         }
         let moved = if self.added > 0 { self.last_leaf } else { 0 };
@@ -101,33 +103,33 @@ impl Size {
         if packed {
             (self.holes, self.total) = (0, self.in_use());
         } else {
-            self.holes += moved.saturating_sub(PAGE).min(self.added) / HOLES;
-            self.total = self.total.max(self.needed(moved));
+            self.holes += moved.saturating_sub(PAGE).min(self.added) / HOLE_DIVISOR;
+            self.total = self.total.max(self.required_bytes(moved));
         }
         (self.added, self.removed) = (0, 0);
     }
 
-    /// Raises the size if the files really take `allocated` bytes, and that is far more. So the
-    /// quota also limits space that the simulation does not know of.
-    pub(super) fn cover(&mut self, allocated: u64) {
-        let least = allocated.saturating_sub(DISK_SLACK) / 2;
-        self.total = self.total.max(least.next_multiple_of(PAGE));
+    /// Raises the simulated size if the files' real disk usage, `allocated`, is far larger. This
+    /// way the quota also limits space that the simulation does not model.
+    pub(super) fn track_disk_usage(&mut self, allocated: u64) {
+        let floor = allocated.saturating_sub(DISK_SLACK) / 2;
+        self.total = self.total.max(floor.next_multiple_of(PAGE));
     }
 
     /// Splits the last leaf as bbolt does, and keeps the rest for later entries.
     fn split(&mut self) {
         let sum = |entries: &[(Bytes, u64)]| entries.iter().map(|(_, bytes)| bytes).sum::<u64>();
-        let (mut rest, mut bytes) = (&self.last[..], HEADER + sum(&self.last));
-        while rest.len() > LEAST_TO_SPLIT && bytes >= PAGE {
+        let (mut rest, mut bytes) = (&self.last[..], HEADER_BYTES + sum(&self.last));
+        while rest.len() > MAX_UNSPLIT_ENTRIES && bytes >= PAGE {
             // At least two entries per leaf, whatever their size, and at least three remain.
-            let (mut count, mut leaf) = (0, HEADER);
-            while count < 2 || (count < rest.len() - 3 && leaf + rest[count].1 <= FILL) {
+            let (mut count, mut leaf) = (0, HEADER_BYTES);
+            while count < 2 || (count < rest.len() - 3 && leaf + rest[count].1 <= LEAF_FILL_BYTES) {
                 leaf += rest[count].1;
                 count += 1;
             }
-            self.stored += leaf - HEADER;
-            self.leaves += leaf.next_multiple_of(PAGE) + BRANCH_ENTRY;
-            bytes -= leaf - HEADER;
+            self.stored += leaf - HEADER_BYTES;
+            self.leaves += leaf.next_multiple_of(PAGE) + BRANCH_ENTRY_BYTES;
+            bytes -= leaf - HEADER_BYTES;
             rest = &rest[count..];
         }
         self.last_leaf = if rest.is_empty() { 0 } else { bytes.next_multiple_of(PAGE) };
@@ -135,36 +137,43 @@ impl Size {
         self.last.drain(..split);
     }
 
-    /// The record for the database, with which [`Size::from_record`] continues.
-    pub(super) fn record(&self) -> Vec<u8> {
+    /// Serializes the size for the database; [`SimulatedSize::from_record`] restores it.
+    pub(super) fn to_record(&self) -> Vec<u8> {
         assert_eq!(self.added, 0, "a size is recorded with uncommitted additions");
         assert_eq!(self.removed, 0, "a size is recorded with uncommitted removals");
         let last: u64 = self.last.iter().map(|(_, bytes)| bytes).sum();
         let leaves = self.leaves + self.last_leaf;
-        let fields = [self.stored + last, leaves, self.others, self.holes, self.total];
+        let fields = [self.stored + last, leaves, self.other_buckets, self.holes, self.total];
         fields.iter().flat_map(|field| field.to_le_bytes()).collect()
     }
 
-    /// Reads the result of [`Size::record`]; `None` if it is invalid.
-    pub(super) fn from_record(record: &[u8]) -> Option<Size> {
+    /// Reads the result of [`SimulatedSize::to_record`]; `None` if it is invalid.
+    pub(super) fn from_record(record: &[u8]) -> Option<SimulatedSize> {
         let (fields, []) = record.as_chunks::<8>() else { return None };
         let fields = <[[u8; 8]; 5]>::try_from(fields).ok()?.map(u64::from_le_bytes);
         if fields.iter().any(|field| *field > RECORDED_MAX) {
             return None;
         }
-        let [stored, leaves, others, holes, total] = fields;
-        Some(Size { stored, leaves, others, holes, total, ..Size::default() })
+        let [stored, leaves, other_buckets, holes, total] = fields;
+        Some(SimulatedSize {
+            stored,
+            leaves,
+            other_buckets,
+            holes,
+            total,
+            ..SimulatedSize::default()
+        })
     }
 
     /// Bytes of the entries themselves.
-    pub(super) fn entries(&self) -> u64 {
+    pub(super) fn entries_bytes(&self) -> u64 {
         let last: u64 = self.last.iter().map(|(_, bytes)| bytes).sum();
-        self.stored + last + self.others
+        self.stored + last + self.other_buckets
     }
 
-    /// The file size that a commit needs if it moves a leaf of `moved` bytes.
-    fn needed(&self, moved: u64) -> u64 {
-        // Part of what the previous commit moved is not free yet, either.
+    /// The file size that a commit needs if it rewrites a leaf of `moved` bytes.
+    fn required_bytes(&self, moved: u64) -> u64 {
+        // Part of the pages that the previous commit rewrote are not free yet, either.
         (self.in_use() + self.holes + moved * 3 / 2).next_multiple_of(PAGE)
     }
 
@@ -173,27 +182,30 @@ impl Size {
         if revisions == 0 {
             return self.total;
         }
-        // Assumes leaves as full as the others. In a small store there are too few for that, hence
-        // the limits.
-        let leaves = part(self.leaves, revisions, self.stored).clamp(revisions, revisions * 2);
-        self.total.max(self.needed(self.last_leaf) + leaves)
+        // Assume that new leaves are as full as the existing ones. Clamp the estimate, because a
+        // small store has too few leaves to go by.
+        let leaves = scale(self.leaves, revisions, self.stored).clamp(revisions, revisions * 2);
+        self.total.max(self.required_bytes(self.last_leaf) + leaves)
     }
 
-    /// How much of the file contains entries.
+    /// The bytes of the file that are in use by entries.
     pub(super) fn in_use(&self) -> u64 {
-        let bytes = FIXED + self.leaves + self.last_leaf + self.others * OTHERS;
+        let bytes = EMPTY_STORE_BYTES
+            + self.leaves
+            + self.last_leaf
+            + self.other_buckets * OTHER_BUCKETS_FACTOR;
         bytes.next_multiple_of(PAGE)
     }
 }
 
 /// `number * numerator / denominator`, rounded; 0 if the denominator is 0.
-fn part(number: u64, numerator: u64, denominator: u64) -> u64 {
+fn scale(number: u64, numerator: u64, denominator: u64) -> u64 {
     (number as f64 * (numerator as f64 / denominator.max(1) as f64)).round() as u64
 }
 
 /// The bytes of an entry in its leaf.
 pub(super) fn entry_bytes(key: &Bytes, value: usize) -> u64 {
-    HEADER + (key.len() + value) as u64
+    HEADER_BYTES + (key.len() + value) as u64
 }
 
 #[cfg(test)]
@@ -202,7 +214,7 @@ mod tests {
 
     /// How many puts etcd 3.5 (`--unsafe-no-fsync`) accepted: (size of the values, quota in MiB,
     /// approximate number of puts in a commit, accepted puts).
-    const TAKEN_BY_ETCD: [(usize, u64, u64, u64); 9] = [
+    const PUTS_ACCEPTED_BY_ETCD: [(usize, u64, u64, u64); 9] = [
         (100, 16, 150, 93_027),
         (1_000, 1, 1, 471),
         (1_000, 16, 120, 12_236),
@@ -219,10 +231,10 @@ mod tests {
     }
 
     #[test]
-    fn mnt_02_a_quota_is_full_where_etcds_is() {
-        for (value, quota, in_commit, taken) in TAKEN_BY_ETCD {
-            // What etcd stores with the value: a key of ten bytes, revisions and the version.
-            let (mut size, value, mut count) = (Size::default(), value + 24, 0);
+    fn mnt_02_the_quota_is_reached_at_the_same_point_as_in_etcd() {
+        for (value, quota, in_commit, accepted) in PUTS_ACCEPTED_BY_ETCD {
+            // Add what etcd stores with each value: a key of ten bytes, revisions and the version.
+            let (mut size, value, mut count) = (SimulatedSize::default(), value + 24, 0);
             while size.total_with(0) + (value as u64) < quota << 20 {
                 for _ in 0..in_commit {
                     size.add(Bucket::Key, &key(count), value);
@@ -230,13 +242,16 @@ mod tests {
                 }
                 size.commit(false);
             }
-            assert!(count.abs_diff(taken) * 10 <= taken, "{count} of {taken}: {value} {quota}");
+            assert!(
+                count.abs_diff(accepted) * 10 <= accepted,
+                "{count} of {accepted}: {value} {quota}"
+            );
         }
     }
 
     #[test]
     fn mnt_02_pending_writes_count_with_their_later_size() {
-        let mut size = Size::default();
+        let mut size = SimulatedSize::default();
         for (n, value) in [100, 1_000, 10_000].into_iter().enumerate() {
             let keys = (n as u64 * 1_000..).map(key).take(1_000);
             let expected = size.total_with(1_000 * entry_bytes(&key(0), value));
@@ -249,7 +264,7 @@ mod tests {
 
     #[test]
     fn mnt_02_removed_entries_free_space_in_the_file() {
-        let mut size = Size::default();
+        let mut size = SimulatedSize::default();
         for round in 0..20 {
             for n in 0..1_000 {
                 size.add(Bucket::Key, &key(round * 1_000 + n), 1_000);
@@ -262,10 +277,10 @@ mod tests {
                 size.remove(Bucket::Lease, &key(n), 20);
             }
             size.commit(false);
-            assert_eq!(size.in_use(), FIXED, "round {round}");
+            assert_eq!(size.in_use(), EMPTY_STORE_BYTES, "round {round}");
             assert!(size.total_with(0) < full * 11 / 10, "round {round}");
         }
-        let recorded = Size::from_record(&size.record()).unwrap();
+        let recorded = SimulatedSize::from_record(&size.to_record()).unwrap();
         assert_eq!(
             (recorded.total_with(0), recorded.in_use()),
             (size.total_with(0), size.in_use())

@@ -3,58 +3,59 @@
 //! A chunk is a *frame*: the payload's length and its CRC-32C (4 bytes each, little endian), and
 //! the payload, which is a sequence of records. A record consists of the bucket (1 byte), the
 //! lengths of key and value (4 bytes each, little endian), the key and the value. The stream ends
-//! with an empty frame whose "length" is [`END`], followed by the number of records (8 bytes), so
-//! that a truncated stream is detected.
+//! with an empty frame whose "length" is [`END_MARKER`], followed by the number of records (8
+//! bytes), so that a truncated stream is detected.
 
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 
 use super::database::Database;
-use super::{Bucket, Contents, Entries, Locator, Stored, Visit, own};
+use super::{Bucket, Contents, Entries, Locator, StoredValue, VisitFn, local_records};
 use crate::error::Fatal;
 use crate::limits::PEER_SNAPSHOT_CHUNK_BYTES;
 use crate::sync::Mutex;
 
 /// The length field of the frame that ends a stream.
-pub(super) const END: u32 = u32::MAX;
+pub(super) const END_MARKER: u32 = u32::MAX;
 /// Length and checksum before a payload, in bytes.
 pub(super) const FRAME_HEADER: usize = 8;
 /// Bucket and lengths before a record's key, in bytes.
 pub(super) const RECORD_HEADER: usize = 9;
 
-/// The durable state at one commit. While it exists, the space of that commit is not used again.
+/// A read-only view of the durable state at one commit. While it exists, that commit's space is not
+/// reused.
 #[derive(Clone)]
 pub struct BackendView {
-    pub(super) source: Arc<Source>,
+    pub(super) source: Arc<PinnedCommit>,
 }
 
-/// The commit of a view, until the view is revoked.
-pub(super) struct Source(Mutex<Option<Arc<Database>>>);
+/// The commit that a view pins; `None` once the view is revoked.
+pub(super) struct PinnedCommit(Mutex<Option<Arc<Database>>>);
 
-impl Source {
+impl PinnedCommit {
     fn lock(&self) -> MutexGuard<'_, Option<Arc<Database>>> {
         self.0.lock()
     }
 
-    /// Revokes the view if `holds` is true for its commit; returns whether it did.
-    pub(super) fn revoke_if(&self, holds: impl FnOnce(&Database) -> bool) -> bool {
-        let revoked = self.lock().take_if(|database| holds(database));
+    /// Revokes the view if `predicate` is true for its commit. Returns whether it did.
+    pub(super) fn revoke_if(&self, predicate: impl FnOnce(&Database) -> bool) -> bool {
+        let revoked = self.lock().take_if(|database| predicate(database));
         revoked.is_some()
     }
 }
 
 impl BackendView {
     pub(super) fn new(database: Arc<Database>) -> BackendView {
-        BackendView { source: Arc::new(Source(Mutex::new(Some(database)))) }
+        BackendView { source: Arc::new(PinnedCommit(Mutex::new(Some(database)))) }
     }
 
     pub(super) fn database(&self) -> Result<Arc<Database>, Fatal> {
         self.source.lock().clone().ok_or_else(|| Fatal::Backend("a view was revoked".to_owned()))
     }
 
-    /// Whether the backend has ended this [`client_view`](super::Backend::client_view). All reads
-    /// fail then, and their errors must not stop the member.
+    /// Whether the backend has revoked this [`client_view`](super::Backend::client_view). If so,
+    /// all reads fail, and their errors must not stop the member.
     pub fn is_revoked(&self) -> bool {
         self.source.lock().is_none()
     }
@@ -64,13 +65,13 @@ impl BackendView {
         self.database()?.get(bucket, key)
     }
 
-    /// As [`Contents::scan`], with locators for large values.
+    /// Like [`Contents::scan`], but returns locators for large values.
     pub fn scan_stored(
         &self,
         bucket: Bucket,
         from: &[u8],
         bytes: usize,
-    ) -> Result<Vec<(Bytes, Stored)>, Fatal> {
+    ) -> Result<Vec<(Bytes, StoredValue)>, Fatal> {
         self.database()?.scan_stored(bucket, from, usize::MAX, bytes)
     }
 
@@ -85,11 +86,18 @@ impl BackendView {
         self.chunks_for(Entries::new(), PEER_SNAPSHOT_CHUNK_BYTES)
     }
 
-    /// The same in chunks of about `chunk_bytes`, with the receiver's [`own`] records in place of
-    /// the sender's: receivers keep their own, but the first release stores those in the stream.
-    pub fn chunks_for(&self, receiver: Entries, chunk_bytes: usize) -> Chunks {
+    /// Like [`BackendView::chunks`], in chunks of about `chunk_bytes`, and with the receiver's
+    /// [`local_records`] in place of the sender's. Current receivers keep their own, but the first
+    /// release stores those in the stream.
+    pub fn chunks_for(&self, receiver_records: Entries, chunk_bytes: usize) -> Chunks {
         let view = self.clone();
-        Chunks { view, position: Some((0, Bytes::new())), records: 0, receiver, chunk_bytes }
+        Chunks {
+            view,
+            position: Some((0, Bytes::new())),
+            records: 0,
+            receiver_records,
+            chunk_bytes,
+        }
     }
 }
 
@@ -108,7 +116,7 @@ impl Contents for BackendView {
         self.database()?.scan(bucket, from, limit, bytes)
     }
 
-    fn visit(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Fatal> {
+    fn visit(&self, bucket: Bucket, visit: &mut VisitFn<'_>) -> Result<(), Fatal> {
         self.database()?.visit(bucket, visit)
     }
 }
@@ -120,8 +128,8 @@ pub struct Chunks {
     /// written.
     position: Option<(usize, Bytes)>,
     records: u64,
-    /// The records that replace this member's own ones.
-    receiver: Entries,
+    /// The receiver's local records, which are sent in place of this member's.
+    receiver_records: Entries,
     chunk_bytes: usize,
 }
 
@@ -150,9 +158,9 @@ impl Iterator for Chunks {
                     break;
                 }
                 from = [&key, &[0][..]].concat().into();
-                let value = match own::is_own(*at, &key) {
+                let value = match local_records::is_local(*at, &key) {
                     false => value,
-                    true => match self.receiver.iter().find(|(own, _)| *own == key) {
+                    true => match self.receiver_records.iter().find(|(local, _)| *local == key) {
                         Some((_, value)) => value.clone(),
                         None => continue,
                     },
@@ -168,7 +176,7 @@ impl Iterator for Chunks {
         let payload = chunk.len() - FRAME_HEADER;
         if payload == 0 {
             assert_eq!(bucket, Bucket::ALL.len(), "a snapshot ends before the last bucket");
-            return Some(Ok(self.end()));
+            return Some(Ok(self.end_frame()));
         }
         self.position = Some((bucket, from));
         let checksum = crc32c::crc32c(&chunk[FRAME_HEADER..]);
@@ -179,8 +187,10 @@ impl Iterator for Chunks {
 }
 
 impl Chunks {
-    fn end(&self) -> Bytes {
+    fn end_frame(&self) -> Bytes {
         let records = self.records.to_le_bytes();
-        [&END.to_le_bytes()[..], &crc32c::crc32c(&records).to_le_bytes(), &records].concat().into()
+        [&END_MARKER.to_le_bytes()[..], &crc32c::crc32c(&records).to_le_bytes(), &records]
+            .concat()
+            .into()
     }
 }

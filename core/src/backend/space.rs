@@ -1,4 +1,4 @@
-//! The free space in a file of values.
+//! The free-space allocator of a value file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// bytes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct FreeSpace {
-    /// The length of each gap by its offset. No gap touches another one or `end`.
+    /// The length of each gap by its offset. No gap is adjacent to another gap or to `end`.
     by_offset: BTreeMap<u64, u64>,
-    /// The same gaps as length and offset.
+    /// The same gaps as `(length, offset)`, for best-fit allocation.
     by_length: BTreeSet<(u64, u64)>,
     end: u64,
 }
 
 impl FreeSpace {
-    /// The space around `used`: offsets and lengths, in any order.
-    pub(super) fn around(mut used: Vec<(u64, u64)>) -> FreeSpace {
+    /// Builds the free space from the `used` extents: offsets and lengths, in any order.
+    pub(super) fn from_used(mut used: Vec<(u64, u64)>) -> FreeSpace {
         used.sort_unstable();
         let mut space = FreeSpace::default();
         for (offset, length) in used {
@@ -28,9 +28,9 @@ impl FreeSpace {
         space
     }
 
-    /// Returns the offset for `length` bytes: in the smallest gap that fits, or else at the end.
-    /// What is left of a large gap usually is the best fit for the next value too, so the values of
-    /// a commit are mostly adjacent.
+    /// Allocates `length` bytes and returns their offset: in the smallest gap that fits, or else at
+    /// the end. The remainder of a large gap is usually the best fit for the next value too, so the
+    /// values of a commit are mostly adjacent.
     pub(super) fn allocate(&mut self, length: u64) -> u64 {
         assert!(length > 0, "an extent is never empty");
         let Some(&(gap, offset)) = self.by_length.range((length, 0)..).next() else {
@@ -52,7 +52,7 @@ impl FreeSpace {
         end <= self.end && last_gap.is_none_or(|(start, gap)| start + gap <= offset)
     }
 
-    /// Makes allocated bytes free, and joins them with the gaps beside them.
+    /// Frees an extent, and coalesces it with the adjacent gaps.
     pub(super) fn free(&mut self, mut offset: u64, length: u64) {
         assert!(length > 0, "an extent is never empty");
         assert!(self.is_allocated(offset, length), "an extent is freed twice");
@@ -108,7 +108,7 @@ mod tests {
                 let (offset, length) = used.swap_remove(random.below(used.len() as u64) as usize);
                 space.free(offset, length);
             }
-            assert_eq!(space, FreeSpace::around(used.clone()), "a restart finds the same gaps");
+            assert_eq!(space, FreeSpace::from_used(used.clone()), "a restart finds the same gaps");
         }
     }
 }

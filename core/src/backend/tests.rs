@@ -1,4 +1,4 @@
-//! Compares the backend with a map, across flushes, restarts, damage and crashes.
+//! Tests the backend against a map as a model, across flushes, restarts, corruption and crashes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use super::*;
 use crate::error::Fatal;
 use crate::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
 
-/// Small limits, which short tests reach.
+/// Options with limits small enough for short tests to reach them.
 const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,
-    recent_bytes: 4 << 10,
+    write_cache_bytes: 4 << 10,
     large_value_bytes: 100,
     ..BackendOptions::DEFAULT
 };
@@ -57,7 +57,7 @@ fn writes_can_be_read_before_and_after_the_flush() {
 }
 
 #[test]
-fn any_order_of_writes_and_flushes_reads_as_a_map() {
+fn random_writes_and_flushes_match_a_map() {
     for seed in 1..=12 {
         // Keys and other entries use different caches.
         let bucket = [Bucket::Key, Bucket::Meta][seed as usize % 2];
@@ -94,24 +94,23 @@ fn any_order_of_writes_and_flushes_reads_as_a_map() {
             let expected: Vec<_> = expected.take(limit).collect();
             let page = backend.scan(bucket, from.as_bytes(), limit, usize::MAX).unwrap();
             assert_eq!(page, expected, "seed {seed} step {step}");
-            // With a limit in bytes a scan may return fewer entries, and the next one continues
-            // from there.
-            let most = random.below(400) as usize;
+            // A byte limit may end a scan early; the next scan continues from there.
+            let max_bytes = random.below(400) as usize;
             let mut pieces = Vec::new();
             let mut next = bytes(&from);
             while pieces.len() < limit {
-                let piece = backend.scan(bucket, &next, limit - pieces.len(), most).unwrap();
+                let piece = backend.scan(bucket, &next, limit - pieces.len(), max_bytes).unwrap();
                 let Some((last, _)) = piece.last() else { break };
                 next = [last, &[0][..]].concat().into();
                 pieces.extend(piece);
             }
-            assert_eq!(pieces, expected, "seed {seed} step {step}, {most} bytes");
+            assert_eq!(pieces, expected, "seed {seed} step {step}, {max_bytes} bytes");
         }
     }
 }
 
 #[test]
-fn a_page_of_large_entries_has_few_of_them() {
+fn a_page_of_large_entries_is_bounded_in_bytes() {
     const VALUE: usize = 100 << 10;
     let backend = open(&MemoryDisk::default());
     for n in 0..40 {
@@ -121,7 +120,7 @@ fn a_page_of_large_entries_has_few_of_them() {
             backend.flush().unwrap();
         }
     }
-    let mut pages = Pages::new(Bucket::Key, Bytes::new());
+    let mut pages = Pager::new(Bucket::Key, Bytes::new());
     let (mut keys, mut longest) = (0, 0);
     loop {
         let page = pages.next(&backend).unwrap();
@@ -129,7 +128,7 @@ fn a_page_of_large_entries_has_few_of_them() {
             break;
         }
         keys += page.len();
-        // Entries in memory cost no additional memory.
+        // Count only entries read from disk: buffered ones need no additional memory.
         let stored = page.iter().filter(|(key, _)| key < "k30").count();
         longest = longest.max(stored * VALUE);
     }
@@ -187,7 +186,7 @@ fn a_view_does_not_change() {
     assert_eq!(get(&backend, "a").as_deref(), Some("2"));
 }
 
-fn filled(disk: &MemoryDisk) -> Backend {
+fn filled_backend(disk: &MemoryDisk) -> Backend {
     let backend = open(disk);
     for n in 0..3_000 {
         put(&backend, &format!("key{n:05}"), &"v".repeat(1_000));
@@ -198,26 +197,26 @@ fn filled(disk: &MemoryDisk) -> Backend {
 
 /// The files of database `number`, which has large values.
 fn files_of(number: u64) -> [String; 3] {
-    [files::name(number), files::name(number) + ".complete", files::values(number)]
+    [files::name(number), files::name(number) + ".complete", files::values_name(number)]
 }
 
 fn replace_with_restored(backend: &Backend) -> Result<(), Fatal> {
-    backend.restored()?.adopt().remove()
+    backend.open_restored()?.install().remove()
 }
 
-fn everything(backend: &Backend) -> Vec<(Bytes, Bytes)> {
-    try_everything(backend).unwrap()
+fn all_entries(backend: &Backend) -> Vec<(Bytes, Bytes)> {
+    try_all_entries(backend).unwrap()
 }
 
-fn try_everything(backend: &Backend) -> Result<Vec<(Bytes, Bytes)>, Fatal> {
+fn try_all_entries(backend: &Backend) -> Result<Vec<(Bytes, Bytes)>, Fatal> {
     let all = Bucket::ALL.map(|bucket| backend.all(bucket));
     let all: Result<Vec<_>, _> = all.into_iter().collect();
     Ok(all?.concat())
 }
 
 #[test]
-fn chunks_restore_the_same_state_cut_anywhere() {
-    let source = filled(&MemoryDisk::default());
+fn a_snapshot_stream_restores_the_same_state_however_it_is_split() {
+    let source = filled_backend(&MemoryDisk::default());
     let stream: Vec<Bytes> = source.view().unwrap().chunks().map(Result::unwrap).collect();
     assert!(stream.len() > 4);
     let stream = stream.concat();
@@ -231,7 +230,7 @@ fn chunks_restore_the_same_state_cut_anywhere() {
         }
         restorer.finish().unwrap();
         replace_with_restored(&backend).unwrap();
-        assert_eq!(everything(&backend), everything(&source));
+        assert_eq!(all_entries(&backend), all_entries(&source));
         put(&backend, "new", "1");
         backend.flush().unwrap();
         drop(backend);
@@ -241,18 +240,18 @@ fn chunks_restore_the_same_state_cut_anywhere() {
 }
 
 #[test]
-fn a_damaged_or_short_stream_is_rejected_and_leaves_nothing() {
-    let source = filled(&MemoryDisk::default());
+fn a_corrupt_or_truncated_stream_is_rejected_and_leaves_no_files() {
+    let source = filled_backend(&MemoryDisk::default());
     let stream: Vec<Bytes> = source.view().unwrap().chunks().map(Result::unwrap).collect();
     let stream = stream.concat();
     let disk = MemoryDisk::default();
     let backend = open(&disk);
     put(&backend, "a", "1");
     for at in [0, 5, 100, stream.len() / 2, stream.len() - 1] {
-        let mut damaged = stream.clone();
-        damaged[at] ^= 0x10;
+        let mut corrupted = stream.clone();
+        corrupted[at] ^= 0x10;
         let mut restorer = backend.restorer().unwrap();
-        let written = restorer.write_chunk(&damaged);
+        let written = restorer.write_chunk(&corrupted);
         assert!(written.is_err() || restorer.finish().is_err(), "byte {at}");
     }
     let mut restorer = backend.restorer().unwrap();
@@ -264,15 +263,16 @@ fn a_damaged_or_short_stream_is_rejected_and_leaves_nothing() {
 }
 
 #[test]
-fn a_snapshot_that_is_still_being_received_outlives_the_adoption_of_another() {
-    let (earlier, later) = (filled(&MemoryDisk::default()), filled(&MemoryDisk::default()));
+fn an_in_flight_snapshot_survives_the_installation_of_another() {
+    let (earlier, later) =
+        (filled_backend(&MemoryDisk::default()), filled_backend(&MemoryDisk::default()));
     put(&later, "later", "1");
     let stream = |source: &Backend| -> Vec<Bytes> {
         source.view().unwrap().chunks().map(Result::unwrap).collect()
     };
     let disk = MemoryDisk::default();
     let backend = open(&disk);
-    // The leader gave up the first transfer, which is complete here, and began a second one.
+    // The leader abandoned the first transfer, which completed here, and started a second one.
     let mut first = backend.restorer().unwrap();
     stream(&earlier).iter().for_each(|chunk| first.write_chunk(chunk).unwrap());
     let mut second = backend.restorer().unwrap();
@@ -281,20 +281,20 @@ fn a_snapshot_that_is_still_being_received_outlives_the_adoption_of_another() {
     begin.iter().for_each(|chunk| second.write_chunk(chunk).unwrap());
     first.finish().unwrap();
     replace_with_restored(&backend).unwrap();
-    assert!(everything(&backend) == everything(&earlier));
+    assert!(all_entries(&backend) == all_entries(&earlier));
     rest.iter().for_each(|chunk| second.write_chunk(chunk).unwrap());
     second.finish().unwrap();
     replace_with_restored(&backend).unwrap();
-    assert!(everything(&backend) == everything(&later));
+    assert!(all_entries(&backend) == all_entries(&later));
     assert_eq!(disk.list().unwrap().len(), 3, "one database, its mark and its values");
     drop(backend);
-    assert!(everything(&open(&disk)) == everything(&later));
+    assert!(all_entries(&open(&disk)) == all_entries(&later));
 }
 
 #[test]
-fn a_defragmentation_gives_way_to_a_snapshot_and_not_for_ever() {
+fn defragmentation_is_skipped_only_while_a_snapshot_is_received() {
     let disk = MemoryDisk::default();
-    let backend = filled(&disk);
+    let backend = filled_backend(&disk);
     let receiving = backend.restorer().unwrap();
     backend.defragment().unwrap();
     assert!(disk.list().unwrap().contains(&"db-0000000000000001".to_owned()), "it waits");
@@ -304,10 +304,10 @@ fn a_defragmentation_gives_way_to_a_snapshot_and_not_for_ever() {
 }
 
 #[test]
-fn mnt_05_flushes_go_on_while_the_file_is_defragmented() {
+fn mnt_05_flushes_continue_during_defragmentation() {
     for seed in 0..3 {
         let disk = MemoryDisk::default();
-        let backend = filled(&disk);
+        let backend = filled_backend(&disk);
         let value = |n: u64| Bytes::from(vec![n as u8; 3_000]);
         (0..4_000_u64).for_each(|n| {
             backend.put(Bucket::Key, Bytes::copy_from_slice(&n.to_be_bytes()), value(n));
@@ -318,7 +318,7 @@ fn mnt_05_flushes_go_on_while_the_file_is_defragmented() {
         while backend.defragment_step().unwrap() {
             steps += 1;
             for _ in 0..20 {
-                // Like the store: new revisions at the end, deletions anywhere.
+                // Mimic the MVCC store: append new revisions, and delete anywhere.
                 newest += 1;
                 backend.put(Bucket::Key, Bytes::copy_from_slice(&newest.to_be_bytes()), value(9));
                 let old = random.below(newest).to_be_bytes();
@@ -335,20 +335,20 @@ fn mnt_05_flushes_go_on_while_the_file_is_defragmented() {
             }
         }
         assert!(steps > 2, "{steps} steps");
-        let state = everything(&backend);
+        let state = all_entries(&backend);
         backend.flush().unwrap();
-        assert!(everything(&backend) == state);
+        assert!(all_entries(&backend) == state);
         drop(backend);
-        assert!(everything(&open(&disk)) == state, "seed {seed}");
+        assert!(all_entries(&open(&disk)) == state, "seed {seed}");
         assert_eq!(disk.list().unwrap(), files_of(2));
     }
 }
 
 #[test]
-fn mnt_05_a_snapshot_ends_a_defragmentation() {
-    let source = filled(&MemoryDisk::default());
+fn mnt_05_a_snapshot_cancels_a_defragmentation() {
+    let source = filled_backend(&MemoryDisk::default());
     let disk = MemoryDisk::default();
-    let backend = filled(&disk);
+    let backend = filled_backend(&disk);
     assert!(backend.defragment_step().unwrap());
     let mut restorer = backend.restorer().unwrap();
     for chunk in source.view().unwrap().chunks() {
@@ -358,7 +358,7 @@ fn mnt_05_a_snapshot_ends_a_defragmentation() {
     replace_with_restored(&backend).unwrap();
     assert_eq!(disk.list().unwrap(), files_of(3));
     backend.defragment().unwrap();
-    assert!(everything(&backend) == everything(&source));
+    assert!(all_entries(&backend) == all_entries(&source));
     assert_eq!(disk.list().unwrap(), files_of(4));
 }
 
@@ -371,13 +371,13 @@ fn with_large_values(disk: &FaultyDisk, count: usize) -> Backend {
 }
 
 /// Checks that `error` has left no copy, and that later writes are durable.
-fn assert_continues(disk: &FaultyDisk, backend: &Backend, error: &DefragmentError) {
+fn assert_usable_after_abort(disk: &FaultyDisk, backend: &Backend, error: &DefragmentError) {
     assert!(matches!(error, DefragmentError::Aborted(_)), "{error}");
     assert!(disk.list().unwrap().iter().all(|name| files_of(1).contains(name)));
     put(backend, "later", "1");
     backend.flush().unwrap();
-    let state = everything(backend);
-    assert!(everything(&Backend::open(Arc::new(disk.crash(1)), OPTIONS).unwrap()) == state);
+    let state = all_entries(backend);
+    assert!(all_entries(&Backend::open(Arc::new(disk.crash(1)), OPTIONS).unwrap()) == state);
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn mnt_05_the_backend_continues_whichever_write_of_the_copy_fails() {
             let backend = with_large_values(&disk, 1);
             disk.inject(fault, skip);
             let Err(error) = backend.defragment() else { break };
-            assert_continues(&disk, &backend, &error);
+            assert_usable_after_abort(&disk, &backend, &error);
             failures += 1;
         }
         assert!((5..80).contains(&failures), "{fault:?}: {failures}");
@@ -400,7 +400,8 @@ fn mnt_05_the_backend_continues_whichever_write_of_the_copy_fails() {
 fn mnt_05_a_copy_leaves_room_for_other_writes() {
     let disk = FaultyDisk::default();
     disk.set_capacity(Some(4 << 20));
-    let reserving = |least| reserve::ReservingDisk::new(Arc::new(disk.clone()), "db", least);
+    let reserving =
+        |min_bytes| reserve::ReservingDisk::new(Arc::new(disk.clone()), "db", min_bytes);
     assert!(reserving(7 << 19).is_err(), "a copy that cannot fit is not begun");
     let file = reserving(0).unwrap().open("copy", true).unwrap();
     let error = (0..2_000).find_map(|page| file.write_at(page * 4096, &[1; 4096]).err()).unwrap();
@@ -419,11 +420,11 @@ fn mnt_05_a_flush_succeeds_although_it_cannot_write_into_the_copy() {
     backend.put(Bucket::Key, bytes("long"), vec![7; 13 << 20].into());
     backend.flush().unwrap();
     assert_eq!(disk.list().unwrap(), files_of(1), "the copy's space is free at once");
-    assert_continues(&disk, &backend, &backend.defragment_step().unwrap_err());
+    assert_usable_after_abort(&disk, &backend, &backend.defragment_step().unwrap_err());
 }
 
 #[test]
-fn a_mark_without_its_file_does_not_hide_the_existing_file() {
+fn an_orphaned_marker_does_not_hide_the_existing_database() {
     let disk = MemoryDisk::default();
     let backend = open(&disk);
     put(&backend, "a", "1");
@@ -441,12 +442,12 @@ fn an_incomplete_file_is_removed_at_start_and_the_old_one_kept() {
     put(&backend, "a", "1");
     backend.flush().unwrap();
     drop(backend);
-    // As after a crash during a restore.
+    // Simulate a crash during a restore.
     disk.open("db-0000000000000002", true).unwrap().write_at(0, b"half a database").unwrap();
     let backend = open(&disk);
     assert_eq!(get(&backend, "a").as_deref(), Some("1"));
     assert_eq!(disk.list().unwrap(), ["db-0000000000000001", "db-0000000000000001.complete"]);
-    // As after a crash while the first file was being created.
+    // Simulate a crash while the first file was being created.
     let disk = MemoryDisk::default();
     disk.open("db-0000000000000001", true).unwrap().write_at(0, b"half a database").unwrap();
     assert_eq!(get(&open(&disk), "a"), None);
@@ -484,7 +485,7 @@ fn half_empty(disk: &MemoryDisk, count: u64) -> Backend {
 }
 
 #[test]
-fn mnt_04_sizes_outlive_a_restart_and_fall_with_a_defragmentation() {
+fn mnt_04_sizes_survive_a_restart_and_shrink_on_defragmentation() {
     let disk = MemoryDisk::default();
     let backend = half_empty(&disk, 3_000);
     let sizes = (backend.size(), backend.size_in_use());
@@ -499,18 +500,18 @@ fn mnt_04_sizes_outlive_a_restart_and_fall_with_a_defragmentation() {
 }
 
 #[test]
-fn a_database_whose_size_is_not_recorded_is_counted() {
+fn a_missing_or_stale_size_record_is_recomputed() {
     let disk = MemoryDisk::default();
     let backend = half_empty(&disk, 3_000);
-    let (in_use, state) = (backend.size_in_use(), everything(&backend));
+    let (in_use, state) = (backend.size_in_use(), all_entries(&backend));
     drop(backend);
-    // Releases without the record write none, and change the state of a file that has one.
+    // Simulate older releases, which write no size record and leave an existing one stale.
     for recorded in [false, true] {
         let backend = open(&disk);
-        backend.state().database.write_as_before_sizes(recorded);
+        backend.state().database.commit_as_legacy_release(recorded);
         drop(backend);
         let backend = open(&disk);
-        assert_eq!(everything(&backend), state);
+        assert_eq!(all_entries(&backend), state);
         assert_eq!(backend.size(), backend.size_in_use());
         assert!(backend.size().abs_diff(in_use) < 40_960, "{} of {in_use}", backend.size());
         put(&backend, "a", "1");
@@ -521,50 +522,50 @@ fn a_database_whose_size_is_not_recorded_is_counted() {
 }
 
 #[test]
-fn defragmentation_gives_space_back() {
+fn defragmentation_reclaims_space() {
     let disk = MemoryDisk::default();
-    let backend = filled(&disk);
+    let backend = filled_backend(&disk);
     backend.flush().unwrap();
     for n in 100..3_000 {
         backend.delete(Bucket::Meta, bytes(&format!("key{n:05}")));
     }
     backend.delete(Bucket::Key, bytes("long"));
     backend.flush().unwrap();
-    let (before, state) = (backend.size(), everything(&backend));
+    let (before, state) = (backend.size(), all_entries(&backend));
     assert!(backend.size_in_use() < before / 4);
     backend.defragment().unwrap();
     assert!(backend.size() < before / 2, "{} of {before}", backend.size());
-    assert_eq!(everything(&backend), state);
+    assert_eq!(all_entries(&backend), state);
     drop(backend);
-    assert_eq!(everything(&open(&disk)), state);
+    assert_eq!(all_entries(&open(&disk)), state);
 }
 
 #[test]
-fn a_flipped_bit_is_an_error_and_never_a_wrong_answer() {
+fn a_flipped_bit_causes_an_error_and_never_wrong_data() {
     let disk = MemoryDisk::default();
-    let backend = filled(&disk);
+    let backend = filled_backend(&disk);
     backend.flush().unwrap();
-    let expected = everything(&backend);
+    let expected = all_entries(&backend);
     drop(backend);
     let file = disk.open("db-0000000000000001", false).unwrap();
     let length = file.len().unwrap();
     let mut random = SplitMix64(7);
-    let mut noticed = 0;
+    let mut detected = 0;
     for _ in 0..60 {
         let at = random.below(length);
         let mut byte = [0];
         file.read_exact_at(at, &mut byte).unwrap();
         file.write_at(at, &[byte[0] ^ (1 << random.below(8))]).unwrap();
         let read = Backend::open(Arc::new(disk.clone()), OPTIONS);
-        let read = read.and_then(|backend| try_everything(&backend));
+        let read = read.and_then(|backend| try_all_entries(&backend));
         match read {
-            // Not `assert_eq`, which would print the whole state.
+            // Avoid `assert_eq`, which would print the whole state.
             Ok(read) => assert!(read == expected, "byte {at}"),
-            Err(_) => noticed += 1,
+            Err(_) => detected += 1,
         }
         file.write_at(at, &byte).unwrap();
     }
-    assert!(noticed > 10, "values fill most of the file, yet {noticed} of 60 were noticed");
+    assert!(detected > 10, "values fill most of the file, yet {detected} of 60 were noticed");
 }
 
 /// Writes and flushes until something fails. Returns the state at the last successful flush, and
@@ -585,8 +586,8 @@ fn run_until_failure(disk: &FaultyDisk, random: &mut SplitMix64) -> [Vec<(Bytes,
                 }
             }
         }
-        // The power may have failed while an old file was being closed, which is not awaited.
-        let Ok(state) = try_everything(&backend) else { return [durable.clone(), durable] };
+        // The power loss may have hit while an old file was being closed, which reports no errors.
+        let Ok(state) = try_all_entries(&backend) else { return [durable.clone(), durable] };
         let done = match random.below(6) {
             0 => backend.defragment().map_err(DefragmentError::into_cause),
             1 => {
@@ -622,12 +623,12 @@ fn a_power_loss_at_any_sync_leaves_the_last_flush_or_the_next() {
         let disk = disk.crash(seed);
         let backend = Backend::open(Arc::new(disk.clone()), OPTIONS)
             .unwrap_or_else(|fatal| panic!("seed {seed}: {fatal}"));
-        let found = everything(&backend);
+        let found = all_entries(&backend);
         assert!(states.contains(&found), "seed {seed}: {} entries", found.len());
-        // Once more, right after the recovery.
+        // Crash again, right after the recovery.
         drop(backend);
         let backend = Backend::open(Arc::new(disk.crash(seed + 1)), OPTIONS).unwrap();
-        assert!(everything(&backend) == found, "seed {seed}");
+        assert!(all_entries(&backend) == found, "seed {seed}");
     }
 }
 
@@ -672,7 +673,7 @@ fn after_a_failed_write_or_sync_nothing_is_flushed_again() {
 #[test]
 fn a_closed_backend_leaves_its_files_as_they_are() {
     let disk = MemoryDisk::default();
-    let backend = filled(&disk);
+    let backend = filled_backend(&disk);
     backend.defragment_step().unwrap();
     put(&backend, "a", "1");
     let (read, restorer) = (backend.view().unwrap(), backend.restorer().unwrap());
@@ -696,16 +697,16 @@ fn a_closed_backend_leaves_its_files_as_they_are() {
 }
 
 #[test]
-fn the_pages_are_checked_unless_the_file_is_what_a_clean_stop_left() {
+fn pages_are_verified_unless_unchanged_since_a_clean_shutdown() {
     let stopped = || {
         let disk = MemoryDisk::default();
-        filled(&disk).close().unwrap();
+        filled_backend(&disk).close().unwrap();
         disk
     };
     let disk = stopped();
     let operations = || open(&disk).disk.operations();
     let after_a_stop = operations();
-    // The first start has removed the record.
+    // The first open removed the clean-shutdown record, so this one verifies every page.
     let after_a_crash = operations();
     assert!(after_a_stop * 10 < after_a_crash, "{after_a_stop} and {after_a_crash}");
 
@@ -713,12 +714,12 @@ fn the_pages_are_checked_unless_the_file_is_what_a_clean_stop_left() {
     let file = disk.open(&files::name(1), false).unwrap();
     let at = contents(&disk, &files::name(1)).windows(8).position(|part| part == b"key01234");
     file.write_at(at.unwrap() as u64, b"K").unwrap();
-    let refused = Backend::open(Arc::new(disk), OPTIONS).err();
-    assert!(matches!(refused, Some(Fatal::Corrupt { .. })), "{refused:?}");
+    let rejected = Backend::open(Arc::new(disk), OPTIONS).err();
+    assert!(matches!(rejected, Some(Fatal::Corrupt { .. })), "{rejected:?}");
 }
 
-/// A running backend, in whose file byte `at` of the page with the key `key00234` is damaged.
-fn damaged_while_open(disk: &MemoryDisk, at: usize) -> Backend {
+/// Returns an open backend whose file is corrupted at byte `at` of the page with `key00234`.
+fn corrupted_while_open(disk: &MemoryDisk, at: usize) -> Backend {
     let options = BackendOptions { cache_bytes: 0, ..OPTIONS };
     let backend = Backend::open(Arc::new(disk.clone()), options).unwrap();
     (0..500).for_each(|n| put(&backend, &format!("key{n:05}"), &format!("value{n:05}")));
@@ -739,20 +740,20 @@ fn assert_names_the_file(error: Option<Fatal>) {
 }
 
 #[test]
-fn a_clean_stop_does_not_hide_damage() {
+fn a_clean_shutdown_does_not_hide_corruption() {
     for at in [0, 2, 3, 5, 7, 100, 1_000] {
         let disk = MemoryDisk::default();
-        damaged_while_open(&disk, at).close().unwrap();
+        corrupted_while_open(&disk, at).close().unwrap();
         assert_names_the_file(Backend::open(Arc::new(disk), OPTIONS).err());
     }
 }
 
 #[test]
-fn a_page_that_is_damaged_while_the_backend_runs_is_neither_read_nor_copied() {
+fn a_page_corrupted_at_runtime_is_neither_read_nor_copied() {
     for at in [0, 2, 3, 5, 7, 100, 1_000] {
-        let backend = damaged_while_open(&MemoryDisk::default(), at);
-        assert_names_the_file(try_everything(&backend).err());
-        let backend = damaged_while_open(&MemoryDisk::default(), at);
+        let backend = corrupted_while_open(&MemoryDisk::default(), at);
+        assert_names_the_file(try_all_entries(&backend).err());
+        let backend = corrupted_while_open(&MemoryDisk::default(), at);
         put(&backend, "key00234", "new");
         assert_names_the_file(backend.flush().err());
     }
@@ -765,9 +766,9 @@ fn contents(disk: &MemoryDisk, name: &str) -> Vec<u8> {
     contents
 }
 
-/// Damages every byte in turn: almost everything can be read, and nothing wrong is returned.
+/// Corrupts one byte at a time: almost every entry must be salvaged, and none may be wrong.
 #[test]
-fn the_readable_entries_of_a_damaged_file_are_salvaged() {
+fn the_readable_entries_of_a_corrupt_file_are_salvaged() {
     let disk = MemoryDisk::default();
     let backend = open(&disk);
     let mut expected = BTreeMap::new();
@@ -790,24 +791,24 @@ fn the_readable_entries_of_a_damaged_file_are_salvaged() {
         file.read_exact_at(at, &mut byte).unwrap();
         file.write_at(at, &[byte[0] ^ 0x21]).unwrap();
         let mut found = 0;
-        let mut take = |bucket, key: Bytes, value: Bytes| {
+        let mut sink = |bucket, key: Bytes, value: Bytes| {
             assert!(bucket != Bucket::Key || expected.get(&key) == Some(&value), "at {at}");
             found += usize::from(bucket == Bucket::Key);
         };
-        let losses = salvage::salvage(&*file, None, &mut take).unwrap();
-        // One entry ends where the next one begins, so a damaged offset affects two.
+        let losses = salvage::salvage(&*file, None, &mut sink).unwrap();
+        // One entry ends where the next one begins, so a corrupt offset affects two entries.
         assert!(found + 2 >= expected.len(), "at {at}: {found}, {losses:?}");
-        let told = losses.entries.len() as u64 + losses.pages;
-        assert!(found == expected.len() || told > 0, "at {at}: {found}, nothing told");
+        let reported = losses.entries.len() as u64 + losses.pages;
+        assert!(found == expected.len() || reported > 0, "at {at}: {found}, nothing told");
         file.write_at(at, &byte).unwrap();
     }
 }
 
 #[test]
-fn a_snapshot_of_a_newer_release_is_not_called_damaged() {
+fn a_snapshot_from_a_newer_release_is_not_reported_as_corrupt() {
     let record = [Bucket::ALL.len() as u8, 0, 0, 0, 0, 0, 0, 0, 0];
     let frame = [&9_u32.to_le_bytes()[..], &crc32c::crc32c(&record).to_le_bytes(), &record];
     let mut restorer = open(&MemoryDisk::default()).restorer().unwrap();
-    let refused = restorer.write_chunk(&frame.concat()).unwrap_err().to_string();
-    assert!(refused.contains("made by a newer release of Coracle"), "{refused}");
+    let rejected = restorer.write_chunk(&frame.concat()).unwrap_err().to_string();
+    assert!(rejected.contains("made by a newer release of Coracle"), "{rejected}");
 }

@@ -1,12 +1,12 @@
-//! The backend's sizes and counters, for the quota, the metrics and the checks of the disk.
+//! The backend's sizes and counters, for the quota, the metrics and the disk health checks.
 
 use std::sync::Arc;
 
 use super::{Backend, Bucket, files};
 use crate::platform::Disk;
 
-/// A commit writes about this many bytes to the disk, however little it contains.
-const COMMIT_BYTES: usize = 48 * 1024;
+/// The fixed cost of a commit: it writes about this many bytes, however little it contains.
+const COMMIT_OVERHEAD_BYTES: usize = 48 * 1024;
 
 impl Backend {
     /// Bytes written since the last flush began.
@@ -26,8 +26,8 @@ impl Backend {
         layers.flat_map(|layer| Bucket::ALL.map(|bucket| layer.entries(bucket).len())).sum()
     }
 
-    /// Whether a flush would write much more than it stores, and nothing waits for it: neither
-    /// the space of a compaction, nor a change of members, users or alarms.
+    /// Whether the next flush can be postponed: it would write much more than it stores, and it
+    /// would neither free a compaction's space nor persist a change of members, users or alarms.
     pub(crate) fn can_postpone_flush(&self) -> bool {
         let pending = &self.state().pending;
         let can_wait = |bucket| match bucket {
@@ -35,11 +35,11 @@ impl Backend {
             Bucket::Meta | Bucket::Lease => true,
             _ => pending.entries(bucket).is_empty(),
         };
-        pending.bytes() < COMMIT_BYTES && Bucket::ALL.into_iter().all(can_wait)
+        pending.bytes() < COMMIT_OVERHEAD_BYTES && Bucket::ALL.into_iter().all(can_wait)
     }
 
     /// The size that etcd's database file would have after the same writes. It shrinks only through
-    /// defragmentation. The actual file has another size.
+    /// defragmentation. The actual file has a different size.
     pub fn size(&self) -> u64 {
         let state = self.state();
         let flushing = state.flushing.as_ref().map_or(0, |layer| layer.revision_bytes());
@@ -73,12 +73,13 @@ impl Backend {
         self.disk.free_bytes(&name)
     }
 
-    /// The number of finished reads, writes and syncs; while it grows, the disk is working.
-    pub fn operations(&self) -> u64 {
+    /// The number of completed reads, writes and syncs. While it increases, the disk is making
+    /// progress.
+    pub fn io_operations(&self) -> u64 {
         self.disk.operations()
     }
 
-    /// How many readers use the file at the moment, besides the backend itself: gets, scans, views.
+    /// The number of readers that currently use the database: gets, scans and views.
     pub fn open_reads(&self) -> u64 {
         Arc::strong_count(&self.state().database).saturating_sub(1) as u64
     }

@@ -1,4 +1,4 @@
-//! Large values: their space, their durability, damage, and the formats of the database.
+//! Tests of large values: space reuse, durability, corruption, and the database's file formats.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
 
 const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,
-    recent_bytes: 0,
+    write_cache_bytes: 0,
     large_value_bytes: 100,
     ..BackendOptions::DEFAULT
 };
@@ -37,11 +37,11 @@ fn churn(backend: &Backend, round: u64) {
 }
 
 fn values_length(disk: &MemoryDisk, number: u64) -> u64 {
-    disk.open(&files::values(number), false).unwrap().len().unwrap()
+    disk.open(&files::values_name(number), false).unwrap().len().unwrap()
 }
 
 #[test]
-fn the_space_of_removed_values_is_used_again_also_after_a_restart() {
+fn the_space_of_removed_values_is_reused_across_restarts() {
     let disk = MemoryDisk::default();
     for start in 0..5 {
         let backend = open(&disk, OPTIONS);
@@ -57,7 +57,7 @@ fn a_view_keeps_the_values_that_are_removed_after_it() {
     let backend = open(&disk, OPTIONS);
     let view = backend.view().unwrap();
     let before = view.all(Bucket::Key).unwrap();
-    // Removed before the first write after the start, which finds the free space.
+    // Delete a value before the first write after the restart, which computes the free space.
     backend.delete(Bucket::Key, key(20));
     backend.flush().unwrap();
     (1..10).for_each(|round| churn(&backend, round));
@@ -74,7 +74,7 @@ fn mnt_02_a_clients_view_is_revoked_before_the_files_pass_twice_the_quota() {
     let disk = MemoryDisk::default();
     let backend = open(&disk, BackendOptions { quota_bytes: Some(QUOTA), ..OPTIONS });
     let mut rounds = 0..;
-    // A further stalled client must not make the files grow by as much again.
+    // Each additional stalled client must not grow the files by the same amount again.
     for _ in 0..4 {
         let view = backend.client_view();
         rounds.by_ref().take(3).for_each(|round| churn(&backend, round));
@@ -107,10 +107,10 @@ fn a_power_loss_leaves_the_values_of_the_last_flush_or_the_next() {
     for seed in 0..150 {
         let (mut disk, mut random) = (FaultyDisk::default(), SplitMix64(seed));
         let (mut states, mut newest) = ([Entries::new(), Entries::new()], 0);
-        for life in 0..3 {
+        for run in 0..3 {
             let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
             let found = backend.all(Bucket::Key).unwrap();
-            assert!(states.contains(&found), "seed {seed}, life {life}");
+            assert!(states.contains(&found), "seed {seed}, life {run}");
             states = [found.clone(), found];
             disk.inject(Fault::PowerLoss, random.below(25));
             loop {
@@ -131,37 +131,37 @@ fn a_power_loss_leaves_the_values_of_the_last_flush_or_the_next() {
                 }
                 states[0] = states[1].clone();
             }
-            disk = disk.crash(seed + life);
+            disk = disk.crash(seed + run);
         }
     }
 }
 
 #[test]
-fn a_damaged_value_is_an_error_and_the_others_are_salvaged() {
+fn a_corrupt_value_is_an_error_and_the_others_are_salvaged() {
     let disk = MemoryDisk::default();
     let backend = open(&disk, OPTIONS);
     churn(&backend, 0);
-    let values = disk.open(&files::values(1), false).unwrap();
+    let values = disk.open(&files::values_name(1), false).unwrap();
     values.write_at(33_000 + 5, b"!").unwrap();
-    let names_the_place = |error: Option<Fatal>| match error {
-        Some(Fatal::Corrupt { file, offset: 33_000, .. }) => file == files::values(1),
+    let reports_location = |error: Option<Fatal>| match error {
+        Some(Fatal::Corrupt { file, offset: 33_000, .. }) => file == files::values_name(1),
         _ => false,
     };
-    assert!(names_the_place(backend.get(Bucket::Key, &key(21)).err()));
-    assert!(names_the_place(backend.visit(Bucket::Key, &mut |_, _| Ok(())).err()));
-    assert!(names_the_place(backend.defragment().err().map(DefragmentError::into_cause)));
+    assert!(reports_location(backend.get(Bucket::Key, &key(21)).err()));
+    assert!(reports_location(backend.visit(Bucket::Key, &mut |_, _| Ok(())).err()));
+    assert!(reports_location(backend.defragment().err().map(DefragmentError::into_cause)));
     drop(backend);
     let (file, mut found) = (disk.open(&files::name(1), false).unwrap(), 0);
     let losses = salvage::salvage(&*file, Some(&*values), &mut |_, _, _| found += 1).unwrap();
     assert_eq!((found, losses.entries), (19, vec![(Bucket::Key, key(21))]));
-    assert!(salvage::salvage(&*file, None, &mut |_, _, _| ()).unwrap().lacks_values);
-    disk.remove(&files::values(1)).unwrap();
-    let refused = Backend::open(Arc::new(disk), OPTIONS).err().unwrap().to_string();
-    assert!(refused.starts_with("values-0000000000000001 is corrupt"), "{refused}");
+    assert!(salvage::salvage(&*file, None, &mut |_, _, _| ()).unwrap().is_value_file_missing);
+    disk.remove(&files::values_name(1)).unwrap();
+    let rejected = Backend::open(Arc::new(disk), OPTIONS).err().unwrap().to_string();
+    assert!(rejected.starts_with("values-0000000000000001 is corrupt"), "{rejected}");
 }
 
 #[test]
-fn large_values_of_format_1_stay_readable_and_move_with_a_defragmentation() {
+fn format_1_values_stay_readable_and_migrate_on_defragmentation() {
     let disk = MemoryDisk::default();
     let backend = open(&disk, BackendOptions { large_value_bytes: usize::MAX, ..OPTIONS });
     churn(&backend, 0);
@@ -178,7 +178,7 @@ fn large_values_of_format_1_stay_readable_and_move_with_a_defragmentation() {
         .for_each(|chunk| restorer.write_chunk(&chunk.unwrap()).unwrap());
     assert_eq!(backend.state().database.format(), 1, "earlier releases can still open it");
     restorer.finish().unwrap();
-    backend.restored().unwrap().adopt().remove().unwrap();
+    backend.open_restored().unwrap().install().remove().unwrap();
     assert_eq!(backend.state().database.format(), 1, "also after a raft snapshot");
     assert!(backend.all(Bucket::Key).unwrap() == expected);
     backend.defragment().unwrap();
@@ -194,9 +194,9 @@ fn small_stages_share_a_sync_and_their_values_survive_a_power_loss() {
     let restore = |stage_bytes| {
         let disk = FaultyDisk::default();
         let restorer = Restorer::create(Arc::new(disk.clone()), OPTIONS).unwrap();
-        let mut restorer = restorer.in_stages_of(stage_bytes);
+        let mut restorer = restorer.with_stage_bytes(stage_bytes);
         for number in 0..20 {
-            restorer.record(Bucket::Key, key(number), value(number, 5_000)).unwrap();
+            restorer.put(Bucket::Key, key(number), value(number, 5_000)).unwrap();
         }
         restorer.complete().unwrap();
         disk

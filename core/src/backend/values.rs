@@ -1,14 +1,14 @@
-//! The file for large values, beside a database file that has their [`Locator`]s.
+//! The value file: stores large values alongside a database file, which holds their [`Locator`]s.
 //!
-//! redb gives a value a power of two of pages, and copies and checksums it several times on each
-//! way. Here a value takes its own length, and is written and read with one copy. The file contains
-//! only the values' bytes; which parts of it are in use follows from the locators.
-//! New values fill the gaps of removed ones, as in etcd's file, because append-only files would
-//! need a collector that moves live values.
+//! redb allocates a power of two of pages for a value, and copies and checksums it several times on
+//! each read and write. Here a value takes only its own length, and is written and read with one
+//! copy. The file contains only the values' bytes; the locators determine which parts of it are in
+//! use. New values fill the gaps of removed ones, as in etcd's file, because append-only files
+//! would need a garbage collector that moves live values.
 //!
 //! - A value is durable before the commit that stores its locator.
-//! - A removed value's space is used again only after the commit that removed it is durable, and
-//!   every reader of an earlier commit has ended.
+//! - A removed value's space is reused only after the commit that removed it is durable, and every
+//!   reader of an earlier commit has finished.
 
 use std::collections::VecDeque;
 use std::io;
@@ -25,12 +25,13 @@ use crate::sync::Mutex;
 
 /// Adjacent values are read and written together, up to about this many bytes.
 const RUN_BYTES: usize = 256 << 10;
-/// A value of this many bytes is written by itself, which costs less than copying it.
-const WRITE_ALONE_BYTES: usize = 32 << 10;
+/// A value of at least this many bytes gets its own write call, which costs less than copying it
+/// into a batch.
+const DIRECT_WRITE_BYTES: usize = 32 << 10;
 /// No file reaches this offset, and adding lengths to it does not overflow.
 const OFFSET_MAX: u64 = 1 << 62;
 
-/// Where a value is in the file of values.
+/// The location and checksum of a value in the value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Locator {
     offset: u64,
@@ -62,7 +63,7 @@ impl Locator {
         self.length > 0 && self.offset <= OFFSET_MAX
     }
 
-    /// Offset, length and checksum, in little-endian bytes.
+    /// Encodes the offset, length and checksum as little-endian bytes.
     pub(super) fn encode(&self) -> [u8; 16] {
         assert!(self.is_valid(), "a locator is stored that could not be read back");
         let mut bytes = [0; 16];
@@ -81,7 +82,7 @@ impl Locator {
         locator.filter(Locator::is_valid)
     }
 
-    /// The value in `file`; `None` if it cannot be read or is damaged.
+    /// Reads the value from `file`; `None` if it cannot be read or is corrupt.
     pub(super) fn salvage(&self, file: &dyn File) -> Option<Bytes> {
         let mut value = vec![0; self.length()];
         file.read_exact_at(self.offset, &mut value).ok()?;
@@ -89,30 +90,30 @@ impl Locator {
     }
 }
 
-/// A value, or the place from which it can be read.
+/// A stored value: either its bytes, or its locator in the value file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stored {
+pub enum StoredValue {
     Value(Bytes),
     Located(Locator),
 }
 
-impl Stored {
+impl StoredValue {
     /// The value's length in bytes.
     pub fn length(&self) -> usize {
         match self {
-            Stored::Value(value) => value.len(),
-            Stored::Located(locator) => locator.length(),
+            StoredValue::Value(value) => value.len(),
+            StoredValue::Located(locator) => locator.length(),
         }
     }
 }
 
-impl From<Bytes> for Stored {
-    fn from(value: Bytes) -> Stored {
-        Stored::Value(value)
+impl From<Bytes> for StoredValue {
+    fn from(value: Bytes) -> StoredValue {
+        StoredValue::Value(value)
     }
 }
 
-/// Exists as long as a commit can be read.
+/// A token for epoch-based reclamation, which is alive as long as its commit has readers.
 #[derive(Default)]
 pub(super) struct Epoch(Arc<()>);
 
@@ -122,33 +123,35 @@ pub(super) struct ValueFile {
     name: String,
     /// The number of the database file, which has the locators.
     number: u64,
-    /// Unset until the database has had a large value.
+    /// The open file; unset until the database has stored a large value.
     file: OnceLock<Arc<dyn File>>,
-    space: Mutex<Space>,
+    space: Mutex<Allocator>,
 }
 
 #[derive(Default)]
-struct Space {
-    /// Unknown until the first value is written, because finding it reads all locators.
+struct Allocator {
+    /// The free-space map. Built lazily at the first write, because that reads all locators.
     free: Option<FreeSpace>,
-    /// Removed values, each with the last commit that has them; the oldest first.
+    /// Removed values that await reclamation, oldest first, each with the epoch of the last commit
+    /// that contains them.
     retired: VecDeque<(Weak<()>, Vec<Locator>)>,
     /// Whether values were written since the last sync.
     is_unsynced: bool,
 }
 
 impl ValueFile {
-    /// The values of database file `number`, which has none so far.
+    /// Creates the handle for the value file of database file `number`, without opening or creating
+    /// the file.
     pub(super) fn new(disk: Arc<dyn Disk>, number: u64) -> ValueFile {
-        let name = files::values(number);
+        let name = files::values_name(number);
         ValueFile { disk, name, number, file: OnceLock::new(), space: Mutex::default() }
     }
 
-    /// Opens the file of a database whose format says that there is one.
+    /// Opens the value file, for a database whose metadata says that it has one.
     pub(super) fn open(&self) -> Result<(), Fatal> {
         let file = self.disk.open(&self.name, false).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => self.corrupt(0, "the file is missing"),
-            _ => files::failed("opening", &self.name, error),
+            _ => files::io_error("opening", &self.name, error),
         })?;
         self.file.get_or_init(|| file);
         Ok(())
@@ -159,7 +162,7 @@ impl ValueFile {
         self.file.get().map(|file| &**file)
     }
 
-    /// Writes `values`, and returns their locators in the same order. They are durable after
+    /// Writes `values_name`, and returns their locators in the same order. They are durable after
     /// [`ValueFile::sync`]. `stored` returns the locators of the last commit.
     pub(super) fn write(
         &self,
@@ -173,7 +176,7 @@ impl ValueFile {
             return Err(Fatal::Invariant(format!("a value of {} bytes", value.len())));
         }
         let mut space = self.space();
-        let Space { free, retired, is_unsynced } = &mut *space;
+        let Allocator { free, retired, is_unsynced } = &mut *space;
         *is_unsynced = true;
         let free = match free {
             Some(free) => free,
@@ -188,8 +191,8 @@ impl ValueFile {
             length: value.len() as u32,
             checksum: checksum(value),
         });
-        let written = self.created().and_then(|file| write_runs(file, locators.zip(values)));
-        written.map_err(|error| files::failed("writing", &self.name, error))
+        let written = self.open_or_create().and_then(|file| write_runs(file, locators.zip(values)));
+        written.map_err(|error| files::io_error("writing", &self.name, error))
     }
 
     /// The free space around the `used` extents. Fails if they overlap.
@@ -197,7 +200,7 @@ impl ValueFile {
         used.sort_unstable();
         match used.windows(2).find(|pair| pair[0].0 + pair[0].1 > pair[1].0) {
             Some(pair) => Err(self.corrupt_locator(pair[1].0, "overlaps another one")),
-            None => Ok(FreeSpace::around(used)),
+            None => Ok(FreeSpace::from_used(used)),
         }
     }
 
@@ -209,13 +212,13 @@ impl ValueFile {
     pub(super) fn sync(&self) -> Result<(), Fatal> {
         let mut space = self.space();
         if let Some(file) = self.file().filter(|_| space.is_unsynced) {
-            file.sync().map_err(|error| files::failed("writing", &self.name, error))?;
+            file.sync().map_err(|error| files::io_error("writing", &self.name, error))?;
             space.is_unsynced = false;
         }
         Ok(())
     }
 
-    fn created(&self) -> io::Result<&dyn File> {
+    fn open_or_create(&self) -> io::Result<&dyn File> {
         if let Some(file) = self.file() {
             return Ok(file);
         }
@@ -225,10 +228,11 @@ impl ValueFile {
         Ok(&**self.file.get_or_init(|| file))
     }
 
-    /// Records that the commit after `epoch` has `removed` values, and is durable.
+    /// Retires the values that the commit after `epoch` has `removed`. That commit must be durable.
     pub(super) fn retire(&self, epoch: &Epoch, mut removed: Vec<Locator>) {
         let retired = &mut self.space().retired;
-        // An entry without readers joins the next one, so a long read does not make the queue grow.
+        // Merge with the last entry if it has no readers, so that a long read does not grow the
+        // queue.
         if let Some((_, mut earlier)) = retired.pop_back_if(|(epoch, _)| epoch.upgrade().is_none())
         {
             earlier.append(&mut removed);
@@ -239,7 +243,7 @@ impl ValueFile {
 
     /// Frees the space of removed values that no reader can reach any more.
     pub(super) fn reclaim(&self) -> Result<(), Fatal> {
-        let Space { free, retired, .. } = &mut *self.space();
+        let Allocator { free, retired, .. } = &mut *self.space();
         while let Some((_, values)) = retired.pop_front_if(|(epoch, _)| epoch.upgrade().is_none()) {
             let Some(free) = free else { continue };
             for (offset, length) in values.iter().map(Locator::extent) {
@@ -253,7 +257,7 @@ impl ValueFile {
         Ok(())
     }
 
-    /// Checks these values on the medium.
+    /// Verifies these values on the disk, bypassing the OS page cache.
     pub(super) fn scrub(&self, locators: &[Locator]) -> Result<(), Fatal> {
         for run in runs(locators) {
             let length = run.iter().map(|locator| u64::from(locator.length)).sum();
@@ -262,17 +266,17 @@ impl ValueFile {
         self.visit(locators, &mut Vec::new(), |_, _| Ok(()))
     }
 
-    /// Writes those of `copies` that match their locators, durably. The caller keeps the locators'
-    /// commit, so that their space has no other use.
+    /// Durably writes those of `copies` whose length and checksum match their locators. The caller
+    /// must pin the locators' commit, so that their space is not reused.
     pub(super) fn repair(&self, copies: &[(Locator, Bytes)]) -> Result<(), Fatal> {
-        let file = self.file().ok_or_else(|| files::missing(&self.name))?;
+        let file = self.file().ok_or_else(|| files::missing_error(&self.name))?;
         let mut intact = copies
             .iter()
             .filter(|(at, value)| value.len() == at.length() && checksum(value) == at.checksum);
         let written = intact.try_for_each(|(at, value)| file.write_at(at.offset, value));
         written
             .and_then(|()| file.sync())
-            .map_err(|error| files::failed("writing", &self.name, error))
+            .map_err(|error| files::io_error("writing", &self.name, error))
     }
 
     /// Appends the value at `locator` to `buffer`.
@@ -282,11 +286,11 @@ impl ValueFile {
         self.read_run(&[*locator], &mut buffer[start..])
     }
 
-    /// The value of `stored`.
-    pub(super) fn read(&self, stored: Stored) -> Result<Bytes, Fatal> {
+    /// Returns the value of `stored`, reading it from the file if it is a locator.
+    pub(super) fn read(&self, stored: StoredValue) -> Result<Bytes, Fatal> {
         match stored {
-            Stored::Value(value) => Ok(value),
-            Stored::Located(locator) => {
+            StoredValue::Value(value) => Ok(value),
+            StoredValue::Located(locator) => {
                 let mut value = vec![0; locator.length()];
                 self.read_run(&[locator], &mut value)?;
                 Ok(value.into())
@@ -297,7 +301,7 @@ impl ValueFile {
     /// Replaces the locators in `entries` by their values.
     pub(super) fn read_all(
         &self,
-        entries: Vec<(Bytes, Stored)>,
+        entries: Vec<(Bytes, StoredValue)>,
     ) -> Result<Vec<(Bytes, Bytes)>, Fatal> {
         let locators = locators(&entries);
         let mut values = VecDeque::with_capacity(locators.len());
@@ -308,14 +312,14 @@ impl ValueFile {
             values.extend(run.iter().map(|locator| bytes.split_to(locator.length())));
         }
         let read = |(key, stored)| match stored {
-            Stored::Value(value) => (key, value),
-            Stored::Located(_) => (key, values.pop_front().unwrap_or_default()),
+            StoredValue::Value(value) => (key, value),
+            StoredValue::Located(_) => (key, values.pop_front().unwrap_or_default()),
         };
         Ok(entries.into_iter().map(read).collect())
     }
 
-    /// Calls `visit` with the index and the value of each of `locators`. `buffer` is space that
-    /// several calls can share.
+    /// Calls `visit` with the index and the value of each of `locators`. `buffer` is scratch space
+    /// that can be reused across calls.
     pub(super) fn visit(
         &self,
         locators: &[Locator],
@@ -338,7 +342,8 @@ impl ValueFile {
         Ok(())
     }
 
-    /// Reads adjacent values into `buffer`, which has their length, and checks them.
+    /// Reads adjacent values into `buffer`, which must have their total length, and verifies their
+    /// checksums.
     fn read_run(&self, run: &[Locator], buffer: &mut [u8]) -> Result<(), Fatal> {
         let offset = run.first().map_or(0, |first| first.offset);
         let end = run.last().map_or(0, Locator::end);
@@ -346,7 +351,7 @@ impl ValueFile {
         let file = self.file().ok_or_else(|| self.corrupt(0, "the file is missing"))?;
         file.read_exact_at(offset, buffer).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => self.corrupt(offset, "a value is truncated"),
-            _ => files::failed("reading", &self.name, error),
+            _ => files::io_error("reading", &self.name, error),
         })?;
         for locator in run {
             let start = (locator.offset - offset) as usize;
@@ -367,16 +372,16 @@ impl ValueFile {
         Fatal::Corrupt { file: files::name(self.number), offset: 0, detail }
     }
 
-    fn space(&self) -> MutexGuard<'_, Space> {
+    fn space(&self) -> MutexGuard<'_, Allocator> {
         self.space.lock()
     }
 }
 
 /// The locators among `entries`.
-pub(super) fn locators(entries: &[(Bytes, Stored)]) -> Vec<Locator> {
-    let locator = |(_, stored): &(Bytes, Stored)| match stored {
-        Stored::Located(locator) => Some(*locator),
-        Stored::Value(_) => None,
+pub(super) fn locators(entries: &[(Bytes, StoredValue)]) -> Vec<Locator> {
+    let locator = |(_, stored): &(Bytes, StoredValue)| match stored {
+        StoredValue::Located(locator) => Some(*locator),
+        StoredValue::Value(_) => None,
     };
     entries.iter().filter_map(locator).collect()
 }
@@ -397,7 +402,7 @@ fn write_runs<'a>(
     for (locator, value) in values {
         locators.push(locator);
         assert_eq!(locator.length(), value.len(), "a value must fill its extent exactly");
-        if value.len() >= WRITE_ALONE_BYTES {
+        if value.len() >= DIRECT_WRITE_BYTES {
             file.write_at(locator.offset, value)?;
             continue;
         }

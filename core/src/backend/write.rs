@@ -1,4 +1,4 @@
-//! Puts, deletions and batches. They change only the layer `pending`, which is in memory.
+//! Puts, deletions and batches. They change only the in-memory `pending` layer.
 
 use std::sync::MutexGuard;
 
@@ -10,34 +10,36 @@ impl Backend {
     /// Begins a batch: until [`BatchGuard::end`], no flush takes its writes. If the guard is
     /// dropped earlier, after an error or a panic, none of them ever becomes durable.
     ///
-    /// Do not flush on the same thread while holding it.
+    /// Do not flush on the same thread while holding the guard; that would deadlock.
     pub fn batch(&self) -> BatchGuard<'_> {
-        BatchGuard { backend: self, ended: false, _held: self.batch.lock() }
+        BatchGuard { backend: self, ended: false, _lock: self.batch.lock() }
     }
 
-    /// Writes `value` at `key`. Reads see it at once; it is durable after the next flush.
+    /// Writes `value` at `key`. Reads see it immediately; it is durable after the next flush.
     pub fn put(&self, bucket: Bucket, key: Bytes, value: Bytes) {
-        self.changes.note(bucket, &key, Some(&value));
+        self.write_checksum.record(bucket, &key, Some(&value));
         self.state_mut().pending.put(bucket, key, value);
     }
 
-    /// Writes all `entries` in one step.
+    /// Writes all `entries` atomically.
     pub fn put_all(&self, bucket: Bucket, entries: Entries) {
-        entries.iter().for_each(|(key, value)| self.changes.note(bucket, key, Some(value)));
+        entries
+            .iter()
+            .for_each(|(key, value)| self.write_checksum.record(bucket, key, Some(value)));
         let mut state = self.state_mut();
         for (key, value) in entries {
             state.pending.put(bucket, key, value);
         }
     }
 
-    /// Deletes `key`. Reads see that at once; it is durable after the next flush.
+    /// Deletes `key`. Reads see the deletion immediately; it is durable after the next flush.
     pub fn delete(&self, bucket: Bucket, key: Bytes) {
-        self.changes.note(bucket, &key, None);
+        self.write_checksum.record(bucket, &key, None);
         self.state_mut().pending.delete(bucket, key);
     }
 
-    /// Deletes all `keys` in one step, for a compaction. Each member does that at its own pace, so
-    /// it does not count in [`Changes`](super::Changes).
+    /// Deletes all `keys` atomically, for a compaction. Each member compacts at its own pace, so
+    /// these deletions are not included in the [`WriteChecksum`](super::WriteChecksum).
     pub fn delete_all(&self, bucket: Bucket, keys: Vec<Bytes>) {
         let mut state = self.state_mut();
         for key in keys {
@@ -51,11 +53,11 @@ impl Backend {
 pub struct BatchGuard<'a> {
     backend: &'a Backend,
     ended: bool,
-    _held: MutexGuard<'a, ()>,
+    _lock: MutexGuard<'a, ()>,
 }
 
 impl BatchGuard<'_> {
-    /// Ends the batch, which is complete now.
+    /// Marks the batch as complete, and releases it for flushing.
     pub fn end(mut self) {
         self.ended = true;
     }
@@ -64,8 +66,9 @@ impl BatchGuard<'_> {
 impl Drop for BatchGuard<'_> {
     fn drop(&mut self) {
         if !self.ended {
-            // Before the lock is released, because a flush may be waiting for it.
-            self.backend.fail();
+            // Mark the failure before the lock is released, because a flush may be waiting for the
+            // lock.
+            self.backend.mark_failed();
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Checksums of stored records, which members compare with each other.
+//! Checksums of stored records, which members compare to detect divergence.
 //!
-//! They cover only what is equal on all healthy members. Members that took over from etcd may have
-//! other salts in their hashes of passwords, other times in their leases, other names and client
-//! URLs in their member tables, and other auth revisions, so these are left out.
+//! The checksums cover only what is equal on all healthy members. Members that took over from etcd
+//! may have different password salts, lease TTLs, member names, client URLs and auth revisions, so
+//! these are excluded.
 //!
-//! Members of different releases compare these numbers. So this file must compute the same numbers
-//! in all later releases.
+//! Members of different releases compare these checksums, so all later releases must compute the
+//! same values.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,18 +19,18 @@ use crate::auth::ENABLED_KEY;
 use crate::checksum::checksum;
 use crate::error::Fatal;
 
-/// The buckets besides that of the keys which members compare.
-const OTHER_BUCKETS: [Bucket; 5] =
+/// The buckets that members compare in addition to the key bucket.
+const NON_KEY_BUCKETS: [Bucket; 5] =
     [Bucket::Lease, Bucket::Members, Bucket::Auth, Bucket::AuthUsers, Bucket::AuthRoles];
 
-/// A checksum of the writes since the last [`Changes::take`]. Only `apply` writes to the compared
-/// buckets, on one thread at a time.
+/// A running checksum of the writes since the last [`WriteChecksum::take`]. Only `apply` writes to
+/// the compared buckets, on one thread at a time.
 #[derive(Default)]
-pub(crate) struct Changes(AtomicU64);
+pub(crate) struct WriteChecksum(AtomicU64);
 
-impl Changes {
+impl WriteChecksum {
     /// Adds a write, or a deletion if there is no `value`.
-    pub(super) fn note(&self, bucket: Bucket, key: &[u8], value: Option<&[u8]>) {
+    pub(super) fn record(&self, bucket: Bucket, key: &[u8], value: Option<&[u8]>) {
         if is_compared(bucket, key) {
             let sum = add_record(self.0.load(Ordering::Relaxed), bucket, key, value);
             self.0.store(sum, Ordering::Relaxed);
@@ -42,12 +42,12 @@ impl Changes {
     }
 }
 
-/// A checksum of all compared records except the keys.
-pub(crate) fn hash_of_others(contents: &dyn Contents) -> Result<u64, Fatal> {
+/// A checksum of all compared records outside the key bucket.
+pub(crate) fn hash_non_key_buckets(contents: &dyn Contents) -> Result<u64, Fatal> {
     let mut sum = 0;
-    for bucket in OTHER_BUCKETS {
+    for bucket in NON_KEY_BUCKETS {
         contents.visit(bucket, &mut |key, value| {
-            // etcd stores that authentication is off only after it was once on.
+            // etcd stores the "disabled" flag only if authentication was enabled at some point.
             let is_default = bucket == Bucket::Auth && value == [0];
             if is_compared(bucket, key) && !is_default {
                 sum = add_record(sum, bucket, key, Some(value));
@@ -58,7 +58,7 @@ pub(crate) fn hash_of_others(contents: &dyn Contents) -> Result<u64, Fatal> {
     Ok(sum)
 }
 
-/// Adds `word` to `sum`. Sums that differ stay different if the same words are added to both.
+/// Mixes `word` into `sum`. Different sums stay different if the same words are mixed into both.
 pub(crate) fn mix(sum: u64, word: u64) -> u64 {
     (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29).wrapping_add(1)
 }
@@ -67,7 +67,7 @@ fn is_compared(bucket: Bucket, key: &[u8]) -> bool {
     match bucket {
         Bucket::Key => true,
         Bucket::Auth => key == ENABLED_KEY,
-        other => OTHER_BUCKETS.contains(&other),
+        other => NON_KEY_BUCKETS.contains(&other),
     }
 }
 
@@ -100,9 +100,9 @@ mod tests {
     use super::*;
 
     fn sum(bucket: Bucket, value: Option<&[u8]>) -> u64 {
-        let changes = Changes::default();
-        changes.note(bucket, b"key", value);
-        changes.take()
+        let write_checksum = WriteChecksum::default();
+        write_checksum.record(bucket, b"key", value);
+        write_checksum.take()
     }
 
     fn user(password: &'static str, role: &str) -> u64 {
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_equal_on_healthy_members_counts() {
+    fn checksum_ignores_fields_that_vary_between_healthy_members() {
         assert_eq!(user("one salt", "a"), user("another salt", "a"));
         assert_ne!(user("one salt", "a"), user("one salt", "b"));
         assert_eq!(member("http://a", false), member("http://b", false));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn all_releases_compute_these_numbers() {
+    fn checksums_are_stable_across_releases() {
         let sums = [sum(Bucket::Key, Some(b"value")), user("", "root"), member("", true)];
         assert_eq!(sums, [2440791495302099991, 1089325947847005010, 10924620872647107879]);
     }

@@ -1,20 +1,20 @@
-//! Keeps the latest values of the key bucket in memory after their flush.
+//! The write cache: keeps the latest values of the key bucket in memory after their flush.
 //!
-//! Revisions only grow, so new entries are appended and old ones removed at the front: a queue in
-//! key order is enough, with binary search.
+//! Revisions only grow, so new entries are appended and old ones are evicted from the front: a
+//! queue in key order with binary search is enough.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// The memory for an entry besides its bytes: two handles, a number and allocations.
+/// The memory overhead of an entry: two `Bytes` handles, the key prefix, and allocations.
 const ENTRY_OVERHEAD: usize = 144;
 
-/// A cache of stored entries in key order. Entries may be missing, but none is outdated.
-pub(super) struct Recent {
+/// A cache of stored entries in key order. Entries may be missing, but none is stale.
+pub(super) struct WriteCache {
     entries: VecDeque<Entry>,
     bytes: usize,
-    bound: usize,
+    capacity: usize,
 }
 
 struct Entry {
@@ -22,21 +22,21 @@ struct Entry {
     /// access.
     prefix: u128,
     key: Bytes,
-    /// `None` if it was deleted.
+    /// The value; `None` if the entry was deleted.
     value: Option<Bytes>,
 }
 
-impl Recent {
-    /// A cache of at most about `bound` bytes.
-    pub(super) fn new(bound: usize) -> Recent {
-        Recent { entries: VecDeque::new(), bytes: 0, bound }
+impl WriteCache {
+    /// A cache of at most about `capacity` bytes.
+    pub(super) fn new(capacity: usize) -> WriteCache {
+        WriteCache { entries: VecDeque::new(), bytes: 0, capacity }
     }
 
-    /// Adds a write that is in the database, or will be next.
+    /// Caches a write that is in the database or is about to be.
     pub(super) fn set(&mut self, key: &Bytes, value: &Option<Bytes>) {
         let length = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
         if self.entries.back().is_none_or(|last| last.key < *key) {
-            // A deletion behind the last entry has nothing to hide.
+            // A deletion after the last cached key has no entry to invalidate.
             if value.is_some() {
                 self.bytes += key.len() + length(value) + ENTRY_OVERHEAD;
                 let (key, value) = (key.clone(), value.clone());
@@ -46,7 +46,7 @@ impl Recent {
             let old = std::mem::replace(&mut self.entries[at].value, value.clone());
             self.bytes = self.bytes + length(value) - length(&old);
         }
-        while self.bytes > self.bound {
+        while self.bytes > self.capacity {
             let Some(oldest) = self.entries.pop_front() else { break };
             self.bytes -= oldest.key.len() + length(&oldest.value) + ENTRY_OVERHEAD;
         }
@@ -55,7 +55,7 @@ impl Recent {
 
     /// The value of `key`, if the cache has it; `Some(None)` if it was deleted.
     pub(super) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        // Most keys that are missing are older than the first entry.
+        // Most misses are for keys older than the first entry.
         if self.entries.front().is_none_or(|first| first.key.as_ref() > key) {
             return None;
         }
@@ -70,7 +70,7 @@ impl Recent {
     }
 }
 
-/// The first 16 bytes of `key` as a number with the same order.
+/// The first 16 bytes of `key` as an integer that sorts in the same order as the key.
 fn prefix(key: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     let length = key.len().min(bytes.len());
@@ -87,16 +87,16 @@ mod tests {
     }
 
     #[test]
-    fn it_contains_the_last_writes_and_no_stale_ones() {
-        let mut recent = Recent::new(4 * (ENTRY_OVERHEAD + 2));
-        let mut set = |(key, value): (Bytes, Option<Bytes>)| recent.set(&key, &value);
+    fn cache_holds_the_latest_writes_and_no_stale_ones() {
+        let mut write_cache = WriteCache::new(4 * (ENTRY_OVERHEAD + 2));
+        let mut set = |(key, value): (Bytes, Option<Bytes>)| write_cache.set(&key, &value);
         (1..=6).for_each(|n| set(entry(n, "a")));
         set(entry(4, "b"));
         set((Bytes::from(vec![5]), None));
         set((Bytes::from(vec![9]), None));
         // A new key that is out of order is not cached.
         set(entry(2, "x"));
-        let get = |n: u8| recent.get(&[n]);
+        let get = |n: u8| write_cache.get(&[n]);
         assert_eq!((1..=3).map(get).collect::<Vec<_>>(), [None, None, Some(entry(3, "a").1)]);
         assert_eq!((get(4), get(5)), (Some(entry(4, "b").1), Some(None)));
         assert_eq!((get(6), get(7)), (Some(entry(6, "a").1), None));
