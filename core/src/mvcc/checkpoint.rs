@@ -1,8 +1,9 @@
-//! A copy of the index, from which a store opens without reading its values.
+//! Index checkpoints: a serialized key index, from which a store opens without reading its values.
 //!
-//! A checkpoint consists of parts, each followed by its CRC-32C. The first part names the state
-//! that it fits, and an empty part is the last. The others have whole keys: for each, its bytes,
-//! generation and changes, as varints. A checkpoint of any other state or format is ignored.
+//! A checkpoint consists of parts, each followed by its CRC-32C. The first part is a fingerprint of
+//! the state that the checkpoint was taken from, and an empty part marks the end. The parts in
+//! between hold whole keys: for each, its bytes, generation and changes, as varints. A checkpoint
+//! of any other state or format is ignored.
 
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -10,7 +11,7 @@ use super::compaction;
 use super::index::Index;
 use super::key_index::Generation;
 use super::revision::Revision;
-use super::store::{Loaded, NEVER_COMPACTED, Store};
+use super::store::{LoadedKeySpace, NEVER_COMPACTED, Store};
 use crate::backend::{Bucket, Contents};
 use crate::error::Fatal;
 
@@ -20,14 +21,17 @@ const PART_BYTES: usize = 512 * 1024;
 
 impl Store {
     /// Passes the parts of a checkpoint to `write`. The backend must be flushed, and no transaction
-    /// or compaction may run. Does nothing if `first` is the first part of an equal checkpoint.
+    /// or compaction may run. Does nothing if `first`, the first part of the existing checkpoint,
+    /// shows that it is up to date.
     pub fn write_checkpoint(
         &self,
         first: Option<&[u8]>,
         write: &mut dyn FnMut(Vec<u8>),
     ) -> Result<(), Fatal> {
-        let Some(state) = state_of(&*self.backend, self.current_revision())? else { return Ok(()) };
-        if first.and_then(verified) == Some(&state) {
+        let Some(state) = state_fingerprint(&*self.backend, self.current_revision())? else {
+            return Ok(());
+        };
+        if first.and_then(verify_part) == Some(&state) {
             return Ok(());
         }
         let mut write = |mut part: Vec<u8>| {
@@ -60,33 +64,39 @@ impl Store {
     }
 }
 
-impl Loaded {
-    /// The key space of `contents` from the checkpoint whose parts `read` returns; `None` if there
-    /// is none that fits.
-    pub fn of_checkpoint(
+impl LoadedKeySpace {
+    /// Loads the key space of `contents` from the checkpoint whose parts `read` returns; `None` if
+    /// the checkpoint is missing, corrupt or stale.
+    pub fn from_checkpoint(
         contents: &dyn Contents,
         read: impl Fn(usize) -> Option<Vec<u8>>,
-    ) -> Result<Option<Loaded>, Fatal> {
+    ) -> Result<Option<LoadedKeySpace>, Fatal> {
         let Some(first) = read(0) else { return Ok(None) };
-        let Some(state) = verified(&first) else { return Ok(None) };
+        let Some(state) = verify_part(&first) else { return Ok(None) };
         let Ok(current) = decode_varint(&mut &*state).map(|it| it as i64) else { return Ok(None) };
-        if state_of(contents, current)?.as_deref() != Some(state) {
+        if state_fingerprint(contents, current)?.as_deref() != Some(state) {
             return Ok(None);
         }
-        let compacted = compaction::finished(contents)?.unwrap_or(NEVER_COMPACTED);
-        Ok(index_of(read).map(|index| Loaded { index, current, compacted, compaction: None }))
+        let compacted = compaction::finished_revision(contents)?.unwrap_or(NEVER_COMPACTED);
+        Ok(decode_index(read).map(|index| LoadedKeySpace {
+            index,
+            current,
+            compacted,
+            compaction: None,
+        }))
     }
 }
 
-/// Identifies the key space in `contents`; `None` if it has revisions after `current`, or an
+/// A fingerprint of the key space in `contents`; `None` if it has revisions after `current`, or an
 /// unfinished compaction.
-fn state_of(contents: &dyn Contents, current: i64) -> Result<Option<Vec<u8>>, Fatal> {
+fn state_fingerprint(contents: &dyn Contents, current: i64) -> Result<Option<Vec<u8>>, Fatal> {
     let first_of = |revision: i64| {
         let from = Revision::put(revision, 0).stored_key();
         contents.scan(Bucket::Key, from.as_ref(), 1, usize::MAX).map(|mut page| page.pop())
     };
-    let finished = compaction::finished(contents)?;
-    if first_of(current.saturating_add(1))?.is_some() || compaction::scheduled(contents)? > finished
+    let finished = compaction::finished_revision(contents)?;
+    if first_of(current.saturating_add(1))?.is_some()
+        || compaction::scheduled_revision(contents)? > finished
     {
         return Ok(None);
     }
@@ -98,18 +108,18 @@ fn state_of(contents: &dyn Contents, current: i64) -> Result<Option<Vec<u8>>, Fa
     Ok(Some(state))
 }
 
-/// A part without its checksum, if that is correct.
-fn verified(part: &[u8]) -> Option<&[u8]> {
+/// Verifies and strips a part's checksum; `None` if it does not match.
+fn verify_part(part: &[u8]) -> Option<&[u8]> {
     let (content, sum) = part.split_last_chunk()?;
     (u32::from_le_bytes(*sum) == crc32c::crc32c(content)).then_some(content)
 }
 
-fn index_of(read: impl Fn(usize) -> Option<Vec<u8>>) -> Option<Index> {
+fn decode_index(read: impl Fn(usize) -> Option<Vec<u8>>) -> Option<Index> {
     let mut index = Index::default();
     let number = |bytes: &mut &[u8]| decode_varint(bytes).ok().map(|number| number as i64);
     for part in 1.. {
         let part = read(part)?;
-        let bytes = &mut verified(&part)?;
+        let bytes = &mut verify_part(&part)?;
         if bytes.is_empty() {
             break;
         }
@@ -137,7 +147,7 @@ mod tests {
     use crate::platform::MemoryDisk;
 
     #[test]
-    fn a_checkpoint_opens_only_the_state_that_it_was_made_of() {
+    fn a_checkpoint_loads_only_for_the_state_it_was_taken_from() {
         let disk = Arc::new(MemoryDisk::default());
         let backend = Arc::new(Backend::open(disk, BackendOptions::DEFAULT).unwrap());
         let (store, _) = Store::open(backend.clone()).unwrap();
@@ -155,7 +165,7 @@ mod tests {
             parts
         };
         let load = |parts: &[Vec<u8>]| {
-            Loaded::of_checkpoint(&*backend, |part| parts.get(part).cloned()).unwrap()
+            LoadedKeySpace::from_checkpoint(&*backend, |part| parts.get(part).cloned()).unwrap()
         };
         (0..300).for_each(write);
         let before = checkpoint();
@@ -166,7 +176,7 @@ mod tests {
 
         let mut parts = checkpoint();
         let loaded = load(&parts).unwrap();
-        assert_eq!(loaded.attachments(), Loaded::of(&*backend).unwrap().attachments());
+        assert_eq!(loaded.attachments(), LoadedKeySpace::load(&*backend).unwrap().attachments());
         let opened = Store::new(backend.clone(), loaded);
         assert_eq!(opened.key_count(), store.key_count());
         for (revision, keys_only) in (99..=300).flat_map(|at| [(at, false), (at, true)]) {

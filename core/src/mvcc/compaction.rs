@@ -1,25 +1,26 @@
-//! Compaction: removes old history. Requests no longer see it at once; on disk it is removed in
-//! steps.
+//! Compaction: removes old history. The history becomes unreadable immediately, and is removed from
+//! the disk in steps.
 //!
 //! A compaction is first *scheduled*: applying its entry stores its revision in the backend, and
 //! from then on requests for older revisions fail. Its steps then
 //!
 //! 1. hash everything up to the revision, so that members can be compared later (MNT-06);
-//! 2. list the [`Garbage`] of the changed keys, and delete it from the backend in ascending order;
-//! 3. remove it from the index, which until then tells hashes what to leave out;
+//! 2. collect the [`Garbage`] of the changed keys, and delete it from the backend in ascending
+//!    order;
+//! 3. remove the garbage from the index, which until then tells hashes what to exclude;
 //! 4. record that the compaction is *finished*.
 //!
-//! After a crash they start again at the second, with all keys; there is no hash then.
+//! After a crash, a compaction resumes at step 2, with all keys, and no hash is recorded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::garbage::{Garbage, LISTED_CHANGES};
-use super::hash::Pass;
+use super::garbage::{GARBAGE_CAPACITY, Garbage};
+use super::hash::HashPass;
 use super::revision::Revision;
-use super::store::{NEVER_COMPACTED, Store, change_of};
+use super::store::{NEVER_COMPACTED, Store, decode_revision};
 use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Error, Fatal};
 use crate::limits::{COMPACTION_BATCH, RANGE_SLICE_KEYS};
@@ -31,18 +32,18 @@ pub(crate) const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
 /// A compaction that is not finished yet.
 pub(super) struct Compaction {
     revision: i64,
-    stage: Stage,
+    stage: CompactionStage,
     /// Earlier compactions have removed everything up to this revision.
-    finished: i64,
-    /// The newest compaction that was requested meanwhile: its revision, and the previous compact
+    finished_revision: i64,
+    /// The newest compaction that is queued behind this one: its revision, and the previous compact
     /// revision.
     next: Option<(i64, i64)>,
 }
 
-enum Stage {
-    Hashing(Pass),
-    /// Waits until the removal may begin.
-    Due,
+enum CompactionStage {
+    Hashing(HashPass),
+    /// Hashing is done, and the compaction waits until the removal may begin.
+    AwaitingRemoval,
     Deleting(Garbage),
     /// Removes the garbage from the index, from this key on.
     Pruning(Box<[u8]>),
@@ -51,65 +52,70 @@ enum Stage {
 /// The result of [`Store::compact_step_if`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
-    /// More is left of a scan, which writes nothing and so needs no pause.
+    /// A scan is still in progress. It writes nothing, so the caller need not pause.
     Scanning,
-    /// More is left to do.
-    Continues,
+    /// The step made progress, and more work remains.
+    InProgress,
     /// Nothing was done, because the removal may not begin yet.
-    Held,
+    Blocked,
     Finished,
 }
 
 impl Compaction {
-    fn new(revision: i64, former: i64, finished: i64) -> Compaction {
-        let stage = Stage::Hashing(Pass::new(former, revision));
-        Compaction { revision, stage, finished, next: None }
+    fn new(revision: i64, previous: i64, finished_revision: i64) -> Compaction {
+        let stage = CompactionStage::Hashing(HashPass::new(previous, revision));
+        Compaction { revision, stage, finished_revision, next: None }
     }
 
-    /// A compaction that had begun before a restart.
+    /// A compaction that was interrupted by a restart.
     pub(super) fn resumed(revision: i64) -> Compaction {
-        Compaction { revision, stage: Stage::Due, finished: NEVER_COMPACTED, next: None }
+        Compaction {
+            revision,
+            stage: CompactionStage::AwaitingRemoval,
+            finished_revision: NEVER_COMPACTED,
+            next: None,
+        }
     }
 }
 
 /// The revision of the last scheduled compaction.
-pub(super) fn scheduled(contents: &dyn Contents) -> Result<Option<i64>, Fatal> {
+pub(super) fn scheduled_revision(contents: &dyn Contents) -> Result<Option<i64>, Fatal> {
     revision_at(contents, SCHEDULED_COMPACTION)
 }
 
 /// The revision of the last finished compaction.
-pub(super) fn finished(contents: &dyn Contents) -> Result<Option<i64>, Fatal> {
+pub(super) fn finished_revision(contents: &dyn Contents) -> Result<Option<i64>, Fatal> {
     revision_at(contents, FINISHED_COMPACTION)
 }
 
 fn revision_at(contents: &dyn Contents, name: &[u8]) -> Result<Option<i64>, Fatal> {
     let stored = contents.get(Bucket::Meta, name)?;
-    stored.map(|stored| Ok(change_of(&stored)?.main)).transpose()
+    stored.map(|stored| Ok(decode_revision(&stored)?.main)).transpose()
 }
 
 impl Store {
     /// Makes history below `revision` unreadable, at the same entry on all members.
     /// [`Store::compact_step`] removes it from the disk.
     ///
-    /// Fails with [`Error::Compacted`] if `revision` is not above the last one, with
-    /// [`Error::FutureRev`] if it is above the current one (CMP-01).
+    /// Fails with [`Error::Compacted`] if `revision` is not above the compact revision, and with
+    /// [`Error::FutureRev`] if it is above the current revision (CMP-01).
     pub fn compact(&self, revision: i64) -> Result<(), Error> {
         let _writer = self.writer.lock();
-        let former = self.compact_revision();
-        if revision <= former {
+        let previous = self.compact_revision();
+        if revision <= previous {
             return Err(Error::Compacted);
         }
         if revision > self.current_revision() {
             return Err(Error::FutureRev);
         }
-        self.record(SCHEDULED_COMPACTION, revision);
+        self.store_meta_revision(SCHEDULED_COMPACTION, revision);
         let mut compaction = self.compaction.lock();
         self.compacted.store(revision, Ordering::Release);
         match compaction.as_mut() {
-            // The current one is finished first: if each compaction replaced the previous one,
+            // Queue behind the running compaction: if each compaction replaced the previous one,
             // frequent compactions would never remove anything.
-            Some(current) => current.next = Some((revision, former)),
-            None => *compaction = Some(Compaction::new(revision, former, former)),
+            Some(current) => current.next = Some((revision, previous)),
+            None => *compaction = Some(Compaction::new(revision, previous, previous)),
         }
         drop(compaction);
         self.compaction_due.notify();
@@ -121,8 +127,8 @@ impl Store {
         Ok(self.compact_step_if(batch, &|_| true)? != CompactionStep::Finished)
     }
 
-    /// The same, but the removal of a compaction begins only when `may_remove` accepts its
-    /// revision. That function runs under the store's lock for compactions.
+    /// Like [`Store::compact_step`], but a compaction's removal begins only when `may_remove`
+    /// accepts its revision. `may_remove` runs under the store's compaction lock.
     pub fn compact_step_if(
         &self,
         batch: usize,
@@ -133,23 +139,24 @@ impl Store {
             return Ok(CompactionStep::Finished);
         };
         let revision = current.revision;
-        if let Stage::Hashing(pass) = &mut current.stage {
-            if !pass.go_on(self)? {
+        if let CompactionStage::Hashing(pass) = &mut current.stage {
+            if !pass.step(self)? {
                 return Ok(CompactionStep::Scanning);
             }
-            self.remember(pass.result());
-            current.stage = Stage::Due;
-            return Ok(CompactionStep::Continues);
+            self.record_compaction_hash(pass.result());
+            current.stage = CompactionStage::AwaitingRemoval;
+            return Ok(CompactionStep::InProgress);
         }
-        if let Stage::Due = current.stage {
+        if let CompactionStage::AwaitingRemoval = current.stage {
             if self.removed_revision() < revision && !may_remove(revision) {
-                return Ok(CompactionStep::Held);
+                return Ok(CompactionStep::Blocked);
             }
             self.removed.fetch_max(revision, Ordering::AcqRel);
             let since = self.index().compacted();
-            current.stage = Stage::Deleting(Garbage::new(revision, since, LISTED_CHANGES));
+            current.stage =
+                CompactionStage::Deleting(Garbage::new(revision, since, GARBAGE_CAPACITY));
         }
-        if let Stage::Deleting(garbage) = &mut current.stage {
+        if let CompactionStage::Deleting(garbage) = &mut current.stage {
             if !garbage.search(&self.index()) {
                 return Ok(CompactionStep::Scanning);
             }
@@ -158,20 +165,20 @@ impl Store {
             let keys = changes.iter().map(|change| change.stored_key().into()).collect();
             self.backend.delete_all(Bucket::Key, keys);
             if !garbage.is_exhausted() {
-                return Ok(CompactionStep::Continues);
+                return Ok(CompactionStep::InProgress);
             }
-            current.stage = Stage::Pruning(Box::default());
+            current.stage = CompactionStage::Pruning(Box::default());
         }
-        if let Stage::Pruning(from) = &mut current.stage
+        if let CompactionStage::Pruning(from) = &mut current.stage
             && let Some(next) = self.index_mut().compact(from, revision, RANGE_SLICE_KEYS)
         {
             *from = next;
             return Ok(CompactionStep::Scanning);
         }
-        self.record(FINISHED_COMPACTION, revision);
+        self.store_meta_revision(FINISHED_COMPACTION, revision);
         let next = current.next;
-        *compaction = next.map(|(next, former)| Compaction::new(next, former, revision));
-        Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::Continues))
+        *compaction = next.map(|(next, previous)| Compaction::new(next, previous, revision));
+        Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::InProgress))
     }
 
     /// Waits until there may be work for [`Store::compact_step`] again. Only one task may wait.
@@ -185,16 +192,16 @@ impl Store {
     }
 
     /// Whether this member still stores changes that were compacted at `revision`, which is the
-    /// current compact revision or an earlier one. Later compactions do not prolong this.
+    /// current compact revision or an earlier one. Later compactions do not affect the result.
     pub fn is_removing(&self, revision: i64) -> bool {
         let compaction = self.compaction.lock();
-        compaction.as_ref().is_some_and(|current| current.finished < revision)
+        compaction.as_ref().is_some_and(|current| current.finished_revision < revision)
     }
 
     /// Finishes the compaction that was interrupted when the member on `backend` stopped. Blocks
     /// until this is done and durable.
     pub fn finish_compaction(backend: &Arc<Backend>) -> Result<(), Fatal> {
-        if scheduled(&**backend)? <= finished(&**backend)? {
+        if scheduled_revision(&**backend)? <= finished_revision(&**backend)? {
             return Ok(());
         }
         let (store, _) = Store::open(backend.clone())?;
@@ -206,7 +213,7 @@ impl Store {
         backend.flush()
     }
 
-    fn record(&self, name: &'static [u8], revision: i64) {
+    fn store_meta_revision(&self, name: &'static [u8], revision: i64) {
         let value = Revision::put(revision, 0).stored_key();
         self.backend.put(Bucket::Meta, Bytes::from_static(name), value.into());
     }

@@ -1,4 +1,5 @@
-//! Extends a CRC-32C by bytes of which only the checksum and the length are known.
+//! Combines CRC-32C checksums: extends a checksum by bytes of which only the checksum and the
+//! length are known.
 //!
 //! `crc32c::crc32c_combine` does the same, but builds its matrices in every call, which takes
 //! longer than reading a value.
@@ -6,8 +7,8 @@
 /// The CRC's polynomial. In all numbers here, the highest bit is the coefficient of x^0.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// At `[place][n]`, x^(8 * n * 256^place) modulo the polynomial: the factor that appends so many
-/// zero bytes.
+/// `FACTORS[byte][n]` is x^(8 * n * 256^byte) modulo the polynomial: the factor that appends n *
+/// 256^byte zero bytes.
 static FACTORS: [[u32; 256]; 4] = {
     let (mut factors, mut step) = ([[1 << 31; 256]; 4], 1 << (31 - 8));
     let mut place = 0;
@@ -33,7 +34,8 @@ const fn multiply(one: u32, mut other: u32) -> u32 {
     product
 }
 
-/// The checksum of the bytes with checksum `first`, followed by `length` bytes with `second`.
+/// The checksum of a concatenation: bytes with checksum `first`, followed by `length` bytes with
+/// checksum `second`.
 pub(super) fn combine(first: u32, second: u32, length: u32) -> u32 {
     let digits = length.to_le_bytes().into_iter().zip(&FACTORS).filter(|(digit, _)| *digit != 0);
     digits.fold(first, |shifted, (digit, factors)| multiply(shifted, factors[usize::from(digit)]))

@@ -1,19 +1,19 @@
 //! Parts of a response that are encoded already, or whose values are still on the disk.
 //!
-//! A stored value is an encoded `KeyValue`, so it becomes a part of a `RangeResponse` by a field
-//! number and a length in front of it.
+//! A stored value is an encoded `KeyValue`, so prefixing it with a field number and a length makes
+//! it part of a `RangeResponse`.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use super::revision::Revision;
-use crate::backend::{Locator, Stored};
+use crate::backend::{Locator, StoredValue};
 use crate::limits::{LARGE_VALUE_BYTES, RANGE_STEP_BYTES};
 
 /// The number of the field `kvs` in `RangeResponse`.
 pub(crate) const KVS_FIELD: u32 = 2;
 
-/// Consecutive key-values of a `RangeResponse`.
+/// Consecutive key-values of a `RangeResponse`, in encoded form.
 #[derive(Default)]
 pub struct EncodedKvs {
     parts: Vec<EncodedPart>,
@@ -23,12 +23,12 @@ pub struct EncodedKvs {
 }
 
 pub enum EncodedPart {
-    /// Whole fields of the response.
+    /// Complete, encoded protobuf fields of the response.
     Fields(Vec<u8>),
     /// A large key-value on the disk.
     Located(Locator),
-    /// A key-value with this length, which is read again from the view.
-    Change(Revision, u32),
+    /// The revision and length of a key-value that is re-read from the view when it is sent.
+    Reread(Revision, u32),
     /// A large key-value in memory, which other readers share.
     Shared(Bytes),
 }
@@ -38,24 +38,25 @@ impl EncodedPart {
     pub fn bytes_on_disk(&self) -> usize {
         match self {
             EncodedPart::Located(locator) => field_length(locator.length()),
-            EncodedPart::Change(_, length) => field_length(*length as usize),
+            EncodedPart::Reread(_, length) => field_length(*length as usize),
             EncodedPart::Fields(_) | EncodedPart::Shared(_) => 0,
         }
     }
 }
 
 impl EncodedKvs {
-    /// Adds a key-value. A small one is kept in memory, unless `reread` names its change.
-    pub(super) fn push(&mut self, stored: Stored, reread: Option<Revision>) {
+    /// Adds a key-value. A small one is kept in memory, unless `reread` gives the revision from
+    /// which to re-read it.
+    pub(super) fn push(&mut self, stored: StoredValue, reread: Option<Revision>) {
         let length = field_length(stored.length());
         self.count += 1;
         self.length += length;
         let value = match stored {
-            Stored::Value(value) => value,
-            Stored::Located(locator) => return self.push_part(EncodedPart::Located(locator)),
+            StoredValue::Value(value) => value,
+            StoredValue::Located(locator) => return self.push_part(EncodedPart::Located(locator)),
         };
         if let Some(change) = reread {
-            return self.push_part(EncodedPart::Change(change, value.len() as u32));
+            return self.push_part(EncodedPart::Reread(change, value.len() as u32));
         }
         self.memory += length;
         if value.len() >= LARGE_VALUE_BYTES {
@@ -69,8 +70,8 @@ impl EncodedKvs {
             Some(EncodedPart::Fields(last)) if last.capacity() - last.len() >= length => {
                 return put(last);
             }
-            // The parts grow while small values follow each other, so none is moved or mostly
-            // empty.
+            // Double the capacity for each new buffer of small values, so that none is reallocated
+            // or mostly empty.
             Some(EncodedPart::Fields(last)) => (2 * last.len()).min(RANGE_STEP_BYTES),
             _ => 0,
         };
@@ -104,18 +105,18 @@ impl EncodedKvs {
     }
 }
 
-/// The length of a field with a number below 16, whose content has `length` bytes.
+/// The encoded length of a protobuf field with a number below 16 and `length` bytes of content.
 pub(crate) fn field_length(length: usize) -> usize {
     1 + encoded_len_varint(length as u64) + length
 }
 
-/// Appends the beginning of field `number`, whose content has `length` bytes.
+/// Appends the tag and length prefix of field `number`, whose content has `length` bytes.
 pub(crate) fn begin_field(number: u32, length: usize, buffer: &mut Vec<u8>) {
     encode_key(number, WireType::LengthDelimited, buffer);
     encode_varint(length as u64, buffer);
 }
 
-/// Appends what precedes a key-value of `length` bytes in a `RangeResponse`.
+/// Appends the tag and length prefix of a key-value of `length` bytes in a `RangeResponse`.
 pub(crate) fn begin_key_value(length: usize, buffer: &mut Vec<u8>) {
     begin_field(KVS_FIELD, length, buffer);
 }

@@ -1,8 +1,8 @@
-//! Lists the changes that a compaction removes, in the order of the backend's tree.
+//! Collects the changes that a compaction removes, in the order of the backend's B-tree.
 //!
 //! The index is ordered by key and the backend by revision. Deleting in the order of keys would
 //! rewrite a page of the backend for almost every change. Ascending order also removes a tombstone
-//! only after the key's earlier puts, which would otherwise come back after a crash.
+//! only after the key's earlier puts, which would otherwise reappear after a crash.
 
 use std::ops::Bound;
 
@@ -11,12 +11,13 @@ use super::revision::Revision;
 use super::sorted_runs::SortedRuns;
 use crate::limits::RANGE_SLICE_KEYS;
 
-/// Changes that one step of the search collects and sorts.
+/// The number of changes that one search step collects and sorts.
 const RUN_CHANGES: usize = 16 * 1024;
-/// The list holds about this many changes, in 64 MiB. Further ones take another search.
-pub(super) const LISTED_CHANGES: usize = 4 << 20;
+/// The garbage list holds about this many changes, in 64 MiB. Any more need another search.
+pub(super) const GARBAGE_CAPACITY: usize = 4 << 20;
 
-/// The lowest of the changes that a compaction still has to remove.
+/// The changes that a compaction still has to remove, collected in batches from the lowest revision
+/// up.
 pub(super) struct Garbage {
     /// The compact revision.
     revision: i64,
@@ -45,20 +46,21 @@ impl Garbage {
         Garbage { revision, since, capacity, floor: None, ceiling: None, cursor, listed }
     }
 
-    /// Takes a step of the search, unless the list is complete; returns whether it is. The index
-    /// must not lose changes between two calls.
+    /// Runs one search step, unless the list is complete. Returns whether it is complete. No
+    /// changes may be removed from the index between two calls.
     pub(super) fn search(&mut self, index: &Index) -> bool {
         let Some(cursor) = self.cursor.take() else { return true };
         let bounds = (Bound::Included(&*cursor.key), Bound::Unbounded);
         let mut run = Vec::new();
-        for (looked, (key, changes)) in index.changed_since(bounds, self.since).enumerate() {
+        for (visits, (key, changes)) in index.changed_since(bounds, self.since).enumerate() {
             let visited = if *key == *cursor.key { cursor.visited } else { 0 };
             let up_to = |limit: Option<Revision>| limit.map(|limit| changes.count_up_to(limit));
             let start = visited.max(up_to(self.floor).unwrap_or(0));
-            let end = changes.garbage(self.revision).min(up_to(self.ceiling).unwrap_or(usize::MAX));
+            let end =
+                changes.garbage_count(self.revision).min(up_to(self.ceiling).unwrap_or(usize::MAX));
             let taken = end.min(start + RUN_CHANGES.min(self.capacity) - run.len()).max(start);
-            run.extend((start..taken).map(|place| changes.nth(place)));
-            if taken < end || looked >= RANGE_SLICE_KEYS {
+            run.extend((start..taken).map(|position| changes.nth(position)));
+            if taken < end || visits >= RANGE_SLICE_KEYS {
                 self.cursor = Some(Cursor { key: key.into(), visited: taken });
                 break;
             }
@@ -108,10 +110,11 @@ mod tests {
         }
         let mut expected = Vec::new();
         for (_, changes) in index.all() {
-            expected.extend((0..changes.garbage(29_000)).map(|place| changes.nth(place)));
+            expected
+                .extend((0..changes.garbage_count(29_000)).map(|position| changes.nth(position)));
         }
         expected.sort();
-        for capacity in [700, 5_000, LISTED_CHANGES] {
+        for capacity in [700, 5_000, GARBAGE_CAPACITY] {
             let (mut garbage, mut listed) = (Garbage::new(29_000, 0, capacity), Vec::new());
             while !garbage.is_exhausted() {
                 if garbage.search(&index) {

@@ -6,58 +6,60 @@ use bytes::Bytes;
 
 use super::crc;
 use super::sorted_runs::SortedRuns;
-use super::store::{Store, change_of};
-use crate::backend::{BackendView, Bucket, Pages, Stored};
-use crate::error::{Answer, Error, Fatal};
+use super::store::{Store, decode_revision};
+use crate::backend::{BackendView, Bucket, Pager, StoredValue};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
 
 /// Pages hashed in one step.
 const STEP_PAGES: usize = 4;
-/// Entries of the key space that are hashed in one step, and approximately their bytes.
-const STEP: (usize, usize) = (4_096, 4 << 20);
+/// The limits of one hashing step: the number of entries, and their approximate size in bytes.
+const STEP_LIMITS: (usize, usize) = (4_096, 4 << 20);
 /// How many compactions' hashes are kept; the same as in etcd.
-const REMEMBERED: usize = 10;
+const MAX_COMPACTION_HASHES: usize = 10;
 
 /// The hash of the key space up to a revision (MNT-06).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
     pub hash: u32,
-    /// The compact revision at that time; -1 if there was no compaction.
+    /// The compact revision when the hash was computed; -1 if there was no compaction.
     pub compact_revision: i64,
     /// The revision up to which the changes were hashed.
     pub hash_revision: i64,
 }
 
-/// Computes a [`HashKv`] in steps, because that reads everything, and others need the disk, too.
+/// Computes a [`HashKv`] incrementally, because hashing reads the whole key space and must not
+/// monopolize the disk.
 pub struct HashKvSteps {
     /// The requested revision; 0 is the newest.
     revision: i64,
-    pass: Option<Pass>,
-    /// The store's replacements when the pass began.
+    pass: Option<HashPass>,
+    /// The store's count of installed raft snapshots when the pass began.
     replacements: u64,
     reads_large_values: bool,
 }
 
-/// One pass over the stored changes.
-pub(super) struct Pass {
+/// One hashing pass over the stored changes.
+pub(super) struct HashPass {
     compact_revision: i64,
     hash_revision: i64,
     /// Of the changes that compaction may have removed, only those visible at this revision are
     /// hashed. `None` before the first step.
     visible_at: Option<i64>,
     hash: u32,
-    /// The changes that are left out for that reason, and that the pass has not reached.
+    /// The changes that the hash excludes because they are not visible at `visible_at`, and that
+    /// the pass has not reached yet.
     hidden: SortedRuns,
     search: HiddenSearch,
     /// The key in the backend from which to continue.
     from: Vec<u8>,
-    /// Space for reading large values. Without it, their stored checksums are trusted.
+    /// A buffer for reading large values. If `None`, their stored checksums are trusted instead.
     buffer: Option<Vec<u8>>,
 }
 
 enum HiddenSearch {
-    /// It continues after this key, which is `None` at the beginning.
+    /// The search for hidden changes continues after this key, or from the start if `None`.
     After(Option<Box<[u8]>>),
     Complete,
 }
@@ -75,22 +77,22 @@ impl HashKvSteps {
 
     /// Does the next step; returns `None` if there is more to read.
     pub fn step(&mut self, store: &Store) -> Result<Option<Result<HashKv, Error>>, Fatal> {
-        // A raft snapshot may have brought back changes that were compacted here, and that the pass
-        // therefore does not know as hidden.
-        let replacements = store.replacements.load(Ordering::Acquire);
+        // Restart after a raft snapshot: it may have restored changes that were compacted here,
+        // which the pass would not know to exclude.
+        let replacements = store.snapshot_installs.load(Ordering::Acquire);
         if std::mem::replace(&mut self.replacements, replacements) != replacements {
             self.pass = None;
         }
-        // A compaction has removed changes that belong to this hash, so start again.
-        let current = |pass: &Pass| pass.compact_revision == store.compact_revision();
+        // Restart if a compaction has removed changes that belong to this hash.
+        let current = |pass: &HashPass| pass.compact_revision == store.compact_revision();
         let mut pass = match self.pass.take().filter(current) {
             Some(pass) => pass,
-            None => match Pass::begin(store, self.revision) {
-                Ok(pass) => Pass { buffer: self.reads_large_values.then(Vec::new), ..pass },
-                Err(refused) => return Ok(Some(Err(refused))),
+            None => match HashPass::begin(store, self.revision) {
+                Ok(pass) => HashPass { buffer: self.reads_large_values.then(Vec::new), ..pass },
+                Err(rejected) => return Ok(Some(Err(rejected))),
             },
         };
-        if pass.go_on(store)? && current(&pass) {
+        if pass.step(store)? && current(&pass) {
             return Ok(Some(Ok(pass.result())));
         }
         self.pass = Some(pass);
@@ -98,8 +100,8 @@ impl HashKvSteps {
     }
 }
 
-impl Pass {
-    fn begin(store: &Store, revision: i64) -> Result<Pass, Error> {
+impl HashPass {
+    fn begin(store: &Store, revision: i64) -> Result<HashPass, Error> {
         let compact_revision = store.compact_revision();
         let current = store.current_revision();
         if revision > 0 && revision < compact_revision {
@@ -109,13 +111,13 @@ impl Pass {
             return Err(Error::FutureRev);
         }
         let hash_revision = if revision == 0 { current } else { revision };
-        Ok(Pass::new(compact_revision, hash_revision))
+        Ok(HashPass::new(compact_revision, hash_revision))
     }
 
-    /// A pass that does not read large values.
-    pub(super) fn new(compact_revision: i64, hash_revision: i64) -> Pass {
+    /// Creates a pass that does not read large values.
+    pub(super) fn new(compact_revision: i64, hash_revision: i64) -> HashPass {
         let hash = crc32c::crc32c(Bucket::Key.name().as_bytes());
-        Pass {
+        HashPass {
             compact_revision,
             hash_revision,
             visible_at: None,
@@ -132,28 +134,33 @@ impl Pass {
 
     /// The result after the last page.
     pub(super) fn result(&self) -> HashKv {
-        let Pass { hash, compact_revision, hash_revision, .. } = *self;
+        let HashPass { hash, compact_revision, hash_revision, .. } = *self;
         HashKv { hash, compact_revision, hash_revision }
     }
 
-    /// etcd hashes the changes visible at the hash's revision or, if there are none, those that are
-    /// left: the ones visible at the compact revision.
+    /// The revision that decides which compacted changes are hashed. etcd hashes those visible at
+    /// the hash's revision or, if there are none, those that remain: the ones visible at the
+    /// compact revision.
     fn visible_at(&mut self, store: &Store) -> i64 {
         let (hash_revision, compact_revision) = (self.hash_revision, self.compact_revision);
         *self.visible_at.get_or_insert_with(|| {
-            let lives = store.anything_lives_at(hash_revision);
-            if lives { hash_revision } else { compact_revision }
+            let has_live_keys = store.has_live_keys_at(hash_revision);
+            if has_live_keys { hash_revision } else { compact_revision }
         })
     }
 
-    /// Hashes some changes; returns true if they were the last.
-    pub(super) fn go_on(&mut self, store: &Store) -> Result<bool, Fatal> {
+    /// Hashes the next batch of changes. Returns true when the pass is complete.
+    pub(super) fn step(&mut self, store: &Store) -> Result<bool, Fatal> {
         self.find_hidden(store);
         let HiddenSearch::Complete = self.search else { return Ok(false) };
-        let page =
-            store.backend.scan_stored(Bucket::Key, &self.from, STEP, self.buffer.as_mut())?;
+        let page = store.backend.scan_stored(
+            Bucket::Key,
+            &self.from,
+            STEP_LIMITS,
+            self.buffer.as_mut(),
+        )?;
         for (key, stored) in &page {
-            let change = change_of(key)?;
+            let change = decode_revision(key)?;
             if change.main > self.hash_revision {
                 return Ok(true);
             }
@@ -165,13 +172,13 @@ impl Pass {
             }
             let hash = crc32c::crc32c_append(self.hash, key);
             self.hash = match stored {
-                Stored::Value(value) => crc32c::crc32c_append(hash, value),
-                Stored::Located(at) => crc::combine(hash, at.checksum(), at.length() as u32),
+                StoredValue::Value(value) => crc32c::crc32c_append(hash, value),
+                StoredValue::Located(at) => crc::combine(hash, at.checksum(), at.length() as u32),
             };
         }
         let Some((last, _)) = page.last() else { return Ok(true) };
         self.from = [last, &[0][..]].concat();
-        // A small store is hashed in one step.
+        // Check for the end now, so that a small store is hashed in one step.
         Ok(store.backend.scan_stored(Bucket::Key, &self.from, (1, 0), None)?.is_empty())
     }
 
@@ -198,8 +205,8 @@ impl Pass {
 pub struct HashSteps {
     view: BackendView,
     bucket: usize,
-    /// The position in the bucket, once it has begun.
-    pages: Option<Pages>,
+    /// The position in the current bucket; `None` before its first page.
+    pages: Option<Pager>,
     hash: u32,
 }
 
@@ -219,7 +226,7 @@ impl HashSteps {
             }
             let pages = self.pages.get_or_insert_with(|| {
                 self.hash = crc32c::crc32c_append(self.hash, bucket.name().as_bytes());
-                Pages::new(*bucket, Bytes::new())
+                Pager::new(*bucket, Bytes::new())
             });
             let page = pages.next(&self.view)?;
             if page.is_empty() {
@@ -239,7 +246,7 @@ impl Store {
     /// compaction is done.
     ///
     /// Blocks until everything is read; [`HashKvSteps`] does not.
-    pub fn hash_kv(&self, revision: i64) -> Answer<HashKv> {
+    pub fn hash_kv(&self, revision: i64) -> ApplyResult<HashKv> {
         let mut steps = HashKvSteps::new(revision);
         loop {
             if let Some(hash) = steps.step(self)? {
@@ -248,27 +255,27 @@ impl Store {
         }
     }
 
-    /// The hash at `revision` from before the compaction at that revision, if it is one of the last
-    /// ones and began after this member's start. etcd returns this hash since 3.5.7. It does not
-    /// cover the data that is stored now.
+    /// The hash at `revision` that was taken before the compaction at that revision. Available only
+    /// for the last few compactions that began after this member started. etcd returns this hash
+    /// since 3.5.7. It does not cover the data that is stored now.
     pub fn hash_before_compaction(&self, revision: i64) -> Option<HashKv> {
         let hashes = self.compaction_hashes.lock();
         // A store can be compacted at 0, but a request for 0 means the current revision.
-        let asked_for = |hash: &&HashKv| revision > 0 && hash.hash_revision == revision;
-        hashes.iter().find(asked_for).copied()
+        let is_requested = |hash: &&HashKv| revision > 0 && hash.hash_revision == revision;
+        hashes.iter().find(is_requested).copied()
     }
 
     /// Keeps the hash of changes that a compaction is about to remove, because it cannot be
     /// computed afterwards.
-    pub(super) fn remember(&self, hash: HashKv) {
+    pub(super) fn record_compaction_hash(&self, hash: HashKv) {
         let mut hashes = self.compaction_hashes.lock();
         hashes.push_back(hash);
-        if hashes.len() > REMEMBERED {
+        if hashes.len() > MAX_COMPACTION_HASHES {
             hashes.pop_front();
         }
     }
 
-    fn anything_lives_at(&self, revision: i64) -> bool {
+    fn has_live_keys_at(&self, revision: i64) -> bool {
         let mut after: Option<Box<[u8]>> = None;
         loop {
             let all = KeyRange::new(b"", b"\0");

@@ -5,15 +5,15 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::revision::Revision;
-use super::store::{Store, change_of, decode};
+use super::store::{Store, decode, decode_revision};
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
-use crate::backend::{Bucket, Contents, Pages};
-use crate::error::{Answer, Error, Fatal};
+use crate::backend::{Bucket, Contents, Pager};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::{Interval, KeyRange};
 use crate::limits::{
     RANGE_SLICE_KEYS, RANGE_STEP_BYTES, WATCH_BATCH_BYTES, WATCH_FRAGMENTED_BATCH_BYTES,
-    WATCH_INDEX_LOOKS,
+    WATCH_INDEX_MAX_VISITS,
 };
 
 const ALL_KEYS: Interval = (Bytes::new(), None);
@@ -24,22 +24,22 @@ pub struct RevisionEvents {
     pub revision: i64,
     /// Puts and deletes without their previous key-values.
     pub events: Vec<Event>,
-    /// If the revision is too large to be held in memory: an interval that has all its keys.
+    /// Set if the revision is too large to hold in memory: an interval that contains all its keys.
     /// `events` is then empty, and [`Store::events_of`] reads them.
-    pub unlisted: Option<Interval>,
+    pub oversized: Option<Interval>,
 }
 
 impl RevisionEvents {
-    pub fn listed(revision: i64, events: Vec<Event>) -> RevisionEvents {
-        RevisionEvents { revision, events, unlisted: None }
+    pub fn inline(revision: i64, events: Vec<Event>) -> RevisionEvents {
+        RevisionEvents { revision, events, oversized: None }
     }
 
-    pub fn unlisted(revision: i64, keys: Interval) -> RevisionEvents {
-        RevisionEvents { revision, events: Vec::new(), unlisted: Some(keys) }
+    pub fn oversized(revision: i64, keys: Interval) -> RevisionEvents {
+        RevisionEvents { revision, events: Vec::new(), oversized: Some(keys) }
     }
 }
 
-/// An event, and its number within its revision.
+/// An event and its sub-revision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NumberedEvent {
     pub sub: u32,
@@ -58,43 +58,43 @@ pub struct ChangeSearch {
 }
 
 impl ChangeSearch {
-    /// Adds a change.
-    pub fn found(&mut self, sub: u32) {
+    /// Records a matching change at sub-revision `sub`.
+    pub fn record(&mut self, sub: u32) {
         let start = if self.count == 0 { sub } else { self.subs.start.min(sub) };
         self.subs = start..self.subs.end.max(sub + 1);
         self.count += 1;
     }
 }
 
-/// The end of the events in some revisions.
+/// The most recent events in a range of revisions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatestEvents {
-    /// The last of the revisions.
+    /// The last revision that was searched.
     pub revision: i64,
-    /// The oldest first.
+    /// The events, oldest first.
     pub events: Vec<Event>,
     /// Whether earlier events may be missing.
     pub has_gap: bool,
 }
 
 impl Store {
-    /// The events of the revisions from `from` on, oldest first: of at most `max_revisions`, and
-    /// of no more than make up about [`WATCH_BATCH_BYTES`].
+    /// Reads the events of the revisions from `from` on, oldest first: at most `max_revisions`
+    /// revisions, and about [`WATCH_BATCH_BYTES`].
     ///
-    /// Fails with [`Error::Compacted`] if `from` is, or becomes meanwhile, older than
-    /// [`Store::removed_revision`].
-    pub fn events(&self, from: i64, max_revisions: usize) -> Answer<Vec<RevisionEvents>> {
+    /// Fails with [`Error::Compacted`] if `from` is older than [`Store::removed_revision`], or
+    /// becomes so during the read.
+    pub fn events(&self, from: i64, max_revisions: usize) -> ApplyResult<Vec<RevisionEvents>> {
         let current = self.current_revision();
         let mut revisions: Vec<RevisionEvents> = Vec::new();
         let (mut bytes, mut earlier_bytes) = (0, 0);
-        let mut pages = Pages::new(Bucket::Key, Revision::put(from.max(0), 0).stored_key());
+        let mut pages = Pager::new(Bucket::Key, Revision::put(from.max(0), 0).stored_key());
         'pages: loop {
             let page = pages.next(&*self.backend)?;
             if page.is_empty() {
                 break;
             }
             for (key, stored) in page {
-                let change = change_of(&key)?;
+                let change = decode_revision(&key)?;
                 // Changes of an unfinished transaction are not part of the history yet.
                 if change.main > current {
                     break 'pages;
@@ -103,42 +103,44 @@ impl Store {
                 let event = event_of(change, decode(change, stored)?);
                 let full = revisions.len() >= max_revisions || bytes >= WATCH_BATCH_BYTES;
                 match revisions.last_mut().filter(|last| last.revision == change.main) {
-                    Some(last) if !self.lists(last.events.len() + 1, bytes - earlier_bytes) => {
-                        *last = RevisionEvents::unlisted(change.main, ALL_KEYS);
+                    Some(last)
+                        if !self.fits_in_memory(last.events.len() + 1, bytes - earlier_bytes) =>
+                    {
+                        *last = RevisionEvents::oversized(change.main, ALL_KEYS);
                         break 'pages;
                     }
                     Some(last) => last.events.push(event),
                     None if full => break 'pages,
                     None => {
-                        revisions.push(RevisionEvents::listed(change.main, vec![event]));
+                        revisions.push(RevisionEvents::inline(change.main, vec![event]));
                         earlier_bytes = bytes;
                     }
                 }
                 bytes += length;
             }
         }
-        // Checked at the end, because changes may have been removed during the read.
+        // Check last, because a compaction may have removed changes during the read.
         if from < self.removed_revision() {
             return Ok(Err(Error::Compacted));
         }
         Ok(Ok(revisions))
     }
 
-    /// The events of `ranges` in the first of `revisions`, found by the index, and the first
-    /// revision that they do not cover. They are of at most `max_revisions`, and have at most about
-    /// `max_bytes`.
+    /// Uses the key index to read the events in `ranges` for a prefix of `revisions`: at most
+    /// `max_revisions` revisions, and about `max_bytes`. Also returns the first revision that is
+    /// not covered.
     ///
-    /// `None` if [`Store::events`] is the cheaper way: most revisions have such an event, or very
-    /// many keys in the ranges have changed. Fails like that method.
+    /// Returns `None` if [`Store::events`] is cheaper, because most revisions have a matching event
+    /// or very many keys in the ranges have changed. Fails in the same cases as that method.
     pub fn events_in(
         &self,
         ranges: &[KeyRange<&[u8]>],
         revisions: Range<i64>,
         max_revisions: usize,
         max_bytes: usize,
-    ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
+    ) -> ApplyResult<Option<(Vec<RevisionEvents>, i64)>> {
         let Range { start: from, end: mut next } = revisions;
-        let changes = self.index().changes_in(ranges, revisions, WATCH_INDEX_LOOKS);
+        let changes = self.index().changes_in(ranges, revisions, WATCH_INDEX_MAX_VISITS);
         let Some(mut changes) = changes else { return Ok(Ok(None)) };
         changes.sort_unstable();
         changes.dedup();
@@ -155,11 +157,11 @@ impl Store {
                 next = revision;
                 break;
             }
-            let mut entry = RevisionEvents::listed(revision, Vec::new());
+            let mut entry = RevisionEvents::inline(revision, Vec::new());
             let earlier_bytes = bytes;
             for &change in changes {
-                if !self.lists(changes.len(), bytes - earlier_bytes) {
-                    entry = RevisionEvents::unlisted(revision, ALL_KEYS);
+                if !self.fits_in_memory(changes.len(), bytes - earlier_bytes) {
+                    entry = RevisionEvents::oversized(revision, ALL_KEYS);
                     break;
                 }
                 let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
@@ -167,7 +169,7 @@ impl Store {
                     Some(stored) => stored,
                     // At the compact revision itself, only a key's last change stays.
                     None if change.main == self.removed_revision() => continue,
-                    None => return self.missing(change, from),
+                    None => return self.missing_value_error(change, from),
                 };
                 bytes += stored.len();
                 entry.events.push(event_of(change, decode(change, stored)?));
@@ -180,8 +182,8 @@ impl Store {
         Ok(Ok(Some((found, next))))
     }
 
-    /// Whether this many events of one revision, with this many bytes, are read at once.
-    fn lists(&self, events: usize, bytes: usize) -> bool {
+    /// Whether a revision with this many events and bytes is small enough to hold in memory.
+    fn fits_in_memory(&self, events: usize, bytes: usize) -> bool {
         events <= self.step_keys && bytes <= WATCH_FRAGMENTED_BATCH_BYTES
     }
 
@@ -194,29 +196,29 @@ impl Store {
         search: &mut ChangeSearch,
     ) -> Result<usize, Error> {
         let (index, after) = (self.index(), search.after.take());
-        let most = self.step_keys.min(RANGE_SLICE_KEYS);
+        let limit = self.step_keys.min(RANGE_SLICE_KEYS);
         let bounds = range.bounds(after.as_deref());
         let keys = bounds.into_iter().flat_map(|bounds| index.changed_since(bounds, revision));
         let mut visited = 0;
-        for (key, changes) in keys.take(most) {
-            changes.changes(revision..revision + 1).for_each(|change| search.found(change.sub()));
+        for (key, changes) in keys.take(limit) {
+            changes.changes(revision..revision + 1).for_each(|change| search.record(change.sub()));
             visited += 1;
-            search.after = (visited == most).then(|| key.into());
+            search.after = (visited == limit).then(|| key.into());
         }
         search.is_complete = search.after.is_none();
         if revision < self.removed_revision() { Err(Error::Compacted) } else { Ok(visited) }
     }
 
-    /// The first events of `revision` whose numbers are in `subs`; none only if there are none.
-    /// Fails below [`Store::removed_revision`].
-    pub fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
+    /// Reads a page of the events of `revision` whose sub-revisions are in `subs`. Empty only if
+    /// there are none. Fails below [`Store::removed_revision`].
+    pub fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>> {
         let from = Revision::put(revision, subs.start).stored_key();
-        let most = subs.len().min(self.step_keys).min(RANGE_SLICE_KEYS);
+        let limit = subs.len().min(self.step_keys).min(RANGE_SLICE_KEYS);
         let mut events = Vec::new();
         for (key, stored) in
-            self.backend.scan(Bucket::Key, from.as_ref(), most, RANGE_STEP_BYTES)?
+            self.backend.scan(Bucket::Key, from.as_ref(), limit, RANGE_STEP_BYTES)?
         {
-            let change = change_of(&key)?;
+            let change = decode_revision(&key)?;
             if change.main == revision && subs.contains(&change.sub()) {
                 let event = event_of(change, decode(change, stored)?);
                 events.push(NumberedEvent { sub: change.sub(), event });
@@ -225,20 +227,21 @@ impl Store {
         Ok(if revision < self.removed_revision() { Err(Error::Compacted) } else { Ok(events) })
     }
 
-    /// The last events of `ranges` after the revision `after`: at most `limit`, and about
-    /// [`WATCH_BATCH_BYTES`]. The cost does not depend on the number of earlier ones.
+    /// The most recent events in `ranges` after the revision `after`: at most `limit`, and about
+    /// [`WATCH_BATCH_BYTES`]. The cost does not depend on the number of earlier events.
     pub fn latest_events(
         &self,
         ranges: &[Interval],
         after: i64,
         limit: usize,
     ) -> Result<LatestEvents, Fatal> {
-        let ranges: Vec<_> = ranges.iter().map(KeyRange::of_interval).collect();
+        let ranges: Vec<_> = ranges.iter().map(KeyRange::from_interval).collect();
         let revision = self.current_revision();
         let after = after.clamp(0, revision);
         let mut before = after.max(self.compact_revision() - 1);
         let mut changes = loop {
-            match self.index().changes_in(&ranges, before + 1..revision + 1, WATCH_INDEX_LOOKS) {
+            match self.index().changes_in(&ranges, before + 1..revision + 1, WATCH_INDEX_MAX_VISITS)
+            {
                 Some(changes) => break changes,
                 None if before >= revision => break Vec::new(),
                 None => before = revision - (revision - before) / 8,
@@ -264,7 +267,7 @@ impl Store {
         let index = self.index();
         let Some(changes) = index.get(key) else { return Vec::new() };
         let count = changes.count_since(i64::MIN) - changes.count_since(before);
-        (0..count).rev().take(limit).map(|place| changes.nth(place)).collect()
+        (0..count).rev().take(limit).map(|position| changes.nth(position)).collect()
     }
 }
 

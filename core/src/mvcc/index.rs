@@ -1,11 +1,11 @@
-//! The index: an ordered map from each key to its changes.
+//! The key index: an ordered map from each key to its changes.
 
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
 use super::key_index::{Generation, KeyIndex};
-use super::key_map::{Count, KeyMap, Visit};
+use super::key_map::{KeyCount, KeyMap, VisitAction};
 use super::revision::Revision;
 use crate::key_range::{Bounds, KeyRange};
 
@@ -13,36 +13,37 @@ use crate::key_range::{Bounds, KeyRange};
 #[derive(Default)]
 pub(super) struct Index {
     keys: KeyMap,
-    /// A key that has not changed since this revision has one change, a put. It is 0 until a
-    /// compaction has visited all keys, so nothing is assumed about a stored state.
+    /// The revision of the last compaction that has visited all keys. A key that has not changed
+    /// since then has exactly one change, a put. Starts at 0, so nothing is assumed about a loaded
+    /// state.
     compacted: i64,
 }
 
 /// Part of a range, read under one lock.
 #[derive(Default)]
-pub(super) struct Slice {
+pub(super) struct IndexSlice {
     /// The visible changes in key order.
-    pub(super) found: Vec<Found>,
+    pub(super) visible: Vec<VisibleChange>,
     /// The last key that was visited, if the range may continue after it.
     pub(super) last: Option<Box<[u8]>>,
 }
 
-/// The visible change of a key.
-pub(super) struct Found {
-    /// Empty unless the reader asked for keys.
+/// The change of a key that is visible at the read revision.
+pub(super) struct VisibleChange {
+    /// The key; empty unless the reader requested keys.
     pub(super) key: Bytes,
     pub(super) change: Revision,
-    /// `None` if the key has changed since.
+    /// The key's generation; `None` if the key has changed since the read revision.
     pub(super) generation: Option<Generation>,
 }
 
-/// A deleted key: its tombstone and its former lease.
-pub(super) type Ended = (Box<[u8]>, Revision, i64);
+/// A deleted key: its tombstone and its previous lease.
+pub(super) type DeletedKey = (Box<[u8]>, Revision, i64);
 
 impl Index {
-    /// How many keys live.
-    pub(super) fn live(&self) -> usize {
-        self.keys.live()
+    /// The number of live keys.
+    pub(super) fn live_count(&self) -> usize {
+        self.keys.live_count()
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&KeyIndex> {
@@ -51,16 +52,16 @@ impl Index {
 
     /// Adds a change of `key`, which must be the newest.
     pub(super) fn push(&mut self, key: &[u8], change: Revision, generation: Generation) {
-        self.keys.change(
+        self.keys.upsert(
             key,
             |index| index.push(change, generation),
             || (KeyIndex::new(change, generation), ()),
         );
     }
 
-    /// Records a put of `key`; returns its generation, and its former lease.
+    /// Records a put of `key`. Returns its generation and its previous lease.
     pub(super) fn put(&mut self, key: &[u8], change: Revision, lease: i64) -> (Generation, i64) {
-        self.keys.change(
+        self.keys.upsert(
             key,
             |index| {
                 let previous = index.alive();
@@ -75,34 +76,34 @@ impl Index {
         )
     }
 
-    /// The changes visible at `revision` in the part of `range` after `after`: at most `wanted`
-    /// changes, and at most `looks` visited keys.
+    /// The changes visible at `revision` in the part of `range` after `after`. Returns at most
+    /// `limit` changes, and visits at most `max_visits` keys.
     pub(super) fn slice(
         &self,
         range: &KeyRange<&[u8]>,
         after: Option<&[u8]>,
         revision: i64,
-        (wanted, looks): (usize, usize),
+        (limit, max_visits): (usize, usize),
         with_keys: bool,
-    ) -> Slice {
-        let mut slice = Slice::default();
-        let found = |key: &[u8], index: &KeyIndex| {
+    ) -> IndexSlice {
+        let mut slice = IndexSlice::default();
+        let visible = |key: &[u8], index: &KeyIndex| {
             let (change, generation) = index.at(revision)?;
             let key = if with_keys { Bytes::copy_from_slice(key) } else { Bytes::new() };
-            Some(Found { key, change, generation })
+            Some(VisibleChange { key, change, generation })
         };
         if let KeyRange::Key(key) = range
             && after.is_none()
         {
-            slice.found.extend(self.get(key).and_then(|index| found(key, index)));
+            slice.visible.extend(self.get(key).and_then(|index| visible(key, index)));
             return slice;
         }
         let Some(bounds) = range.bounds(after) else {
             return slice;
         };
-        for (looked, (key, index)) in self.keys.range(bounds).enumerate() {
-            slice.found.extend(found(key, index));
-            if slice.found.len() >= wanted || looked + 1 >= looks {
+        for (visits, (key, index)) in self.keys.range(bounds).enumerate() {
+            slice.visible.extend(visible(key, index));
+            if slice.visible.len() >= limit || visits + 1 >= max_visits {
                 slice.last = Some(key.into());
                 break;
             }
@@ -111,47 +112,47 @@ impl Index {
     }
 
     /// Counts the keys visible at `revision` in the part of `range` after `after`, and visits at
-    /// most about `looks` keys or groups of keys for that.
+    /// most about `max_visits` keys or groups of keys.
     pub(super) fn count(
         &self,
         range: &KeyRange<&[u8]>,
         after: Option<&[u8]>,
         revision: i64,
-        looks: usize,
-    ) -> Count {
+        max_visits: usize,
+    ) -> KeyCount {
         match range.bounds(after) {
-            Some(bounds) => self.keys.count(bounds, revision, looks),
-            None => Count::default(),
+            Some(bounds) => self.keys.count(bounds, revision, max_visits),
+            None => KeyCount::default(),
         }
     }
 
-    /// Deletes the keys in the part of `range` after `after`, visiting at most `looks` of them;
-    /// `tombstone(n)` is the change of the `n`th. Returns each key with its tombstone and former
-    /// lease, and the last visited key if the range may continue.
+    /// Deletes the keys in the part of `range` after `after`, visiting at most `max_visits` of
+    /// them; `tombstone(n)` is the change of the `n`th. Returns each key with its tombstone and
+    /// previous lease, and the last visited key if the range may continue.
     pub(super) fn delete(
         &mut self,
         range: &KeyRange<&[u8]>,
         after: Option<&[u8]>,
-        looks: usize,
+        max_visits: usize,
         tombstone: impl Fn(usize) -> Revision,
-    ) -> (Vec<Ended>, Option<Box<[u8]>>) {
+    ) -> (Vec<DeletedKey>, Option<Box<[u8]>>) {
         let mut deleted = Vec::new();
         let Some(bounds) = range.bounds(after) else {
             return (deleted, None);
         };
-        let (mut looked, mut last) = (0, None);
+        let (mut visits, mut last) = (0, None);
         self.keys.visit_mut(bounds, i64::MIN, |key, index| {
             if let Some((_, generation)) = index.alive() {
                 let change = tombstone(deleted.len());
                 index.push(change, Generation::default());
                 deleted.push((Box::from(key), change, generation.lease));
             }
-            looked += 1;
-            if looked < looks {
-                return Visit::Continue;
+            visits += 1;
+            if visits < max_visits {
+                return VisitAction::Continue;
             }
             last = Some(key.into());
-            Visit::Stop
+            VisitAction::Stop
         });
         (deleted, last)
     }
@@ -161,23 +162,23 @@ impl Index {
         self.compacted
     }
 
-    /// Removes the changes that a compaction at `revision` makes unreadable, for at most `looks`
-    /// keys from `from` on. Returns the next key if there is one.
+    /// Removes the changes that a compaction at `revision` makes unreadable, for at most
+    /// `max_visits` keys from `from` on. Returns the next key if there is one.
     pub(super) fn compact(
         &mut self,
         from: &[u8],
         revision: i64,
-        looks: usize,
+        max_visits: usize,
     ) -> Option<Box<[u8]>> {
-        let (mut looked, mut next) = (0, None);
+        let (mut visits, mut next) = (0, None);
         let bounds = (Bound::Included(from), Bound::Unbounded);
         self.keys.visit_mut(bounds, self.compacted, |key, index| {
-            looked += 1;
-            if looked > looks {
+            visits += 1;
+            if visits > max_visits {
                 next = Some(key.into());
-                return Visit::Stop;
+                return VisitAction::Stop;
             }
-            if index.compact(revision) { Visit::Continue } else { Visit::Remove }
+            if index.compact(revision) { VisitAction::Continue } else { VisitAction::Remove }
         });
         if next.is_none() {
             self.compacted = revision;
@@ -185,7 +186,7 @@ impl Index {
         next
     }
 
-    /// Whether each key in `range` lives.
+    /// For each key in `range`, whether it is live rather than deleted.
     pub(super) fn liveness<'a>(
         &'a self,
         range: &KeyRange<&'a [u8]>,
@@ -194,42 +195,42 @@ impl Index {
         keys.map(|(_, index)| index.alive().is_some())
     }
 
-    /// The changes in `ranges` whose main revisions are in `revisions`, in no order, and some
-    /// twice if the ranges overlap. `None` if that means visiting more than `looks` keys and
+    /// The changes in `ranges` whose main revisions are in `revisions`, in no order, and some twice
+    /// if the ranges overlap. `None` if that means visiting more than `max_visits` keys and
     /// changes.
     pub(super) fn changes_in(
         &self,
         ranges: &[KeyRange<&[u8]>],
         revisions: Range<i64>,
-        mut looks: usize,
+        mut max_visits: usize,
     ) -> Option<Vec<Revision>> {
         let mut changes = Vec::new();
         for bounds in ranges.iter().filter_map(|range| range.bounds(None)) {
             for (_, index) in self.keys.changed_since(bounds, revisions.start) {
                 let before = changes.len();
-                changes.extend(index.changes(revisions.clone()).take(looks));
-                looks = looks.checked_sub(1 + changes.len() - before)?;
+                changes.extend(index.changes(revisions.clone()).take(max_visits));
+                max_visits = max_visits.checked_sub(1 + changes.len() - before)?;
             }
         }
         Some(changes)
     }
 
     /// Adds the changes up to `compacted` that are not visible at `revision` to `hidden`, for at
-    /// most `looks` keys after `after`. Returns the last of these keys if more may follow.
+    /// most `max_visits` keys after `after`. Returns the last of these keys if more may follow.
     pub(super) fn hidden_changes(
         &self,
         after: Option<&[u8]>,
         (compacted, revision): (i64, i64),
-        looks: usize,
+        max_visits: usize,
         hidden: &mut Vec<Revision>,
     ) -> Option<Box<[u8]>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let keys = self.keys.changed_since((from, Bound::Unbounded), self.compacted);
-        for (looked, (key, index)) in keys.enumerate() {
+        for (visits, (key, index)) in keys.enumerate() {
             let visible = index.at(revision).map(|(change, _)| change);
             let changes = index.changes(i64::MIN..compacted + 1);
             hidden.extend(changes.filter(|change| Some(*change) != visible));
-            if looked + 1 >= looks {
+            if visits + 1 >= max_visits {
                 return Some(key.into());
             }
         }
@@ -245,7 +246,7 @@ impl Index {
         self.keys.changed_since(bounds, revision)
     }
 
-    /// The keys within `bounds` in order, also deleted ones.
+    /// The keys within `bounds` in order, including deleted ones.
     pub(super) fn within<'a>(
         &'a self,
         bounds: Bounds<'a>,
@@ -253,7 +254,7 @@ impl Index {
         self.keys.range(bounds)
     }
 
-    /// All keys in order, also deleted ones.
+    /// All keys in order, including deleted ones.
     pub(super) fn all(&self) -> impl Iterator<Item = (&[u8], &KeyIndex)> {
         self.keys.range((Bound::Unbounded, Bound::Unbounded))
     }
@@ -300,23 +301,23 @@ mod tests {
     fn a_range_read_in_slices_is_the_whole_range() {
         let index = index(&["a", "b", "c", "d", "e"]);
         let range = KeyRange::new(b"a", b"e");
-        for looks in 1..7 {
-            let (mut found, mut after) = (Vec::new(), None);
+        for max_visits in 1..7 {
+            let (mut visible, mut after) = (Vec::new(), None);
             loop {
-                let slice = index.slice(&range, after.as_deref(), 100, (100, looks), false);
-                found.extend(slice.found.iter().map(|found| found.change.main));
+                let slice = index.slice(&range, after.as_deref(), 100, (100, max_visits), false);
+                visible.extend(slice.visible.iter().map(|visible| visible.change.main));
                 after = slice.last;
                 if after.is_none() {
                     break;
                 }
             }
-            assert_eq!(found, [2, 3, 4, 5]);
+            assert_eq!(visible, [2, 3, 4, 5]);
         }
     }
 
     #[test]
     fn a_compaction_in_slices_drops_each_change_once() {
-        for looks in [1, 2, 100] {
+        for max_visits in [1, 2, 100] {
             let mut index = index(&["a", "b", "c"]);
             for (n, key) in ["a", "a", "a", "b"].iter().enumerate() {
                 index.put(key.as_bytes(), Revision::put(10 + n as i64, 0), 0);
@@ -324,7 +325,7 @@ mod tests {
             index.delete(&KeyRange::Key(b"c"), None, 1, |_| Revision::tombstone(20, 0));
             let mut next = Some(Box::default());
             while let Some(from) = next {
-                next = index.compact(&from, 30, looks);
+                next = index.compact(&from, 30, max_visits);
             }
             let left = index.all().flat_map(|(_, changes)| changes.changes(0..i64::MAX));
             assert_eq!(left.map(|change| change.main).collect::<Vec<_>>(), [12, 13]);

@@ -11,24 +11,25 @@ use crate::api::mvccpb::KeyValue;
 
 /// The changes of one key since the last compaction; never empty.
 ///
-/// It has 32 bytes, because there may be millions. `more` is allocated only for keys with older
-/// changes, a lease, or billions of versions.
+/// The struct takes only 32 bytes, because there may be millions of keys. `extra` is allocated only
+/// for keys with older changes, a lease, or billions of versions.
 pub(super) struct KeyIndex {
     newest_main: i64,
-    /// The fields of the newest change's generation if that is a put, otherwise zeroes.
+    /// The generation's create revision if the newest change is a put. For a tombstone, this and
+    /// the other generation fields are zero.
     created: i64,
     newest_sub: SubAndKind,
-    /// The lower half of the version.
+    /// The low 32 bits of the version.
     version: u32,
-    more: Option<Box<More>>,
+    extra: Option<Box<KeyIndexExtra>>,
 }
 
 #[derive(Default)]
-struct More {
-    /// The oldest first.
+struct KeyIndexExtra {
+    /// The changes before the newest one, oldest first.
     older: Vec<Revision>,
     lease: i64,
-    /// The version without its lower half.
+    /// The version with its low 32 bits cleared.
     version: i64,
 }
 
@@ -50,7 +51,7 @@ impl KeyIndex {
             created: 0,
             newest_sub: change.sub_and_kind(),
             version: 0,
-            more: None,
+            extra: None,
         };
         index.set(change, generation);
         index
@@ -62,7 +63,7 @@ impl KeyIndex {
     }
 
     fn older(&self) -> &[Revision] {
-        self.more.as_ref().map_or(&[], |more| &more.older)
+        self.extra.as_ref().map_or(&[], |extra| &extra.older)
     }
 
     /// The changes whose main revisions are in `revisions`, the oldest first.
@@ -87,13 +88,14 @@ impl KeyIndex {
         self.older().partition_point(|change| *change <= last) + usize::from(self.newest() <= last)
     }
 
-    /// The change at this place, from the oldest; the newest for all later places.
-    pub(super) fn nth(&self, place: usize) -> Revision {
-        self.older().get(place).copied().unwrap_or_else(|| self.newest())
+    /// The `n`th change, counting from the oldest. Returns the newest if `n` is out of range.
+    pub(super) fn nth(&self, n: usize) -> Revision {
+        self.older().get(n).copied().unwrap_or_else(|| self.newest())
     }
 
     pub(super) fn generation(&self) -> Generation {
-        let (lease, version) = self.more.as_ref().map_or((0, 0), |more| (more.lease, more.version));
+        let (lease, version) =
+            self.extra.as_ref().map_or((0, 0), |extra| (extra.lease, extra.version));
         Generation { created: self.created, version: version | i64::from(self.version), lease }
     }
 
@@ -104,22 +106,22 @@ impl KeyIndex {
         self.created = created;
         self.version = version as u32;
         let version = version & !i64::from(u32::MAX);
-        if lease != 0 || version != 0 || self.more.is_some() {
-            let more = self.more.get_or_insert_default();
-            (more.lease, more.version) = (lease, version);
+        if lease != 0 || version != 0 || self.extra.is_some() {
+            let extra = self.extra.get_or_insert_default();
+            (extra.lease, extra.version) = (lease, version);
         }
     }
 
     /// Removes the oldest `count` of the older changes.
-    fn forget(&mut self, count: usize) {
-        let Some(more) = &mut self.more else { return };
-        more.older.drain(..count);
-        if !more.older.is_empty() {
+    fn drop_oldest(&mut self, count: usize) {
+        let Some(extra) = &mut self.extra else { return };
+        extra.older.drain(..count);
+        if !extra.older.is_empty() {
             return;
         }
-        more.older = Vec::new();
-        if more.lease == 0 && more.version == 0 {
-            self.more = None;
+        extra.older = Vec::new();
+        if extra.lease == 0 && extra.version == 0 {
+            self.extra = None;
         }
     }
 
@@ -127,8 +129,9 @@ impl KeyIndex {
     pub(super) fn push(&mut self, change: Revision, generation: Generation) {
         let newest = self.newest();
         assert!(change > newest, "changes of a key come in order: {change}");
-        let older = &mut self.more.get_or_insert_default().older;
-        // Most keys change once between two compactions; a first `push` would make room for four.
+        let older = &mut self.extra.get_or_insert_default().older;
+        // Most keys change once between two compactions, but a first `push` would allocate four
+        // slots.
         if older.is_empty() {
             older.reserve_exact(1);
         }
@@ -171,20 +174,20 @@ impl KeyIndex {
     ///
     /// The newest change up to `revision` stays, unless it is a tombstone older than `revision`: a
     /// watcher that starts at `revision` still needs a deletion at that revision.
-    pub(super) fn garbage(&self, revision: i64) -> usize {
-        let forgotten = |change: Revision| change.is_tombstone() && change.main < revision;
+    pub(super) fn garbage_count(&self, revision: i64) -> usize {
+        let is_removable = |change: Revision| change.is_tombstone() && change.main < revision;
         let up_to = self.count_since(i64::MIN) - self.count_since(revision + 1);
         let Some(last) = up_to.checked_sub(1) else {
             return 0;
         };
-        if forgotten(self.nth(last)) { up_to } else { last }
+        if is_removable(self.nth(last)) { up_to } else { last }
     }
 
-    /// Removes the [garbage](KeyIndex::garbage); returns false if that is every change, and the key
-    /// must be removed.
+    /// Removes the [garbage](KeyIndex::garbage_count); returns false if that is every change, and
+    /// the key must be removed.
     pub(super) fn compact(&mut self, revision: i64) -> bool {
-        let (count, older) = (self.garbage(revision), self.older().len());
-        self.forget(count.min(older));
+        let (count, older) = (self.garbage_count(revision), self.older().len());
+        self.drop_oldest(count.min(older));
         count <= older
     }
 }
@@ -220,12 +223,12 @@ mod tests {
         changes.iter().map(|c| if c.is_tombstone() { -c.main } else { c.main }).collect()
     }
 
-    fn left(key: &KeyIndex) -> Vec<i64> {
+    fn remaining(key: &KeyIndex) -> Vec<i64> {
         numbers(&[key.older(), &[key.newest()]].concat())
     }
 
     #[test]
-    fn rev_02_versions_count_from_the_first_put_of_a_life() {
+    fn rev_02_versions_count_from_the_first_put_of_a_generation() {
         let generation = |changes: &[i64]| key(changes).alive().map(|(_, generation)| generation);
         assert_eq!(generation(&[2, 5]), Some(Generation { created: 2, version: 2, lease: 0 }));
         assert_eq!(generation(&[2, -3]), None);
@@ -253,12 +256,12 @@ mod tests {
         ];
         for (changes, revision, kept) in cases {
             let mut key = key(changes);
-            let dropped: Vec<_> = (0..key.garbage(revision)).map(|place| key.nth(place)).collect();
+            let dropped: Vec<_> = (0..key.garbage_count(revision)).map(|n| key.nth(n)).collect();
             assert!(key.compact(revision));
-            assert_eq!(left(&key), kept, "{changes:?} at {revision}");
-            assert_eq!([numbers(&dropped), left(&key)].concat(), changes);
+            assert_eq!(remaining(&key), kept, "{changes:?} at {revision}");
+            assert_eq!([numbers(&dropped), remaining(&key)].concat(), changes);
         }
-        assert_eq!(key(&[2, -4]).garbage(5), 2);
+        assert_eq!(key(&[2, -4]).garbage_count(5), 2);
         assert!(!key(&[2, -4]).compact(5));
     }
 }

@@ -1,5 +1,4 @@
-//! An ordered map from keys to their changes, which also knows how many keys live in any part of
-//! it.
+//! An ordered map from keys to their changes, which can also count the live keys in any range.
 //!
 //! ```text
 //! KeyMap ─► Branch, Branch, …          each with the first key of its part, the number of live
@@ -7,10 +6,10 @@
 //!                   └─► up to 128 keys, packed into one allocation, and their changes
 //! ```
 //!
-//! A page of a long list needs the number of keys behind it. The numbers of whole leaves and
-//! branches give it without visiting these keys, unless one of them was changed after the list's
-//! revision. Compared with the standard library's map, a key takes half the memory, because it has
-//! no allocation of its own.
+//! Each page of a paginated list needs the number of keys that follow it. The counts of whole
+//! leaves and branches provide it without visiting those keys, unless one of them changed after the
+//! list's revision. Compared with the standard library's map, a key takes half the memory, because
+//! it has no allocation of its own.
 
 use std::ops::Bound;
 
@@ -19,8 +18,8 @@ use crate::key_range::Bounds;
 
 /// A leaf with more keys is split.
 const LEAF_KEYS: usize = 128;
-/// A leaf with several keys and more bytes of keys than this is split, because an insertion moves
-/// the bytes behind it.
+/// A leaf with several keys and more bytes of keys than this is split, because an insertion shifts
+/// all later bytes.
 const LEAF_BYTES: usize = 32 * 1024;
 /// A branch with more leaves is split.
 const BRANCH_LEAVES: usize = 256;
@@ -32,24 +31,24 @@ pub(super) struct KeyMap {
 }
 
 struct Branch {
-    /// Not above any key in it, and above all keys of the previous branch.
+    /// A lower bound of the branch's keys, which is greater than all keys of the previous branch.
     first: Box<[u8]>,
     leaves: Vec<Leaf>,
-    summary: Summary,
+    summary: NodeSummary,
 }
 
 struct Leaf {
-    /// Not above any key in it, and above all keys of the previous leaf.
+    /// A lower bound of the leaf's keys, which is greater than all keys of the previous leaf.
     first: Box<[u8]>,
-    keys: Keys,
+    keys: PackedKeys,
     /// The changes of each key, in the order of `keys`.
     indexes: Vec<KeyIndex>,
-    summary: Summary,
+    summary: NodeSummary,
 }
 
-/// What is known of a leaf or a branch without visiting its keys.
+/// Aggregates of a leaf or a branch, which avoid visiting its keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Summary {
+struct NodeSummary {
     /// The number of live keys.
     live: usize,
     /// The newest revision that changed one of the keys.
@@ -58,7 +57,7 @@ struct Summary {
 
 /// Where a key is, or where it would be inserted.
 #[derive(Clone, Copy)]
-struct Place {
+struct KeyPosition {
     branch: usize,
     leaf: usize,
     key: usize,
@@ -66,7 +65,7 @@ struct Place {
 
 /// The result of [`KeyMap::count`].
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Count {
+pub(super) struct KeyCount {
     pub(super) keys: usize,
     /// The last key that was counted, if the range may continue after it.
     pub(super) last: Option<Box<[u8]>>,
@@ -74,34 +73,35 @@ pub(super) struct Count {
 
 impl KeyMap {
     /// The number of live keys.
-    pub(super) fn live(&self) -> usize {
+    pub(super) fn live_count(&self) -> usize {
         self.branches.iter().map(|branch| branch.summary.live).sum()
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&KeyIndex> {
-        let (place, found) = self.find(key);
-        found.then(|| &self.branches[place.branch].leaves[place.leaf].indexes[place.key])
+        let (pos, found) = self.find(key);
+        found.then(|| &self.branches[pos.branch].leaves[pos.leaf].indexes[pos.key])
     }
 
-    /// Calls `change` with the changes of `key`, or inserts what `new` returns if there are none.
-    pub(super) fn change<T>(
+    /// Calls `upsert` with the key index of `key`, or inserts what `new` returns if the key is
+    /// absent.
+    pub(super) fn upsert<T>(
         &mut self,
         key: &[u8],
         change: impl FnOnce(&mut KeyIndex) -> T,
         new: impl FnOnce() -> (KeyIndex, T),
     ) -> T {
-        let (place, found) = self.find(key);
+        let (pos, found) = self.find(key);
         if !found {
             let (index, result) = new();
-            self.insert(place, key, index);
+            self.insert(pos, key, index);
             return result;
         }
-        let branch = &mut self.branches[place.branch];
-        let leaf = &mut branch.leaves[place.leaf];
-        let index = &mut leaf.indexes[place.key];
-        let before = Summary::of(index);
+        let branch = &mut self.branches[pos.branch];
+        let leaf = &mut branch.leaves[pos.leaf];
+        let index = &mut leaf.indexes[pos.key];
+        let before = NodeSummary::from_key(index);
         let result = change(index);
-        let after = Summary::of(index);
+        let after = NodeSummary::from_key(index);
         leaf.summary.replace(before, after);
         branch.summary.replace(before, after);
         result
@@ -145,165 +145,170 @@ impl KeyMap {
             .take_while(move |(_, leaf)| is_before_end(&leaf.first, to))
             .filter(move |(_, leaf)| leaf.summary.newest >= revision);
         leaves.flat_map(move |(is_first, leaf)| {
-            let places = if is_first { start.key } else { 0 }..leaf.indexes.len();
-            let places = places.take_while(move |at| is_before_end(leaf.keys.get(*at), to));
-            places.map(|at| (leaf.keys.get(at), &leaf.indexes[at]))
+            let positions = if is_first { start.key } else { 0 }..leaf.indexes.len();
+            let positions = positions.take_while(move |at| is_before_end(leaf.keys.get(*at), to));
+            positions.map(|at| (leaf.keys.get(at), &leaf.indexes[at]))
         })
     }
 
     /// Calls `visit` with each key within `bounds` and its changes, in order, until it returns
-    /// [`Visit::Stop`]. Keys for which it returns [`Visit::Remove`] are removed. Skips the leaves
-    /// that have not changed at the revision `since` or later.
+    /// [`VisitAction::Stop`]. Keys for which it returns [`VisitAction::Remove`] are removed. Skips
+    /// the leaves that have not changed at the revision `since` or later.
     pub(super) fn visit_mut(
         &mut self,
         (from, to): Bounds<'_>,
         since: i64,
-        mut visit: impl FnMut(&[u8], &mut KeyIndex) -> Visit,
+        mut visit: impl FnMut(&[u8], &mut KeyIndex) -> VisitAction,
     ) {
-        let mut place = self.seek(from);
-        let first = place.branch;
+        let mut pos = self.seek(from);
+        let first = pos.branch;
         let mut emptied = false;
         let mut is_done = false;
-        while !is_done && place.branch < self.branches.len() {
-            let branch = &mut self.branches[place.branch];
+        while !is_done && pos.branch < self.branches.len() {
+            let branch = &mut self.branches[pos.branch];
             let has_changed = branch.summary.newest >= since;
-            let Some(leaf) = branch.leaves.get_mut(place.leaf).filter(|_| has_changed) else {
-                place = Place { branch: place.branch + 1, leaf: 0, key: 0 };
+            let Some(leaf) = branch.leaves.get_mut(pos.leaf).filter(|_| has_changed) else {
+                pos = KeyPosition { branch: pos.branch + 1, leaf: 0, key: 0 };
                 continue;
             };
             let before = leaf.summary;
-            is_done = before.newest >= since && leaf.visit_mut(place.key, to, &mut visit);
+            is_done = before.newest >= since && leaf.visit_mut(pos.key, to, &mut visit);
             branch.summary.live = branch.summary.live + leaf.summary.live - before.live;
             branch.summary.newest = branch.summary.newest.max(leaf.summary.newest);
             emptied |= leaf.indexes.is_empty();
-            place = Place { leaf: place.leaf + 1, key: 0, ..place };
+            pos = KeyPosition { leaf: pos.leaf + 1, key: 0, ..pos };
         }
         if emptied {
-            for branch in self.branches.iter_mut().take(place.branch + 1).skip(first) {
+            for branch in self.branches.iter_mut().take(pos.branch + 1).skip(first) {
                 branch.leaves.retain(|leaf| !leaf.indexes.is_empty());
             }
             self.branches.retain(|branch| !branch.leaves.is_empty());
         }
     }
 
-    /// Counts the keys within `bounds` that live at `revision`, and visits at most about `looks`
-    /// keys or summaries for that.
-    pub(super) fn count(&self, (from, to): Bounds<'_>, revision: i64, looks: usize) -> Count {
-        let mut place = self.seek(from);
-        let mut count = Count::default();
-        let mut looked = 0;
-        while let Some(branch) = self.branches.get(place.branch) {
-            let next = self.branches.get(place.branch + 1);
-            let is_whole = place.leaf == 0 && place.key == 0;
+    /// Counts the keys within `bounds` that are live at `revision`, visiting at most about
+    /// `max_visits` keys or summaries.
+    pub(super) fn count(
+        &self,
+        (from, to): Bounds<'_>,
+        revision: i64,
+        max_visits: usize,
+    ) -> KeyCount {
+        let mut pos = self.seek(from);
+        let mut count = KeyCount::default();
+        let mut visits = 0;
+        while let Some(branch) = self.branches.get(pos.branch) {
+            let next = self.branches.get(pos.branch + 1);
+            let is_whole = pos.leaf == 0 && pos.key == 0;
             if is_whole
                 && branch.summary.newest <= revision
                 && next.is_some_and(|next| is_before_end(&next.first, to))
             {
                 count.keys += branch.summary.live;
-                looked += 1;
-                place = Place { branch: place.branch + 1, leaf: 0, key: 0 };
+                visits += 1;
+                pos = KeyPosition { branch: pos.branch + 1, leaf: 0, key: 0 };
                 continue;
             }
-            while let Some(leaf) = branch.leaves.get(place.leaf) {
-                let next = branch.leaves.get(place.leaf + 1);
-                let is_whole = place.key == 0
+            while let Some(leaf) = branch.leaves.get(pos.leaf) {
+                let next = branch.leaves.get(pos.leaf + 1);
+                let is_whole = pos.key == 0
                     && leaf.summary.newest <= revision
                     && next.is_some_and(|next| is_before_end(&next.first, to));
                 if is_whole {
                     count.keys += leaf.summary.live;
-                    looked += 1;
+                    visits += 1;
                 } else {
-                    for at in place.key..leaf.indexes.len() {
+                    for at in pos.key..leaf.indexes.len() {
                         if !is_before_end(leaf.keys.get(at), to) {
                             return count;
                         }
                         count.keys += usize::from(leaf.indexes[at].at(revision).is_some());
                     }
-                    looked += leaf.indexes.len() - place.key;
+                    visits += leaf.indexes.len() - pos.key;
                 }
-                if looked >= looks {
+                if visits >= max_visits {
                     count.last = leaf.keys.last().map(Box::from);
                     return count;
                 }
-                place = Place { leaf: place.leaf + 1, key: 0, ..place };
+                pos = KeyPosition { leaf: pos.leaf + 1, key: 0, ..pos };
             }
-            place = Place { branch: place.branch + 1, leaf: 0, key: 0 };
+            pos = KeyPosition { branch: pos.branch + 1, leaf: 0, key: 0 };
         }
         count
     }
 
-    /// The place of `key`, and whether it is there.
-    fn find(&self, key: &[u8]) -> (Place, bool) {
+    /// The position of `key`, and whether the key is present.
+    fn find(&self, key: &[u8]) -> (KeyPosition, bool) {
         let above = self.branches.partition_point(|branch| *branch.first <= *key);
         let branch = above.saturating_sub(1);
         let Some(leaves) = self.branches.get(branch).map(|branch| &branch.leaves) else {
-            return (Place { branch: 0, leaf: 0, key: 0 }, false);
+            return (KeyPosition { branch: 0, leaf: 0, key: 0 }, false);
         };
         let above = leaves.partition_point(|leaf| *leaf.first <= *key);
         let leaf = above.saturating_sub(1);
         let (at, found) = leaves[leaf].keys.find(key);
-        (Place { branch, leaf, key: at }, found)
+        (KeyPosition { branch, leaf, key: at }, found)
     }
 
-    /// The place from which a range with this lower bound starts; it may be behind a leaf's last
+    /// The position at which a range with this lower bound starts. It may be past a leaf's last
     /// key.
-    fn seek(&self, from: Bound<&[u8]>) -> Place {
+    fn seek(&self, from: Bound<&[u8]>) -> KeyPosition {
         match from {
-            Bound::Unbounded => Place { branch: 0, leaf: 0, key: 0 },
+            Bound::Unbounded => KeyPosition { branch: 0, leaf: 0, key: 0 },
             Bound::Included(key) => self.find(key).0,
             Bound::Excluded(key) => {
-                let (place, found) = self.find(key);
-                Place { key: place.key + usize::from(found), ..place }
+                let (pos, found) = self.find(key);
+                KeyPosition { key: pos.key + usize::from(found), ..pos }
             }
         }
     }
 
-    fn insert(&mut self, place: Place, key: &[u8], index: KeyIndex) {
-        let summary = Summary::of(&index);
-        let Some(branch) = self.branches.get_mut(place.branch) else {
-            let leaf = Leaf::of(key, index);
+    fn insert(&mut self, pos: KeyPosition, key: &[u8], index: KeyIndex) {
+        let summary = NodeSummary::from_key(&index);
+        let Some(branch) = self.branches.get_mut(pos.branch) else {
+            let leaf = Leaf::with_key(key, index);
             let leaves = vec![leaf];
             self.branches.push(Branch { first: key.into(), leaves, summary });
             return;
         };
         branch.summary.add(summary);
-        let is_last = place.leaf + 1 == branch.leaves.len();
-        let leaf = &mut branch.leaves[place.leaf];
+        let is_last = pos.leaf + 1 == branch.leaves.len();
+        let leaf = &mut branch.leaves[pos.leaf];
         if *key < *leaf.first {
-            // Only in front of all other keys of a branch.
+            // This happens only for a key that precedes all other keys of its branch.
             leaf.first = key.into();
         }
         if *key < *branch.first {
             branch.first = key.into();
         }
-        if leaf.is_full() && place.key == leaf.indexes.len() && is_last {
+        if leaf.is_full() && pos.key == leaf.indexes.len() && is_last {
             // Keys that arrive in order fill each leaf instead of leaving it half empty.
-            branch.leaves.push(Leaf::of(key, index));
+            branch.leaves.push(Leaf::with_key(key, index));
         } else {
-            leaf.keys.insert(place.key, key);
+            leaf.keys.insert(pos.key, key);
             reserve(&mut leaf.indexes, 1);
-            leaf.indexes.insert(place.key, index);
+            leaf.indexes.insert(pos.key, index);
             leaf.summary.add(summary);
             if leaf.is_overfull() {
-                let behind = leaf.split();
-                branch.leaves.insert(place.leaf + 1, behind);
+                let right = leaf.split();
+                branch.leaves.insert(pos.leaf + 1, right);
             }
         }
         if branch.leaves.len() > BRANCH_LEAVES {
-            let is_last = place.branch + 1 == self.branches.len();
+            let is_last = pos.branch + 1 == self.branches.len();
             let kept = if is_last { BRANCH_LEAVES * 7 / 8 } else { BRANCH_LEAVES / 2 };
-            let branch = &mut self.branches[place.branch];
+            let branch = &mut self.branches[pos.branch];
             let leaves = branch.leaves.split_off(kept);
-            branch.summary = Summary::of_leaves(&branch.leaves);
-            let (first, summary) = (leaves[0].first.clone(), Summary::of_leaves(&leaves));
-            self.branches.insert(place.branch + 1, Branch { first, leaves, summary });
+            branch.summary = NodeSummary::from_leaves(&branch.leaves);
+            let (first, summary) = (leaves[0].first.clone(), NodeSummary::from_leaves(&leaves));
+            self.branches.insert(pos.branch + 1, Branch { first, leaves, summary });
         }
     }
 }
 
 /// What [`KeyMap::visit_mut`] does after a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Visit {
+pub(super) enum VisitAction {
     Continue,
     /// Removes the key and continues.
     Remove,
@@ -319,10 +324,10 @@ fn is_before_end(key: &[u8], end: Bound<&[u8]>) -> bool {
 }
 
 impl Leaf {
-    fn of(key: &[u8], index: KeyIndex) -> Leaf {
-        let mut keys = Keys::default();
+    fn with_key(key: &[u8], index: KeyIndex) -> Leaf {
+        let mut keys = PackedKeys::default();
         keys.insert(0, key);
-        let summary = Summary::of(&index);
+        let summary = NodeSummary::from_key(&index);
         Leaf { first: key.into(), keys, indexes: vec![index], summary }
     }
 
@@ -335,23 +340,24 @@ impl Leaf {
             || (self.indexes.len() > 1 && self.keys.bytes.len() > LEAF_BYTES)
     }
 
-    /// Cuts off the second half.
+    /// Splits off the second half as a new leaf.
     fn split(&mut self) -> Leaf {
         let middle = self.indexes.len() / 2;
         let keys = self.keys.split_off(middle);
         let indexes = self.indexes.split_off(middle);
         self.indexes.shrink_to_fit();
-        self.summary = Summary::of_all(&self.indexes);
-        let summary = Summary::of_all(&indexes);
+        self.summary = NodeSummary::from_keys(&self.indexes);
+        let summary = NodeSummary::from_keys(&indexes);
         Leaf { first: keys.get(0).into(), keys, indexes, summary }
     }
 
-    /// Returns whether the visit is over, because `visit` said so or `to` is reached.
+    /// Visits the leaf's keys from index `from`. Returns true if `visit` stopped or the bound `to`
+    /// was reached.
     fn visit_mut(
         &mut self,
         from: usize,
         to: Bound<&[u8]>,
-        visit: &mut impl FnMut(&[u8], &mut KeyIndex) -> Visit,
+        visit: &mut impl FnMut(&[u8], &mut KeyIndex) -> VisitAction,
     ) -> bool {
         let mut removed = Vec::new();
         let mut is_done = false;
@@ -362,9 +368,9 @@ impl Leaf {
                 break;
             }
             match visit(key, &mut self.indexes[at]) {
-                Visit::Continue => {}
-                Visit::Remove => removed.push(at),
-                Visit::Stop => {
+                VisitAction::Continue => {}
+                VisitAction::Remove => removed.push(at),
+                VisitAction::Stop => {
                     is_done = true;
                     break;
                 }
@@ -378,49 +384,49 @@ impl Leaf {
                 removed.binary_search(&(at - 1)).is_err()
             });
         }
-        self.summary = Summary::of_all(&self.indexes);
+        self.summary = NodeSummary::from_keys(&self.indexes);
         is_done
     }
 }
 
-impl Summary {
-    fn of(index: &KeyIndex) -> Summary {
-        Summary { live: usize::from(index.alive().is_some()), newest: index.newest().main }
+impl NodeSummary {
+    fn from_key(index: &KeyIndex) -> NodeSummary {
+        NodeSummary { live: usize::from(index.alive().is_some()), newest: index.newest().main }
     }
 
-    fn of_all(indexes: &[KeyIndex]) -> Summary {
-        let mut summary = Summary::default();
-        indexes.iter().for_each(|index| summary.add(Summary::of(index)));
+    fn from_keys(indexes: &[KeyIndex]) -> NodeSummary {
+        let mut summary = NodeSummary::default();
+        indexes.iter().for_each(|index| summary.add(NodeSummary::from_key(index)));
         summary
     }
 
-    fn of_leaves(leaves: &[Leaf]) -> Summary {
-        let mut summary = Summary::default();
+    fn from_leaves(leaves: &[Leaf]) -> NodeSummary {
+        let mut summary = NodeSummary::default();
         leaves.iter().for_each(|leaf| summary.add(leaf.summary));
         summary
     }
 
-    fn add(&mut self, other: Summary) {
+    fn add(&mut self, other: NodeSummary) {
         self.live += other.live;
         self.newest = self.newest.max(other.newest);
     }
 
-    /// Takes over a change of one key.
-    fn replace(&mut self, before: Summary, after: Summary) {
+    /// Updates the summary for one key that changed from `before` to `after`.
+    fn replace(&mut self, before: NodeSummary, after: NodeSummary) {
         self.live = self.live + after.live - before.live;
         self.newest = self.newest.max(after.newest);
     }
 }
 
-/// Keys in order, one behind the other.
+/// Sorted keys, packed contiguously into one buffer.
 #[derive(Default)]
-struct Keys {
+struct PackedKeys {
     bytes: Vec<u8>,
-    /// Where each key ends.
+    /// The end offset of each key in `bytes`.
     ends: Vec<u32>,
 }
 
-impl Keys {
+impl PackedKeys {
     fn get(&self, at: usize) -> &[u8] {
         &self.bytes[self.start(at)..self.ends[at] as usize]
     }
@@ -433,7 +439,7 @@ impl Keys {
         at.checked_sub(1).map_or(0, |before| self.ends[before] as usize)
     }
 
-    /// Where `key` is or would be, and whether it is there.
+    /// Binary search: the index of `key` or its insertion point, and whether it is present.
     fn find(&self, key: &[u8]) -> (usize, bool) {
         let (mut low, mut high) = (0, self.ends.len());
         while low < high {
@@ -457,20 +463,20 @@ impl Keys {
         self.ends[at..].iter_mut().for_each(|end| *end += offset(key.len()));
     }
 
-    fn split_off(&mut self, at: usize) -> Keys {
+    fn split_off(&mut self, at: usize) -> PackedKeys {
         let start = self.start(at);
         let bytes = self.bytes.split_off(start);
         let mut ends = self.ends.split_off(at);
         ends.iter_mut().for_each(|end| *end -= offset(start));
         self.bytes.shrink_to_fit();
         self.ends.shrink_to_fit();
-        Keys { bytes, ends }
+        PackedKeys { bytes, ends }
     }
 
-    /// Removes the keys at these places, which are in order.
-    fn remove(&mut self, places: &[usize]) {
-        let mut kept = Keys::default();
-        for at in (0..self.ends.len()).filter(|at| places.binary_search(at).is_err()) {
+    /// Removes the keys at these positions, which must be sorted.
+    fn remove(&mut self, positions: &[usize]) {
+        let mut kept = PackedKeys::default();
+        for at in (0..self.ends.len()).filter(|at| positions.binary_search(at).is_err()) {
             kept.bytes.extend_from_slice(self.get(at));
             kept.ends.push(offset(kept.bytes.len()));
         }
@@ -478,16 +484,16 @@ impl Keys {
     }
 }
 
-/// Makes room for `count` more elements, and for a few to follow. A vector that grows by itself
-/// doubles, which would leave a quarter of all leaves' memory unused.
+/// Reserves capacity for `count` more elements and a few extra. `Vec`'s default doubling would
+/// leave a quarter of all leaves' memory unused.
 fn reserve<T>(elements: &mut Vec<T>, count: usize) {
     if elements.capacity() - elements.len() < count {
         elements.reserve_exact(count + elements.len() / 8);
     }
 }
 
-/// A leaf has at most [`LEAF_BYTES`] and one more key, and a key is part of a message, whose length
-/// has 32 bits.
+/// Converts a byte offset to `u32`. It always fits: a leaf has at most [`LEAF_BYTES`] plus one key,
+/// and a key is part of a message, whose length has 32 bits.
 fn offset(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("the keys of a leaf have fewer than 4 GiB")
 }

@@ -7,16 +7,16 @@ use prost::Message;
 
 use super::index::Index;
 use super::key_index::Generation;
+use super::load_buffer::LoadBuffer;
 use super::revision::Revision;
-use super::store::change_of;
-use super::unsorted::Unsorted;
+use super::store::decode_revision;
 use crate::backend::{Bucket, Contents};
 use crate::error::Fatal;
 
-/// What the index needs of a stored `mvccpb.KeyValue`. Decoding it into this does not copy the
+/// The fields of a stored `mvccpb.KeyValue` that the index needs. Decoding into this type skips the
 /// value.
 #[derive(Clone, PartialEq, Message)]
-struct Indexed {
+struct IndexedFields {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
     #[prost(int64, tag = "2")]
@@ -27,14 +27,14 @@ struct Indexed {
     lease: i64,
 }
 
-/// The index of the key bucket, and the newest revision in it, if there is one.
-pub(super) fn index_of(contents: &dyn Contents) -> Result<(Index, Option<Revision>), Fatal> {
+/// Builds the index from the key bucket. Also returns the newest revision, if any.
+pub(super) fn build_index(contents: &dyn Contents) -> Result<(Index, Option<Revision>), Fatal> {
     thread::scope(|scope| {
         let mut builder = Builder::default();
-        let (mut changes, mut newest) = (Unsorted::default(), None);
-        let mut kv = Indexed::default();
+        let (mut changes, mut newest) = (LoadBuffer::default(), None);
+        let mut kv = IndexedFields::default();
         contents.visit(Bucket::Key, &mut |stored_key, stored| {
-            let change = change_of(stored_key)?;
+            let change = decode_revision(stored_key)?;
             kv.clear();
             kv.merge(stored).map_err(|error| {
                 Fatal::Backend(format!("the value of {change} is corrupt: {error}"))
@@ -52,7 +52,7 @@ pub(super) fn index_of(contents: &dyn Contents) -> Result<(Index, Option<Revisio
             }
             Ok(())
         })?;
-        Ok((builder.complete(changes), newest))
+        Ok((builder.finish(changes), newest))
     })
 }
 
@@ -61,41 +61,41 @@ pub(super) fn index_of(contents: &dyn Contents) -> Result<(Index, Option<Revisio
 #[derive(Default)]
 struct Builder<'scope> {
     index: Index,
-    has_tried: bool,
-    second: Option<(SyncSender<Unsorted>, ScopedJoinHandle<'scope, Index>)>,
+    tried_spawn: bool,
+    worker: Option<(SyncSender<LoadBuffer>, ScopedJoinHandle<'scope, Index>)>,
 }
 
 impl<'scope> Builder<'scope> {
-    fn add(&mut self, mut changes: Unsorted, scope: &'scope Scope<'scope, '_>) {
-        if !self.has_tried {
-            self.has_tried = true;
+    fn add(&mut self, mut changes: LoadBuffer, scope: &'scope Scope<'scope, '_>) {
+        if !self.tried_spawn {
+            self.tried_spawn = true;
             let (sender, receiver) = sync_channel(1);
             let spawned = thread::Builder::new()
                 .name("index".to_owned())
                 .spawn_scoped(scope, move || collect(receiver));
-            self.second = spawned.ok().map(|thread| (sender, thread));
+            self.worker = spawned.ok().map(|thread| (sender, thread));
         }
-        match &self.second {
-            // Fails only if the thread has panicked, which `complete` notices.
+        match &self.worker {
+            // The send fails only if the thread has panicked, which `finish` detects.
             Some((sender, _)) => drop(sender.send(changes)),
-            None => changes.move_into(&mut self.index),
+            None => changes.drain_into(&mut self.index),
         }
     }
 
-    fn complete(mut self, mut last: Unsorted) -> Index {
-        if let Some((sender, thread)) = self.second {
+    fn finish(mut self, mut last: LoadBuffer) -> Index {
+        if let Some((sender, thread)) = self.worker {
             drop(sender);
             self.index = thread.join().expect("the index is built without a panic");
         }
-        last.move_into(&mut self.index);
+        last.drain_into(&mut self.index);
         self.index
     }
 }
 
-fn collect(receiver: Receiver<Unsorted>) -> Index {
+fn collect(receiver: Receiver<LoadBuffer>) -> Index {
     let mut index = Index::default();
     for mut changes in receiver {
-        changes.move_into(&mut index);
+        changes.drain_into(&mut index);
     }
     index
 }

@@ -25,9 +25,9 @@
 //! - Counts, compares and leases need only the index. Values are read from the backend in slices,
 //!   without locking the index, so writers never wait for a long range.
 //! - Compaction at r removes, for each key, all changes before the newest one ≤ r, and that one as
-//!   well if it is a tombstone older than r. Requests for older revisions fail at once; the changes
-//!   are removed in slices ([`Store::compact_step`]), because index and disk are large. A read
-//!   whose revision is compacted meanwhile fails.
+//!   well if it is a tombstone older than r. Requests for older revisions fail immediately; the
+//!   changes are removed in slices ([`Store::compact_step`]), because index and disk are large. A
+//!   read whose revision is compacted while it runs fails.
 //! - The revision never decreases. At start it is the newest stored revision or the compact
 //!   revision, whichever is higher: compaction may have removed the newest tombstones (etcd issue
 //!   17780).
@@ -35,9 +35,10 @@
 //! The stored format is etcd's, byte for byte: the key as above, the value a protobuf `KeyValue`.
 //! So [`Store::hash_kv`] returns the same as etcd.
 //!
-//! Raft, the time of leases and watchers are above this module, which does not know them. See also
-//! etcd's "data model".
+//! Raft, lease expiry and watchers are layered on top of this module, which does not depend on
+//! them. See also etcd's "data model".
 
+mod change_summary;
 mod checkpoint;
 mod compaction;
 mod crc;
@@ -49,8 +50,8 @@ mod index;
 mod key_index;
 mod key_map;
 mod load;
+mod load_buffer;
 mod operations;
-mod past;
 mod range;
 mod range_reader;
 mod range_stream;
@@ -60,23 +61,22 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod txn;
-mod unsorted;
 mod usage;
 #[cfg(test)]
 mod usage_tests;
 
+pub(crate) use change_summary::ChangeScan;
+pub use change_summary::{ChangeQuery, ChangeSummary};
 pub use compaction::CompactionStep;
 pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 pub use hash::{HashKv, HashKvSteps, HashSteps};
 pub use history::{ChangeSearch, LatestEvents, NumberedEvent, RevisionEvents};
 pub use operations::Operations;
-pub(crate) use past::PastScan;
-pub use past::{Sought, Summary};
-pub use range::{View, VisitCursor, Weight};
+pub use range::{RangeSize, View, VisitCursor};
 pub(crate) use range_reader::KEY_VALUE_OVERHEAD;
 pub use range_reader::RangeReader;
 pub use range_stream::RangeCursor;
 pub use revision::Revision;
-pub use store::{Loaded, Store};
-pub use txn::{Changes, Committed, WriteTxn};
+pub use store::{LoadedKeySpace, Store};
+pub use txn::{CommittedTxn, TxnChanges, WriteTxn};
 pub use usage::{PrefixUsage, Usage, UsageScan};

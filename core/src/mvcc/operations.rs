@@ -2,7 +2,7 @@
 //!
 //! etcd counts where the key space is read and written. So the numbers include the operations
 //! within transactions, the reads of compares, and the keys that are deleted with leases. Every
-//! member counts the writes that it applies, and only the reads that it answers.
+//! member counts the writes that it applies, and only the reads that it serves.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,7 +17,7 @@ pub struct Operations {
     pub put_bytes: u64,
 }
 
-/// The sums of [`Operations`].
+/// Atomic running totals of [`Operations`].
 #[derive(Debug, Default)]
 pub(super) struct OperationCounts {
     ranges: AtomicU64,

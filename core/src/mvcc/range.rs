@@ -4,19 +4,19 @@ use std::mem::take;
 
 use bytes::Bytes;
 
-use super::index::{Found, Slice};
-use super::key_map::Count;
+use super::index::{IndexSlice, VisibleChange};
+use super::key_map::KeyCount;
 use super::range_reader::RangeReader;
 use super::store::Store;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::KeyValue;
 use crate::backend::Bucket;
-use crate::error::{Answer, Error};
+use crate::error::{ApplyResult, Error};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES};
 
-/// The store at one revision. Keeping a view costs nothing; once a later revision is compacted, its
-/// reads fail.
+/// A read view of the store at one revision. Holding a view costs nothing; once a later revision is
+/// compacted, its reads fail.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     pub(super) store: &'a Store,
@@ -33,9 +33,9 @@ impl View<'_> {
         self.store.compact_revision()
     }
 
-    /// Answers a validated range request at its own revision, or at the view's if it names none.
-    /// Blocks until everything is read; a [`RangeReader`] does not.
-    pub fn range(&self, request: &RangeRequest) -> Answer<RangeResponse> {
+    /// Executes a validated range request at its own revision, or at the view's if it specifies
+    /// none. Blocks until everything is read; a [`RangeReader`] does not.
+    pub fn range(&self, request: &RangeRequest) -> ApplyResult<RangeResponse> {
         let mut reader = match RangeReader::new(*self, request) {
             Ok(reader) => reader,
             Err(error) => return Ok(Err(error)),
@@ -71,30 +71,30 @@ impl View<'_> {
         &self,
         range: &KeyRange<&[u8]>,
         after: Option<&[u8]>,
-    ) -> Result<Count, Error> {
+    ) -> Result<KeyCount, Error> {
         let index = self.store.index();
         let part = index.count(range, after, self.revision, RANGE_SLICE_KEYS);
-        self.check_history().map(|()| part)
+        self.check_not_compacted().map(|()| part)
     }
 
     /// The key-value of `key`; `None` if it does not exist.
-    pub fn get(&self, key: &[u8]) -> Answer<Option<KeyValue>> {
+    pub fn get(&self, key: &[u8]) -> ApplyResult<Option<KeyValue>> {
         let slice = match self.slice(&KeyRange::Key(key), None, 1, false) {
             Ok(slice) => slice,
             Err(error) => return Ok(Err(error)),
         };
-        Ok(self.store.values(&slice.found, self.revision)?.map(|mut values| values.pop()))
+        Ok(self.store.values(&slice.visible, self.revision)?.map(|mut values| values.pop()))
     }
 
     /// Calls `visit` with each key-value in `range`, in key order, until it returns false.
     ///
-    /// Without `values`, the values are left empty, and the keys may be.
+    /// If `values` is false, the values are left empty, and the keys may be empty too.
     pub fn visit(
         &self,
         range: &KeyRange<&[u8]>,
         values: bool,
         mut visit: impl FnMut(&KeyValue) -> bool,
-    ) -> Answer<()> {
+    ) -> ApplyResult<()> {
         let mut cursor = VisitCursor::default();
         loop {
             match self.visit_step(&mut cursor, range, values, &mut visit)? {
@@ -104,27 +104,27 @@ impl View<'_> {
         }
     }
 
-    /// A limited part of [`View::visit`]; returns true at its end.
+    /// One bounded step of [`View::visit`]. Returns true when the visit is complete.
     pub fn visit_step(
         &self,
         cursor: &mut VisitCursor,
         range: &KeyRange<&[u8]>,
         values: bool,
         visit: &mut dyn FnMut(&KeyValue) -> bool,
-    ) -> Answer<bool> {
-        if cursor.visited == cursor.found.len() {
+    ) -> ApplyResult<bool> {
+        if cursor.visited == cursor.visible.len() {
             match self.slice(range, cursor.after.as_deref(), usize::MAX, false) {
-                Ok(Slice { found, last }) => {
-                    *cursor = VisitCursor { found, visited: 0, after: last }
+                Ok(IndexSlice { visible, last }) => {
+                    *cursor = VisitCursor { visible, visited: 0, after: last }
                 }
                 Err(error) => return Ok(Err(error)),
             }
         }
-        let found = &cursor.found[cursor.visited..];
-        let next = &found[..found.len().min(RANGE_SLICE_VALUES)];
+        let visible = &cursor.visible[cursor.visited..];
+        let next = &visible[..visible.len().min(RANGE_SLICE_VALUES)];
         Ok(self.store.key_values(next, self.revision, values)?.map(|(kvs, _)| {
             cursor.visited += kvs.len();
-            !kvs.iter().all(visit) || (kvs.len() == found.len() && cursor.after.is_none())
+            !kvs.iter().all(visit) || (kvs.len() == visible.len() && cursor.after.is_none())
         }))
     }
 
@@ -133,56 +133,56 @@ impl View<'_> {
     pub(crate) fn stored_bytes(&self, range: &KeyRange<&[u8]>) -> Option<usize> {
         let slice =
             self.slice(range, None, usize::MAX, false).ok().filter(|it| it.last.is_none())?;
-        let length = |found: &Found| {
-            self.store.backend.length(Bucket::Key, found.change.stored_key().as_ref()).ok()?
+        let length = |visible: &VisibleChange| {
+            self.store.backend.value_len(Bucket::Key, visible.change.stored_key().as_ref()).ok()?
         };
-        slice.found.iter().map(length).sum()
+        slice.visible.iter().map(length).sum()
     }
 
     /// Measures `range`. Its values are read only until they have more than `value_bytes`.
-    pub fn weigh(&self, range: &KeyRange<&[u8]>, value_bytes: usize) -> Answer<Weight> {
-        let (mut weight, mut after) = (Weight::default(), None);
+    pub fn measure(&self, range: &KeyRange<&[u8]>, value_bytes: usize) -> ApplyResult<RangeSize> {
+        let (mut size, mut after) = (RangeSize::default(), None);
         loop {
             let slice = match self.slice(range, after.as_deref(), usize::MAX, true) {
                 Ok(slice) => slice,
                 Err(error) => return Ok(Err(error)),
             };
-            weight.keys += slice.found.len();
-            weight.key_bytes += slice.found.iter().map(|found| found.key.len()).sum::<usize>();
-            let mut found = &slice.found[..];
-            while !found.is_empty() && value_bytes > 0 && weight.value_bytes <= value_bytes {
-                let next = &found[..found.len().min(RANGE_SLICE_VALUES)];
+            size.keys += slice.visible.len();
+            size.key_bytes += slice.visible.iter().map(|visible| visible.key.len()).sum::<usize>();
+            let mut visible = &slice.visible[..];
+            while !visible.is_empty() && value_bytes > 0 && size.value_bytes <= value_bytes {
+                let next = &visible[..visible.len().min(RANGE_SLICE_VALUES)];
                 match self.store.key_values(next, self.revision, true)? {
                     Ok((kvs, bytes)) => {
-                        weight.value_bytes += bytes;
-                        found = &found[kvs.len()..];
+                        size.value_bytes += bytes;
+                        visible = &visible[kvs.len()..];
                     }
                     Err(error) => return Ok(Err(error)),
                 }
             }
             after = slice.last;
             if after.is_none() {
-                return Ok(Ok(weight));
+                return Ok(Ok(size));
             }
         }
     }
 
-    /// The next part of `range` after `after`, read under one lock: at most `wanted` changes.
+    /// The next part of `range` after `after`, read under one lock: at most `limit` changes.
     pub(super) fn slice(
         &self,
         range: &KeyRange<&[u8]>,
         after: Option<&[u8]>,
-        wanted: usize,
+        limit: usize,
         with_keys: bool,
-    ) -> Result<Slice, Error> {
+    ) -> Result<IndexSlice, Error> {
         let index = self.store.index();
-        let slice = index.slice(range, after, self.revision, (wanted, RANGE_SLICE_KEYS), with_keys);
-        self.check_history().map(|()| slice)
+        let slice = index.slice(range, after, self.revision, (limit, RANGE_SLICE_KEYS), with_keys);
+        self.check_not_compacted().map(|()| slice)
     }
 
     /// Fails if the view's revision is compacted. Called after a read of the index, while it is
     /// still locked: a compaction first sets its revision and then removes changes from the index.
-    fn check_history(&self) -> Result<(), Error> {
+    fn check_not_compacted(&self) -> Result<(), Error> {
         match self.store.compact_revision() > self.revision {
             true => Err(Error::Compacted),
             false => Ok(()),
@@ -190,35 +190,35 @@ impl View<'_> {
     }
 }
 
-/// How far [`View::visit_step`] has come.
+/// The progress of an iteration with [`View::visit_step`].
 #[derive(Default)]
 pub struct VisitCursor {
-    found: Vec<Found>,
+    visible: Vec<VisibleChange>,
     visited: usize,
     after: Option<Box<[u8]>>,
 }
 
 /// The size of a range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weight {
+pub struct RangeSize {
     pub keys: usize,
     pub key_bytes: usize,
     pub value_bytes: usize,
 }
 
 /// The key-value of a change without its value, if the index knows its generation.
-pub(super) fn of_index(found: &Found) -> Option<KeyValue> {
-    found.generation.map(|generation| KeyValue {
-        key: found.key.clone(),
+pub(super) fn kv_from_index(visible: &VisibleChange) -> Option<KeyValue> {
+    visible.generation.map(|generation| KeyValue {
+        key: visible.key.clone(),
         create_revision: generation.created,
-        mod_revision: found.change.main,
+        mod_revision: visible.change.main,
         version: generation.version,
         value: Bytes::new(),
         lease: generation.lease,
     })
 }
 
-/// Removes the value of `kv`, and copies its key, so that the stored bytes with both can be freed.
+/// Removes the value of `kv`, and copies its key, so that the buffer that they share can be freed.
 pub(super) fn drop_value(kv: &mut KeyValue) {
     kv.key = Bytes::copy_from_slice(&kv.key);
     drop(take(&mut kv.value));

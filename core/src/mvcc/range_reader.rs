@@ -6,25 +6,26 @@
 use std::collections::VecDeque;
 
 use super::encoded::EncodedKvs;
-use super::index::Found;
+use super::index::VisibleChange;
 use super::key_index::Generation;
-use super::range::{View, drop_value, of_index};
+use super::range::{View, drop_value, kv_from_index};
 use super::store::Store;
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
 use crate::backend::BackendView;
-use crate::error::{Answer, Error};
+use crate::error::{ApplyResult, Error};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES, RANGE_STEP_BYTES};
 
-/// What visiting a key in the index or in the backend costs, as bytes of a step.
+/// The cost of visiting a key in the index and of looking it up in the backend, in bytes charged to
+/// a step.
 const INDEX_COST: usize = 32;
 const LOOKUP_COST: usize = 128;
 /// The memory for a key-value besides its key and value, in bytes.
 pub(crate) const KEY_VALUE_OVERHEAD: usize = 160;
 
-/// A range request that is being answered. Each method must get the same request.
+/// The state of a range request that is being executed. Each method must be given the same request.
 pub struct RangeReader {
     /// The store's revision for the header, which may be newer than the requested one (HDR-01).
     current: i64,
@@ -32,29 +33,29 @@ pub struct RangeReader {
     /// The last key that was visited in the index.
     after: Option<Box<[u8]>>,
     /// Whether all keys of the range were visited.
-    is_listed: bool,
+    is_index_done: bool,
     /// Changes from the index whose key-values are not read yet.
-    found: VecDeque<Found>,
-    /// While keys are being selected: those that have passed the filters.
-    selected: Option<Vec<Found>>,
-    /// After the selection: whether the limit has left keys out.
+    visible: VecDeque<VisibleChange>,
+    /// During the selection phase, the keys that have passed the filters.
+    selected: Option<Vec<VisibleChange>>,
+    /// After the selection phase, whether the limit has excluded any keys.
     has_more: Option<bool>,
     /// How many more key-values are needed.
-    wanted: usize,
+    remaining: usize,
     count: i64,
     kvs: Vec<KeyValue>,
     /// The approximate memory of `kvs`, or of `selected`.
     bytes: usize,
-    /// The key-values after `kvs`, and the view in which their values are located.
+    /// The encoded key-values that follow `kvs`, and the view that their locators point into.
     rest: Option<(EncodedKvs, BackendView)>,
-    /// Whether small values stay in that view too, and are read a second time.
+    /// Whether small values are also left in the backend view, to be re-read when they are sent.
     rereads: bool,
     /// The cost of all steps so far.
     pub(crate) work: usize,
 }
 
 impl RangeReader {
-    /// Begins a validated request at its own revision, or at the view's if it names none.
+    /// Begins a validated request at its own revision, or at the view's if it specifies none.
     pub fn new(view: View<'_>, request: &RangeRequest) -> Result<RangeReader, Error> {
         let revision = if request.revision <= 0 { view.revision } else { request.revision };
         if revision > view.revision {
@@ -64,11 +65,11 @@ impl RangeReader {
             current: view.revision,
             revision,
             after: None,
-            is_listed: false,
-            found: VecDeque::new(),
-            selected: selects_first(request).then(Vec::new),
+            is_index_done: false,
+            visible: VecDeque::new(),
+            selected: selects_before_reading(request).then(Vec::new),
             has_more: None,
-            wanted: wanted(request),
+            remaining: wanted(request),
             count: 0,
             kvs: Vec::new(),
             bytes: 0,
@@ -79,17 +80,17 @@ impl RangeReader {
     }
 
     /// Keeps further key-values encoded, and leaves their large values in `view`. Has no effect if
-    /// the request needs to look at them.
+    /// the request must decode them.
     pub fn encode_rest(&mut self, request: &RangeRequest, view: impl FnOnce() -> BackendView) {
-        let is_unchanged = !request.keys_only && target(request) != SortTarget::Value;
-        if is_unchanged && self.selected.is_none() && self.wanted > 0 {
+        let is_unchanged = !request.keys_only && sort_target(request) != SortTarget::Value;
+        if is_unchanged && self.selected.is_none() && self.remaining > 0 {
             self.rest.get_or_insert_with(|| (EncodedKvs::default(), view()));
         }
     }
 
     /// After [`RangeReader::encode_rest`], leaves small values in the view too, so that further
     /// key-values take hardly any memory. Returns false if they are not encoded.
-    pub fn save_memory(&mut self) -> bool {
+    pub fn reread_small_values(&mut self) -> bool {
         self.rereads = true;
         self.rest.is_some()
     }
@@ -105,22 +106,22 @@ impl RangeReader {
         self.bytes + self.rest.as_ref().map_or(0, |(rest, _)| decoded(rest))
     }
 
-    /// Does a limited amount of work; returns true when the range is read. Fails with
-    /// [`Error::Compacted`] if a compaction has overtaken it.
-    pub fn step(&mut self, store: &Store, request: &RangeRequest) -> Answer<bool> {
+    /// Does a bounded amount of work. Returns true when the whole range is read. Fails with
+    /// [`Error::Compacted`] if its revision has been compacted in the meantime.
+    pub fn step(&mut self, store: &Store, request: &RangeRequest) -> ApplyResult<bool> {
         let view = View { store, revision: self.revision };
         let mut cost = 0;
         while cost < RANGE_STEP_BYTES {
-            let done = if self.wanted > 0 && !self.found.is_empty() {
+            let done = if self.remaining > 0 && !self.visible.is_empty() {
                 match self.selected {
                     Some(_) => self.select(store, request)?,
                     None => self.read_values(store, request)?,
                 }
-            } else if !self.is_listed {
+            } else if !self.is_index_done {
                 self.visit_index(view, request).map(|()| RANGE_SLICE_KEYS * INDEX_COST)
             } else if let Some(mut selected) = self.selected.take() {
-                self.has_more = Some(keep_first(&mut selected, request, 0));
-                (self.found, self.wanted, self.bytes) = (selected.into(), usize::MAX, 0);
+                self.has_more = Some(sort_and_truncate(&mut selected, request, 0));
+                (self.visible, self.remaining, self.bytes) = (selected.into(), usize::MAX, 0);
                 Ok(0)
             } else {
                 return Ok(Ok(true));
@@ -130,57 +131,60 @@ impl RangeReader {
                 Err(error) => return Ok(Err(error)),
             }
         }
-        let is_read = self.selected.is_none() && (self.wanted == 0 || self.found.is_empty());
-        Ok(Ok(self.is_listed && is_read))
+        let is_read = self.selected.is_none() && (self.remaining == 0 || self.visible.is_empty());
+        Ok(Ok(self.is_index_done && is_read))
     }
 
     /// Finds the next keys or, if no more key-values are needed, counts them.
     fn visit_index(&mut self, view: View<'_>, request: &RangeRequest) -> Result<(), Error> {
         let range = KeyRange::new(&request.key, &request.range_end);
         let after = self.after.as_deref();
-        if self.wanted == 0 {
+        if self.remaining == 0 {
             let part = view.count_part(&range, after)?;
             self.count += part.keys as i64;
             self.after = part.last;
         } else {
             let filters = has_filters(request);
-            let candidates = if filters { usize::MAX } else { self.wanted };
+            let candidates = if filters { usize::MAX } else { self.remaining };
             let mut slice = view.slice(&range, after, candidates, !needs_values(request))?;
-            self.count += slice.found.len() as i64;
+            self.count += slice.visible.len() as i64;
             if filters {
-                slice.found.retain(|found| of_index(found).is_none_or(|kv| passes(request, &kv)));
+                slice.visible.retain(|visible| {
+                    kv_from_index(visible).is_none_or(|kv| passes_filters(request, &kv))
+                });
             }
-            (self.found, self.after) = (slice.found.into(), slice.last);
+            (self.visible, self.after) = (slice.visible.into(), slice.last);
         }
-        self.is_listed = self.after.is_none();
+        self.is_index_done = self.after.is_none();
         Ok(())
     }
 
-    /// Selects the next found key if it passes the filters; returns the cost.
-    fn select(&mut self, store: &Store, request: &RangeRequest) -> Answer<usize> {
-        let (Some(selected), Some(mut found)) = (&mut self.selected, self.found.pop_front()) else {
+    /// Selects the next unread key if it passes the filters. Returns the cost.
+    fn select(&mut self, store: &Store, request: &RangeRequest) -> ApplyResult<usize> {
+        let (Some(selected), Some(mut visible)) = (&mut self.selected, self.visible.pop_front())
+        else {
             return Ok(Ok(0));
         };
         let mut cost = 0;
-        if found.generation.is_none() {
-            let read = store.key_values(std::slice::from_ref(&found), self.revision, false)?;
+        if visible.generation.is_none() {
+            let read = store.key_values(std::slice::from_ref(&visible), self.revision, false)?;
             let (kvs, bytes) = match read {
                 Ok(read) => read,
                 Err(error) => return Ok(Err(error)),
             };
             let KeyValue { create_revision: created, version, lease, .. } = kvs[0];
-            found.generation = Some(Generation { created, version, lease });
+            visible.generation = Some(Generation { created, version, lease });
             cost = bytes + LOOKUP_COST;
         }
-        if of_index(&found).is_some_and(|kv| passes(request, &kv)) {
-            let memory = |found: &Found| size_of::<Found>() + found.key.len();
-            self.bytes += memory(&found);
-            self.wanted -= 1;
-            selected.push(found);
+        if kv_from_index(&visible).is_some_and(|kv| passes_filters(request, &kv)) {
+            let memory = |visible: &VisibleChange| size_of::<VisibleChange>() + visible.key.len();
+            self.bytes += memory(&visible);
+            self.remaining -= 1;
+            selected.push(visible);
             if has_surplus(selected.len(), request) {
-                keep_first(selected, request, 1);
-                // Back in key order, in which later keys follow.
-                if target(request) == SortTarget::Key {
+                sort_and_truncate(selected, request, 1);
+                // Restore ascending key order, in which further keys are appended.
+                if sort_target(request) == SortTarget::Key {
                     selected.reverse();
                 }
                 self.bytes = selected.iter().map(memory).sum();
@@ -189,62 +193,62 @@ impl RangeReader {
         Ok(Ok(cost))
     }
 
-    /// Reads some of the found key-values; returns the cost.
-    fn read_values(&mut self, store: &Store, request: &RangeRequest) -> Answer<usize> {
-        let found = self.found.make_contiguous();
-        let found = &found[..found.len().min(RANGE_SLICE_VALUES)];
+    /// Reads the next batch of unread key-values. Returns the cost.
+    fn read_values(&mut self, store: &Store, request: &RangeRequest) -> ApplyResult<usize> {
+        let visible = self.visible.make_contiguous();
+        let visible = &visible[..visible.len().min(RANGE_SLICE_VALUES)];
         let (taken, bytes) = if let Some((rest, view)) = &mut self.rest {
-            let stored = match store.locate(view, found, self.revision)? {
+            let stored = match store.locate(view, visible, self.revision)? {
                 Ok(stored) => stored,
                 Err(error) => return Ok(Err(error)),
             };
             let (taken, before) = (stored.len(), rest.memory());
-            // The key-value after the limit only shows that there are more.
-            let room = self.wanted - usize::from(request.limit > 0);
-            for ((stored, is_in_view), found) in stored.into_iter().zip(found).take(room) {
-                rest.push(stored, (is_in_view && self.rereads).then_some(found.change));
+            // The extra key-value beyond the limit is only needed to set `more`.
+            let room = self.remaining - usize::from(request.limit > 0);
+            for ((stored, is_in_view), visible) in stored.into_iter().zip(visible).take(room) {
+                rest.push(stored, (is_in_view && self.rereads).then_some(visible.change));
             }
-            self.wanted = self.wanted.saturating_sub(taken);
+            self.remaining = self.remaining.saturating_sub(taken);
             (taken, rest.memory() - before)
         } else {
             let (mut kvs, bytes) =
-                match store.key_values(found, self.revision, needs_values(request))? {
+                match store.key_values(visible, self.revision, needs_values(request))? {
                     Ok(read) => read,
                     Err(error) => return Ok(Err(error)),
                 };
             let taken = kvs.len();
-            kvs.retain(|kv| passes(request, kv));
-            self.wanted = self.wanted.saturating_sub(kvs.len());
+            kvs.retain(|kv| passes_filters(request, kv));
+            self.remaining = self.remaining.saturating_sub(kvs.len());
             self.bytes += kvs.iter().map(memory).sum::<usize>();
             match self.kvs.is_empty() {
                 true => self.kvs = kvs,
                 false => self.kvs.append(&mut kvs),
             }
-            if target(request) == SortTarget::Value && has_surplus(self.kvs.len(), request) {
-                // Equal ones stay in key order, because all later keys are greater.
+            if sort_target(request) == SortTarget::Value && has_surplus(self.kvs.len(), request) {
+                // Ties stay in key order, because all later keys are greater.
                 sort_by_value(&mut self.kvs, request);
                 self.kvs.truncate(limit(request) + 1);
                 self.bytes = self.kvs.iter().map(memory).sum();
             }
             (taken, bytes)
         };
-        self.found.drain(..taken);
+        self.visible.drain(..taken);
         Ok(Ok(bytes + taken * LOOKUP_COST))
     }
 
-    /// The response after the last step, and the key-values that follow its own after
-    /// [`RangeReader::encode_rest`]. The header contains only the revision.
+    /// Builds the response after the last step. Also returns the encoded key-values that follow it,
+    /// if [`RangeReader::encode_rest`] was used. The header contains only the revision.
     pub fn finish(
         self,
         request: &RangeRequest,
     ) -> (RangeResponse, Option<(EncodedKvs, BackendView)>) {
         let RangeReader { current, mut kvs, count, rest, has_more, .. } = self;
-        if target(request) == SortTarget::Value {
+        if sort_target(request) == SortTarget::Value {
             sort_by_value(&mut kvs, request);
         }
         let limit = limit(request);
-        let found = if rest.is_some() { count as usize } else { kvs.len() };
-        let more = has_more.unwrap_or(limit > 0 && found > limit);
+        let visible = if rest.is_some() { count as usize } else { kvs.len() };
+        let more = has_more.unwrap_or(limit > 0 && visible > limit);
         if more {
             kvs.truncate(limit);
         }
@@ -257,8 +261,8 @@ impl RangeReader {
 }
 
 /// Whether the keys are sorted or filtered before their values are read.
-fn selects_first(request: &RangeRequest) -> bool {
-    match target(request) {
+fn selects_before_reading(request: &RangeRequest) -> bool {
+    match sort_target(request) {
         SortTarget::Value => false,
         SortTarget::Key => is_descending(request) || has_filters(request),
         _ => true,
@@ -274,9 +278,10 @@ fn limit(request: &RangeRequest) -> usize {
     usize::try_from(request.limit).unwrap_or(0)
 }
 
-/// Whether most of so many keys of a sorted range can no longer be within its limit.
+/// Whether a sorted range has collected more than twice its limit in `keys`, so that it is worth
+/// truncating.
 fn has_surplus(keys: usize, request: &RangeRequest) -> bool {
-    limit(request) > 0 && keys / 2 > limit(request) && sorts_before_cutting(request)
+    limit(request) > 0 && keys / 2 > limit(request) && sorts_before_limit(request)
 }
 
 fn memory(kv: &KeyValue) -> usize {
@@ -284,7 +289,7 @@ fn memory(kv: &KeyValue) -> usize {
 }
 
 fn needs_values(request: &RangeRequest) -> bool {
-    !request.keys_only || target(request) == SortTarget::Value
+    !request.keys_only || sort_target(request) == SortTarget::Value
 }
 
 /// How many key-values must be read: one more than the limit, to know whether there are more.
@@ -293,23 +298,23 @@ fn wanted(request: &RangeRequest) -> usize {
         return 0;
     }
     match usize::try_from(request.limit) {
-        Ok(limit) if limit > 0 && !sorts_before_cutting(request) => limit.saturating_add(1),
+        Ok(limit) if limit > 0 && !sorts_before_limit(request) => limit.saturating_add(1),
         _ => usize::MAX,
     }
 }
 
 /// Whether the result is sorted before the limit is applied. As in etcd, without a sort *order* the
 /// limit is applied first, even if there is a sort target (KV-05). Ascending keys need no sorting.
-fn sorts_before_cutting(request: &RangeRequest) -> bool {
+fn sorts_before_limit(request: &RangeRequest) -> bool {
     let order = SortOrder::try_from(request.sort_order).unwrap_or(SortOrder::None);
     match order {
-        SortOrder::None => target(request) != SortTarget::Key && has_filters(request),
-        SortOrder::Ascend => target(request) != SortTarget::Key,
+        SortOrder::None => sort_target(request) != SortTarget::Key && has_filters(request),
+        SortOrder::Ascend => sort_target(request) != SortTarget::Key,
         SortOrder::Descend => true,
     }
 }
 
-fn target(request: &RangeRequest) -> SortTarget {
+fn sort_target(request: &RangeRequest) -> SortTarget {
     SortTarget::try_from(request.sort_target).unwrap_or(SortTarget::Key)
 }
 
@@ -324,7 +329,7 @@ fn has_filters(request: &RangeRequest) -> bool {
 }
 
 /// Whether `kv` passes the revision filters; 0 means no filter (KV-06).
-fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
+fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
     let within =
         |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
     within(kv.mod_revision, request.min_mod_revision, request.max_mod_revision)
@@ -333,17 +338,21 @@ fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
 
 /// Sorts `selected`, and keeps `spare` more than the limit; returns whether it has dropped any. The
 /// sort is stable, so equal elements stay in key order in both directions.
-fn keep_first(selected: &mut Vec<Found>, request: &RangeRequest, spare: usize) -> bool {
-    let (target, sign) = (target(request), if is_descending(request) { -1 } else { 1 });
-    let number = |found: &Found| match (target, found.generation) {
+fn sort_and_truncate(
+    selected: &mut Vec<VisibleChange>,
+    request: &RangeRequest,
+    spare: usize,
+) -> bool {
+    let (target, sign) = (sort_target(request), if is_descending(request) { -1 } else { 1 });
+    let number = |visible: &VisibleChange| match (target, visible.generation) {
         (SortTarget::Version, Some(generation)) => generation.version,
         (SortTarget::Create, Some(generation)) => generation.created,
-        _ => found.change.main,
+        _ => visible.change.main,
     };
     match target {
         SortTarget::Key if is_descending(request) => selected.reverse(),
         SortTarget::Key => {}
-        _ => selected.sort_by_key(|found| sign * number(found)),
+        _ => selected.sort_by_key(|visible| sign * number(visible)),
     }
     let has_more = limit(request) > 0 && selected.len() - spare > limit(request);
     if has_more {
@@ -352,7 +361,7 @@ fn keep_first(selected: &mut Vec<Found>, request: &RangeRequest, spare: usize) -
     has_more
 }
 
-/// As stable as [`keep_first`].
+/// Sorts by value. Like [`sort_and_truncate`], the sort is stable in both directions.
 fn sort_by_value(kvs: &mut [KeyValue], request: &RangeRequest) {
     match is_descending(request) {
         true => kvs.sort_by(|one, other| other.value.cmp(&one.value)),

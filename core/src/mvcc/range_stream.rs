@@ -1,8 +1,8 @@
-//! Answers a range in pieces of limited size, all at the same revision. RS-01.
+//! Streams a range in chunks of bounded size, all at the same revision. RS-01.
 //!
-//! Between two pieces only the last key is kept, so a list of any length needs the memory of one
-//! piece, and is read as fast as the client wants. A compaction above the revision ends the stream.
-//! Only a range that is sorted by something else than its keys is read as a whole.
+//! Between two chunks only the last key is kept, so a list of any length needs the memory of one
+//! chunk, and is read at the client's pace. A compaction above the revision ends the stream. Only a
+//! range that is sorted by something other than its keys is read all at once.
 
 use std::vec;
 
@@ -13,9 +13,9 @@ use super::store::Store;
 use crate::api::etcdserverpb::range_request::SortTarget;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
-use crate::error::{Answer, Error};
+use crate::error::{ApplyResult, Error};
 use crate::key_range::KeyRange;
-use crate::limits::{RANGE_STREAM_FIRST, RANGE_STREAM_VALUES};
+use crate::limits::{RANGE_STREAM_FIRST_KEYS, RANGE_STREAM_VALUES};
 
 /// The position in a streamed range.
 pub struct RangeCursor {
@@ -25,30 +25,30 @@ pub struct RangeCursor {
     /// The revision at which the range is read.
     revision: i64,
     after: Option<Box<[u8]>>,
-    /// Number of key-values for the next piece. It doubles until pieces are large enough.
-    wanted: usize,
+    /// Number of key-values for the next chunk. It doubles until chunks are large enough.
+    chunk_keys: usize,
     /// Number of key-values that the request's limit still allows.
     left: usize,
     sent: i64,
     done: bool,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     /// The rest of a sorted range.
-    sorted: Option<Sorted>,
+    sorted: Option<SortedRange>,
 }
 
-struct Sorted {
+struct SortedRange {
     kvs: vec::IntoIter<KeyValue>,
     more: bool,
     count: i64,
 }
 
 impl RangeCursor {
-    /// Begins a validated range at its revision, or at the newest if it names none. A piece ends
-    /// with the key-value that brings it to `piece_bytes`.
+    /// Opens a validated range at its revision, or at the newest if it specifies none. A chunk ends
+    /// with the key-value that brings it to `chunk_bytes`.
     pub fn open(
         store: &Store,
         request: RangeRequest,
-        piece_bytes: usize,
+        chunk_bytes: usize,
     ) -> Result<RangeCursor, Error> {
         let current = store.current_revision();
         let revision = if request.revision <= 0 { current } else { request.revision };
@@ -60,11 +60,11 @@ impl RangeCursor {
             current,
             revision,
             after: None,
-            wanted: RANGE_STREAM_FIRST,
+            chunk_keys: RANGE_STREAM_FIRST_KEYS,
             left: left.unwrap_or(usize::MAX),
             sent: 0,
             done: false,
-            piece_bytes,
+            chunk_bytes,
             sorted: None,
             request,
         })
@@ -75,48 +75,48 @@ impl RangeCursor {
         self.current
     }
 
-    /// The next piece; `None` after the last one, which alone has the header, `more` and `count`.
-    /// Merged, the pieces equal the result of [`Store::range`].
-    pub fn next(&mut self, store: &Store) -> Option<Answer<RangeResponse>> {
+    /// The next chunk; `None` after the last one, which alone has the header, `more` and `count`.
+    /// Merged, the chunks equal the result of [`Store::range`].
+    pub fn next(&mut self, store: &Store) -> Option<ApplyResult<RangeResponse>> {
         if self.done {
             return None;
         }
         store.count_ranges(1);
         let view = View { store, revision: self.revision };
         let is_sorted = self.request.sort_target != SortTarget::Key as i32;
-        let piece = match is_sorted && !self.request.count_only {
-            true => self.sorted_piece(view),
-            false => self.piece(view),
+        let chunk = match is_sorted && !self.request.count_only {
+            true => self.sorted_chunk(view),
+            false => self.chunk(view),
         };
-        self.done |= !matches!(piece, Ok(Ok(_)));
-        Some(piece)
+        self.done |= !matches!(chunk, Ok(Ok(_)));
+        Some(chunk)
     }
 
-    fn piece(&mut self, view: View<'_>) -> Answer<RangeResponse> {
-        let mut piece = RangeResponse::default();
+    fn chunk(&mut self, view: View<'_>) -> ApplyResult<RangeResponse> {
+        let mut chunk = RangeResponse::default();
         let ended = if self.request.count_only {
             false
         } else {
-            match self.fill(view, &mut piece)? {
+            match self.fill(view, &mut chunk)? {
                 Ok(ended) => ended,
                 Err(error) => return Ok(Err(error)),
             }
         };
-        self.sent += piece.kvs.len() as i64;
-        self.left -= piece.kvs.len().min(self.left);
+        self.sent += chunk.kvs.len() as i64;
+        self.left -= chunk.kvs.len().min(self.left);
         let at_limit = self.request.count_only || self.left == 0;
         if !ended && !at_limit {
-            return Ok(Ok(piece));
+            return Ok(Ok(chunk));
         }
-        let behind = match ended {
+        let remaining = match ended {
             true => 0,
-            false => match self.count_behind(view) {
+            false => match self.count_remaining(view) {
                 Ok(count) => count,
                 Err(error) => return Ok(Err(error)),
             },
         };
-        self.finish(&mut piece, !self.request.count_only && behind > 0, self.sent + behind);
-        Ok(Ok(piece))
+        self.finish(&mut chunk, !self.request.count_only && remaining > 0, self.sent + remaining);
+        Ok(Ok(chunk))
     }
 
     fn finish(&mut self, last: &mut RangeResponse, more: bool, count: i64) {
@@ -126,8 +126,9 @@ impl RangeCursor {
         last.count = count;
     }
 
-    /// The next piece of a range that is sorted by its target. Without an order that is ascending.
-    fn sorted_piece(&mut self, view: View<'_>) -> Answer<RangeResponse> {
+    /// The next chunk of a range that is sorted by its sort target. The order defaults to
+    /// ascending.
+    fn sorted_chunk(&mut self, view: View<'_>) -> ApplyResult<RangeResponse> {
         let mut sorted = match self.sorted.take() {
             Some(sorted) => sorted,
             None => {
@@ -135,68 +136,68 @@ impl RangeCursor {
                 let request = RangeRequest { revision: 0, ..self.request.clone() };
                 match view.range(&request)? {
                     Ok(RangeResponse { kvs, more, count, .. }) => {
-                        Sorted { kvs: kvs.into_iter(), more, count }
+                        SortedRange { kvs: kvs.into_iter(), more, count }
                     }
                     Err(error) => return Ok(Err(error)),
                 }
             }
         };
-        let mut piece = RangeResponse::default();
+        let mut chunk = RangeResponse::default();
         let mut bytes = 0;
-        while bytes < self.piece_bytes
+        while bytes < self.chunk_bytes
             && let Some(kv) = sorted.kvs.next()
         {
             bytes += kv.encoded_len();
-            piece.kvs.push(kv);
+            chunk.kvs.push(kv);
         }
         if sorted.kvs.len() == 0 {
-            self.finish(&mut piece, sorted.more, sorted.count);
+            self.finish(&mut chunk, sorted.more, sorted.count);
         } else {
             self.sorted = Some(sorted);
         }
-        Ok(Ok(piece))
+        Ok(Ok(chunk))
     }
 
-    /// Reads key-values into `piece` until it is full; returns whether the range has ended.
-    fn fill(&mut self, view: View<'_>, piece: &mut RangeResponse) -> Answer<bool> {
+    /// Reads key-values into `chunk` until it is full. Returns whether the range has ended.
+    fn fill(&mut self, view: View<'_>, chunk: &mut RangeResponse) -> ApplyResult<bool> {
         let range = KeyRange::new(&self.request.key, &self.request.range_end);
-        let wanted = self.wanted.min(self.left);
+        let chunk_keys = self.chunk_keys.min(self.left);
         let (mut bytes, keys_only) = (0, self.request.keys_only);
-        while piece.kvs.len() < wanted {
-            let portion = (wanted - piece.kvs.len()).min(RANGE_STREAM_VALUES);
+        while chunk.kvs.len() < chunk_keys {
+            let portion = (chunk_keys - chunk.kvs.len()).min(RANGE_STREAM_VALUES);
             let after = self.after.as_deref();
             let slice = match view.slice(&range, after, portion, keys_only) {
                 Ok(slice) => slice,
                 Err(error) => return Ok(Err(error)),
             };
-            let values = match view.store.key_values(&slice.found, view.revision, !keys_only)? {
+            let values = match view.store.key_values(&slice.visible, view.revision, !keys_only)? {
                 Ok((values, _)) => values,
                 Err(error) => return Ok(Err(error)),
             };
-            let is_cut = values.len() < slice.found.len();
+            let is_truncated = values.len() < slice.visible.len();
             for kv in values {
                 bytes += kv.encoded_len();
-                piece.kvs.push(kv);
-                if bytes >= self.piece_bytes {
-                    self.wanted = piece.kvs.len();
-                    self.after = piece.kvs.last().map(|kv| kv.key[..].into());
+                chunk.kvs.push(kv);
+                if bytes >= self.chunk_bytes {
+                    self.chunk_keys = chunk.kvs.len();
+                    self.after = chunk.kvs.last().map(|kv| kv.key[..].into());
                     return Ok(Ok(false));
                 }
             }
             match slice.last {
-                _ if is_cut => self.after = piece.kvs.last().map(|kv| kv.key[..].into()),
+                _ if is_truncated => self.after = chunk.kvs.last().map(|kv| kv.key[..].into()),
                 Some(last) => self.after = Some(last),
                 None => return Ok(Ok(true)),
             }
         }
-        if bytes < self.piece_bytes / 2 {
-            self.wanted = self.wanted.saturating_mul(2);
+        if bytes < self.chunk_bytes / 2 {
+            self.chunk_keys = self.chunk_keys.saturating_mul(2);
         }
         Ok(Ok(false))
     }
 
     /// The number of keys in the range that were not sent.
-    fn count_behind(&self, view: View<'_>) -> Result<i64, Error> {
+    fn count_remaining(&self, view: View<'_>) -> Result<i64, Error> {
         let range = KeyRange::new(&self.request.key, &self.request.range_end);
         view.count(&range, self.after.clone())
     }
@@ -230,14 +231,14 @@ mod tests {
         RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() }
     }
 
-    fn pieces(store: &Store, request: &RangeRequest, bytes: usize) -> Vec<RangeResponse> {
+    fn chunks(store: &Store, request: &RangeRequest, bytes: usize) -> Vec<RangeResponse> {
         let mut cursor = RangeCursor::open(store, request.clone(), bytes).expect("opens");
-        let next = || cursor.next(store).map(|piece| piece.expect("reads").expect("answers"));
+        let next = || cursor.next(store).map(|chunk| chunk.expect("reads").expect("answers"));
         std::iter::from_fn(next).collect()
     }
 
     #[test]
-    fn rs_01_a_target_without_an_order_sorts_the_pieces_ascending() {
+    fn rs_01_a_sort_target_without_an_order_sorts_ascending() {
         let store = store();
         for n in 0..100 {
             put(&store, format!("k{n:02}"), format!("{:02}", 99 - n).into());
@@ -245,7 +246,7 @@ mod tests {
         for limit in [0, 7] {
             let target = SortTarget::Value as i32;
             let request = RangeRequest { sort_target: target, limit, ..request("k", "l") };
-            let pieces = pieces(&store, &request, 50);
+            let pieces = chunks(&store, &request, 50);
             let whole = store.range(&request).expect("reads").expect("answers");
             assert!(whole.kvs.is_sorted_by_key(|kv| kv.value.clone()));
             assert_eq!(merged(&pieces), whole);
@@ -253,17 +254,17 @@ mod tests {
         }
     }
 
-    /// Merges the pieces like a client, with protobuf's merge.
-    fn merged(pieces: &[RangeResponse]) -> RangeResponse {
+    /// Merges the chunks as a client does, with protobuf's merge.
+    fn merged(chunks: &[RangeResponse]) -> RangeResponse {
         let mut merged = RangeResponse::default();
-        for piece in pieces {
-            merged.merge(&piece.encode_to_vec()[..]).expect("merges");
+        for chunk in chunks {
+            merged.merge(&chunk.encode_to_vec()[..]).expect("merges");
         }
         merged
     }
 
     #[test]
-    fn rs_01_the_pieces_together_are_the_range() {
+    fn rs_01_the_merged_chunks_equal_the_range() {
         let store = store();
         for n in 0..500 {
             let value = vec![b'v'; (n * 37) % 3_000];
@@ -288,13 +289,13 @@ mod tests {
                             ..request(key, end)
                         };
                         let whole = store.range(&request).expect("reads").expect("answers");
-                        let pieces = pieces(&store, &request, 4_096);
+                        let pieces = chunks(&store, &request, 4_096);
                         assert_eq!(merged(&pieces), whole, "{request:?}");
                         let (last, before) = pieces.split_last().expect("one piece at least");
                         assert!(last.header.is_some());
-                        for piece in before {
-                            assert!(piece.header.is_none() && piece.count == 0 && !piece.more);
-                            assert!(!piece.kvs.is_empty());
+                        for chunk in before {
+                            assert!(chunk.header.is_none() && chunk.count == 0 && !chunk.more);
+                            assert!(!chunk.kvs.is_empty());
                         }
                     }
                 }
@@ -303,23 +304,23 @@ mod tests {
     }
 
     #[test]
-    fn rs_01_pieces_grow_to_the_size_of_a_request_and_not_beyond_twice_that() {
+    fn rs_01_chunks_grow_to_the_request_size_and_not_beyond_twice_that() {
         let store = store();
         for n in 0..3_000 {
             let bytes = if n < 2_000 { 100 } else { MAX_REQUEST_BYTES / 40 };
             put(&store, format!("k{n:04}"), vec![0; bytes].into());
         }
-        let pieces = pieces(&store, &request("k", "l"), MAX_REQUEST_BYTES);
-        let counts: Vec<usize> = pieces.iter().map(|piece| piece.kvs.len()).collect();
+        let pieces = chunks(&store, &request("k", "l"), MAX_REQUEST_BYTES);
+        let counts: Vec<usize> = pieces.iter().map(|chunk| chunk.kvs.len()).collect();
         assert_eq!(counts[..5], [10, 20, 40, 80, 160]);
         let sizes = pieces.iter().map(Message::encoded_len);
         assert!(sizes.clone().all(|size| size <= 2 * MAX_REQUEST_BYTES), "{:?}", sizes.max());
-        let full = pieces.iter().filter(|piece| piece.encoded_len() >= MAX_REQUEST_BYTES / 2);
+        let full = pieces.iter().filter(|chunk| chunk.encoded_len() >= MAX_REQUEST_BYTES / 2);
         assert!(full.count() >= 1_000 / 40, "{counts:?}");
     }
 
     #[test]
-    fn rs_01_what_is_written_meanwhile_is_not_seen_and_a_compaction_ends_it() {
+    fn rs_01_later_writes_are_invisible_and_a_compaction_ends_the_stream() {
         let store = store();
         for n in 0..100 {
             put(&store, format!("k{n:02}"), Bytes::from_static(b"v"));
@@ -327,8 +328,8 @@ mod tests {
         let before = store.current_revision();
         let mut cursor =
             RangeCursor::open(&store, request("k", "l"), MAX_REQUEST_BYTES).expect("opens");
-        let mut next = || cursor.next(&store).map(|piece| piece.expect("reads"));
-        assert_eq!(next().expect("a piece").expect("answers").kvs.len(), RANGE_STREAM_FIRST);
+        let mut next = || cursor.next(&store).map(|chunk| chunk.expect("reads"));
+        assert_eq!(next().expect("a piece").expect("answers").kvs.len(), RANGE_STREAM_FIRST_KEYS);
         put(&store, "k99a".into(), Bytes::new());
         put(&store, "k50".into(), Bytes::from_static(b"later"));
         let mut kvs = next().expect("a piece").expect("answers").kvs;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 /// The size of an encoded revision: main, `_`, sub.
 const REVISION_BYTES: usize = 17;
-/// Follows the revision of a tombstone.
+/// The byte that is appended to the encoded revision of a tombstone.
 const TOMBSTONE_MARK: u8 = b't';
 
 /// The revision of one change of one key, and whether it is a put or a tombstone. Ordered by main,
@@ -18,8 +18,8 @@ pub struct Revision {
     sub_and_kind: SubAndKind,
 }
 
-/// Twice the sub-revision, plus one for a tombstone. Packed, because an index of a million keys has
-/// at least as many of these.
+/// Twice the sub-revision, plus one for a tombstone. Packed to save memory, because the index holds
+/// at least one per key.
 pub(super) type SubAndKind = u32;
 
 impl fmt::Display for Revision {
@@ -29,13 +29,13 @@ impl fmt::Display for Revision {
 }
 
 impl Revision {
-    /// Change number `sub` in the store's revision `main`, a put.
+    /// A put at revision `main` and sub-revision `sub`.
     pub fn put(main: i64, sub: u32) -> Revision {
         assert!(sub < 1 << 31, "more than 2^31 changes in one revision");
         Revision { main, sub_and_kind: sub << 1 }
     }
 
-    /// Change number `sub` in the store's revision `main`, a delete.
+    /// A tombstone at revision `main` and sub-revision `sub`.
     pub fn tombstone(main: i64, sub: u32) -> Revision {
         assert!(sub < 1 << 31, "more than 2^31 changes in one revision");
         Revision { main, sub_and_kind: sub << 1 | 1 }
@@ -50,7 +50,7 @@ impl Revision {
         self.sub_and_kind
     }
 
-    /// The number of the change within its revision, from 0.
+    /// The sub-revision: the position of the change within its revision, from 0.
     pub fn sub(self) -> u32 {
         self.sub_and_kind >> 1
     }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_keys_come_back_and_sort_as_changes_do() {
+    fn stored_keys_round_trip_and_preserve_order() {
         let changes = [
             Revision::put(1, 0),
             Revision::put(2, 0),

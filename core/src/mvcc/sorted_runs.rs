@@ -17,7 +17,7 @@ pub(super) struct SortedRuns {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Run {
     lowest: Reverse<Revision>,
-    /// In descending order.
+    /// The run's remaining revisions, in descending order.
     rest: Vec<Revision>,
 }
 

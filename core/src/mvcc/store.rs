@@ -9,16 +9,16 @@ use prost::Message;
 
 use super::compaction::{self, Compaction};
 use super::hash::HashKv;
-use super::index::{Found, Index};
-use super::load::index_of;
+use super::index::{Index, VisibleChange};
+use super::load::build_index;
 use super::operations::{OperationCounts, Operations};
-use super::range::{View, drop_value, of_index};
+use super::range::{View, drop_value, kv_from_index};
 use super::revision::{Revision, StoredKey};
 use super::txn::WriteTxn;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::KeyValue;
-use crate::backend::{Backend, BackendView, Bucket, Contents, Stored};
-use crate::error::{Answer, Error, Fatal, hex};
+use crate::backend::{Backend, BackendView, Bucket, Contents, StoredValue};
+use crate::error::{ApplyResult, Error, Fatal, hex};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS, STEP_KEYS};
 use crate::notify::Notify;
@@ -41,24 +41,25 @@ pub struct Store {
     /// The highest compact revision whose removal has begun.
     pub(super) removed: AtomicI64,
     pub(super) writer: Mutex<()>,
-    /// The current compaction.
+    /// The compaction in progress, if any.
     pub(super) compaction: Mutex<Option<Compaction>>,
-    /// Notified when there is a compaction to carry out.
+    /// Notified when there is a compaction to run.
     pub(super) compaction_due: Notify,
     /// The hashes of the last compactions, each computed before anything was removed.
     pub(super) compaction_hashes: Mutex<VecDeque<HashKv>>,
     /// How many stored revisions compactions have removed since the store was opened.
     pub(super) compacted_keys: AtomicU64,
     pub(super) deleted_keys: AtomicU64,
-    /// How often a raft snapshot has replaced the state.
-    pub(super) replacements: AtomicU64,
+    /// How many times a raft snapshot has replaced the state.
+    pub(super) snapshot_installs: AtomicU64,
     pub(super) operations: OperationCounts,
-    /// A revision with more events is [unlisted](super::RevisionEvents::unlisted). At least 1.
+    /// A revision with more events than this is [oversized](super::RevisionEvents::oversized), and
+    /// is not held in memory. At least 1.
     pub step_keys: usize,
 }
 
 /// The part of a stored state that a store keeps in memory.
-pub struct Loaded {
+pub struct LoadedKeySpace {
     pub(super) index: Index,
     pub(super) current: i64,
     pub(super) compacted: i64,
@@ -70,13 +71,13 @@ impl Store {
     ///
     /// Also returns the leases of all keys that have one, in key order.
     pub fn open(backend: Arc<Backend>) -> Result<(Store, Vec<(i64, Bytes)>), Fatal> {
-        let loaded = Loaded::of(&*backend)?;
+        let loaded = LoadedKeySpace::load(&*backend)?;
         let attachments = loaded.attachments();
         Ok((Store::new(backend, loaded), attachments))
     }
 
-    /// The key space in `backend`, from which `loaded` was read.
-    pub fn new(backend: Arc<Backend>, loaded: Loaded) -> Store {
+    /// Creates the store for `backend`, from which `loaded` was read.
+    pub fn new(backend: Arc<Backend>, loaded: LoadedKeySpace) -> Store {
         Store {
             backend,
             index: RwLock::new(loaded.index),
@@ -89,34 +90,35 @@ impl Store {
             compaction_hashes: Mutex::default(),
             compacted_keys: AtomicU64::new(0),
             deleted_keys: AtomicU64::new(0),
-            replacements: AtomicU64::new(0),
+            snapshot_installs: AtomicU64::new(0),
             operations: OperationCounts::default(),
             step_keys: STEP_KEYS,
         }
     }
 
-    /// Replaces the state by `loaded`. In the same step, `swap` replaces the backend's content by
-    /// the one from which `loaded` was read, and everything else that must not be seen together
-    /// with the other state.
+    /// Replaces the state with `loaded`. Under the same locks, `swap` must replace the backend's
+    /// contents with those from which `loaded` was read, and any other state that has to change
+    /// atomically with it.
     ///
     /// Concurrent reads return the old state or the new one, or fail because their revision is
     /// compacted.
-    pub fn replace<T>(&self, loaded: Loaded, swap: impl FnOnce() -> T) -> T {
+    pub fn replace<T>(&self, loaded: LoadedKeySpace, swap: impl FnOnce() -> T) -> T {
         let _writer = self.writer.lock();
         let mut compaction = self.compaction.lock();
         let mut index = self.index_mut();
-        // Set first, because a reader that misses a value in the new content checks this next.
+        // Set the compact revision first, because a reader that misses a value in the new contents
+        // checks it next.
         self.compacted.store(loaded.compacted, Ordering::Release);
         self.removed.store(loaded.compacted, Ordering::Release);
-        self.replacements.fetch_add(1, Ordering::Release);
+        self.snapshot_installs.fetch_add(1, Ordering::Release);
         let swapped = swap();
         self.current.store(loaded.current, Ordering::Release);
-        let former = std::mem::replace(&mut *index, loaded.index);
+        let old_index = std::mem::replace(&mut *index, loaded.index);
         *compaction = loaded.compaction;
         drop((index, compaction));
         self.compaction_due.notify();
-        // Dropped without the index's lock, because freeing many entries takes a while.
-        drop(former);
+        // Drop the old index outside the lock, because freeing many entries takes a while.
+        drop(old_index);
         swapped
     }
 
@@ -130,7 +132,7 @@ impl Store {
         self.compacted.load(Ordering::Acquire)
     }
 
-    /// The history from this revision on is still stored whole, even if it is compacted.
+    /// The oldest revision from which the history is still stored in full, even if it is compacted.
     pub fn removed_revision(&self) -> i64 {
         self.removed.load(Ordering::Acquire)
     }
@@ -140,7 +142,8 @@ impl Store {
         self.compacted_keys.load(Ordering::Relaxed)
     }
 
-    /// How many keys were deleted since the store was opened, also by an unfinished transaction.
+    /// How many keys were deleted since the store was opened, including by an unfinished
+    /// transaction.
     pub fn deleted_keys(&self) -> u64 {
         self.deleted_keys.load(Ordering::Relaxed)
     }
@@ -155,14 +158,14 @@ impl Store {
         self.operations.txns()
     }
 
-    /// Counts several reads of one request.
+    /// Adds `ranges` reads of one request to the operation counters.
     pub fn count_ranges(&self, ranges: u64) {
         self.operations.add(Operations { ranges, ..Operations::default() });
     }
 
     /// The number of live keys.
     pub fn key_count(&self) -> u64 {
-        self.index().live() as u64
+        self.index().live_count() as u64
     }
 
     /// The state at the newest committed revision.
@@ -170,17 +173,17 @@ impl Store {
         View { store: self, revision: self.current_revision() }
     }
 
-    /// Answers a validated range request. The header contains only the revision.
+    /// Executes a validated range request. The header contains only the revision.
     ///
-    /// A long range is read in slices at one revision, without holding a lock for long. If a
-    /// compaction overtakes it, a read of the newest state starts again, and others fail with
-    /// [`Error::Compacted`].
-    pub fn range(&self, request: &RangeRequest) -> Answer<RangeResponse> {
+    /// A long range is read in slices at one revision, without holding a lock for long. If its
+    /// revision is compacted during the read, a read of the latest revision is retried, and any
+    /// other fails with [`Error::Compacted`].
+    pub fn range(&self, request: &RangeRequest) -> ApplyResult<RangeResponse> {
         self.count_ranges(1);
         for _ in 1..READ_ATTEMPTS {
             match self.view().range(request)? {
                 Err(Error::Compacted) if request.revision <= 0 => continue,
-                answer => return Ok(answer),
+                result => return Ok(result),
             }
         }
         self.view().range(request)
@@ -199,66 +202,74 @@ impl Store {
         Ok(view.get(key)?.ok().flatten())
     }
 
-    /// As [`Store::value_at`], down to [`Store::removed_revision`], and without the cache.
+    /// Like [`Store::value_at`], but also reads compacted revisions down to
+    /// [`Store::removed_revision`], and bypasses the read cache.
     pub fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
         let visible = self.index().get(key).and_then(|changes| changes.at(revision));
         let Some((change, _)) = visible else { return Ok(None) };
         match self.backend.get_uncached(change.stored_key().as_ref())? {
             _ if revision < self.removed_revision() => Ok(None),
             Some(stored) => decode(change, stored).map(Some),
-            None => Ok(self.missing(change, revision)?.ok()),
+            None => Ok(self.missing_value_error(change, revision)?.ok()),
         }
     }
 
-    /// Tells `visit` whether each key in `range` lives, until it returns false. This includes
-    /// deleted keys that are not compacted. The index is locked meanwhile.
+    /// Calls `visit` for each key in `range` with whether it is live, until it returns false. This
+    /// includes deleted keys that are not compacted. Holds the index lock throughout.
     pub fn visit_indexed(&self, range: &KeyRange<&[u8]>, visit: impl FnMut(bool) -> bool) {
         self.index().liveness(range).all(visit);
     }
 
-    /// The key-values of the first of `found`, in their order: at least one, and no more after
+    /// Reads the key-values for a prefix of `visible`, in order: at least one, stopping after
     /// [`RANGE_STEP_BYTES`].
     ///
-    /// Fails with [`Error::Compacted`] if history up to `revision`, at which the changes were
-    /// found, was removed meanwhile.
-    pub(super) fn values(&self, found: &[Found], revision: i64) -> Answer<Vec<KeyValue>> {
-        let stored = match found {
+    /// Fails with [`Error::Compacted`] if the history up to `revision`, at which the changes were
+    /// found, has been removed in the meantime.
+    pub(super) fn values(
+        &self,
+        visible: &[VisibleChange],
+        revision: i64,
+    ) -> ApplyResult<Vec<KeyValue>> {
+        let stored = match visible {
             // A single key, by far the most common read.
             [only] => vec![self.backend.get(Bucket::Key, only.change.stored_key().as_ref())?],
-            _ => self.backend.get_all(Bucket::Key, &stored_keys(found), RANGE_STEP_BYTES)?,
+            _ => self.backend.get_all(Bucket::Key, &stored_keys(visible), RANGE_STEP_BYTES)?,
         };
         let mut values = Vec::with_capacity(stored.len());
-        for (Found { change, .. }, stored) in found.iter().zip(stored) {
+        for (VisibleChange { change, .. }, stored) in visible.iter().zip(stored) {
             match stored {
                 Some(stored) => values.push(decode(*change, stored)?),
-                None => return self.missing(*change, revision),
+                None => return self.missing_value_error(*change, revision),
             }
         }
         Ok(Ok(values))
     }
 
-    /// As [`Store::values`], with the bytes that were read. Without `with_values`, the values are
-    /// left empty, and only keys that have changed since `revision` are read from the backend.
+    /// Like [`Store::values`], but also returns the number of bytes read. Without `with_values`,
+    /// the values are left empty, and only keys that have changed since `revision` are read from
+    /// the backend.
     pub(super) fn key_values(
         &self,
-        found: &[Found],
+        visible: &[VisibleChange],
         revision: i64,
         with_values: bool,
-    ) -> Answer<(Vec<KeyValue>, usize)> {
+    ) -> ApplyResult<(Vec<KeyValue>, usize)> {
         if with_values {
-            return Ok(self.values(found, revision)?.map(|kvs| {
+            return Ok(self.values(visible, revision)?.map(|kvs| {
                 let bytes = kvs.iter().map(|kv| kv.value.len()).sum();
                 (kvs, bytes)
             }));
         }
-        let (mut kvs, mut bytes) = (Vec::with_capacity(found.len()), 0);
-        for one in found {
-            if let Some(kv) = of_index(one) {
+        let (mut kvs, mut bytes) = (Vec::with_capacity(visible.len()), 0);
+        for one in visible {
+            if let Some(kv) = kv_from_index(one) {
                 kvs.push(kv);
                 continue;
             }
             let stored = self.backend.get(Bucket::Key, one.change.stored_key().as_ref())?;
-            let Some(stored) = stored else { return self.missing(one.change, revision) };
+            let Some(stored) = stored else {
+                return self.missing_value_error(one.change, revision);
+            };
             bytes += stored.len();
             let mut kv = decode(one.change, stored)?;
             drop_value(&mut kv);
@@ -270,25 +281,26 @@ impl Store {
         Ok(Ok((kvs, bytes)))
     }
 
-    /// As [`Store::values`], encoded, and as [`Backend::locate_all`] returns them.
+    /// Like [`Store::values`], but returns encoded values or locators, as [`Backend::locate_all`]
+    /// does.
     pub(super) fn locate(
         &self,
         view: &BackendView,
-        found: &[Found],
+        visible: &[VisibleChange],
         revision: i64,
-    ) -> Answer<Vec<(Stored, bool)>> {
-        let stored = match self.backend.locate_all(view, &stored_keys(found), RANGE_STEP_BYTES) {
+    ) -> ApplyResult<Vec<(StoredValue, bool)>> {
+        let stored = match self.backend.locate_all(view, &stored_keys(visible), RANGE_STEP_BYTES) {
             Err(_) if view.is_revoked() => return Ok(Err(Error::read_too_slowly())),
             stored => stored?,
         };
         match stored.iter().position(Option::is_none) {
-            Some(at) => self.missing(found[at].change, revision),
+            Some(at) => self.missing_value_error(visible[at].change, revision),
             None => Ok(Ok(stored.into_iter().flatten().collect())),
         }
     }
 
-    /// The failure if the backend lacks `change`, which the index had at `revision`.
-    pub(super) fn missing<T>(&self, change: Revision, revision: i64) -> Answer<T> {
+    /// The error for when the backend lacks `change`, which the index had at `revision`.
+    pub(super) fn missing_value_error<T>(&self, change: Revision, revision: i64) -> ApplyResult<T> {
         match self.compact_revision() > revision {
             true => Ok(Err(Error::Compacted)),
             false => Err(Fatal::Backend(format!("the value of {change} is missing"))),
@@ -304,17 +316,17 @@ impl Store {
     }
 }
 
-impl Loaded {
+impl LoadedKeySpace {
     /// Reads the whole key space in `contents` once.
-    pub fn of(contents: &dyn Contents) -> Result<Loaded, Fatal> {
-        let (index, newest) = index_of(contents)?;
+    pub fn load(contents: &dyn Contents) -> Result<LoadedKeySpace, Fatal> {
+        let (index, newest) = build_index(contents)?;
         let newest = newest.map_or(FIRST_REVISION, |change| change.main);
-        let scheduled = compaction::scheduled(contents)?;
-        let finished = compaction::finished(contents)?;
+        let scheduled = compaction::scheduled_revision(contents)?;
+        let finished = compaction::finished_revision(contents)?;
         let compacted = scheduled.max(finished).unwrap_or(NEVER_COMPACTED);
         let compaction = (scheduled > finished).then(|| Compaction::resumed(compacted));
         // The newest revisions may have been tombstones that a compaction has removed (REV-06).
-        Ok(Loaded { index, current: newest.max(compacted), compacted, compaction })
+        Ok(LoadedKeySpace { index, current: newest.max(compacted), compacted, compaction })
     }
 
     /// The leases of all keys that have one, in key order.
@@ -324,12 +336,12 @@ impl Loaded {
     }
 }
 
-fn stored_keys(found: &[Found]) -> Vec<StoredKey> {
-    found.iter().map(|found| found.change.stored_key()).collect()
+fn stored_keys(visible: &[VisibleChange]) -> Vec<StoredKey> {
+    visible.iter().map(|visible| visible.change.stored_key()).collect()
 }
 
 /// Decodes a key of the key bucket.
-pub(super) fn change_of(key: &[u8]) -> Result<Revision, Fatal> {
+pub(super) fn decode_revision(key: &[u8]) -> Result<Revision, Fatal> {
     Revision::from_stored_key(key).ok_or_else(|| {
         Fatal::Backend(format!("the key bucket holds {}, which is not a revision", hex(key)))
     })

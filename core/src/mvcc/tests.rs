@@ -18,7 +18,7 @@ use crate::platform::{MemoryDisk, SplitMix64};
 
 const KEYS: [&str; 7] = ["a", "a\0", "aa", "ab", "b", "c", "d"];
 
-/// Random operations that a seed repeats.
+/// A seeded generator of random operations, so that runs are reproducible.
 struct Random(SplitMix64);
 
 impl Random {
@@ -169,7 +169,8 @@ impl Model {
         kept.map(|(change, kv)| (change.main, kv.key.clone(), change.is_tombstone())).collect()
     }
 
-    /// MNT-06 as it is defined: etcd's `keep` contains what is visible at `revision`.
+    /// The reference implementation of the hash (MNT-06): etcd's `keep` set contains what is
+    /// visible at `revision`.
     fn hash(&self, revision: i64) -> u32 {
         let keep = self.at(revision);
         let mut hash = crc32c::crc32c(b"key");
@@ -210,7 +211,7 @@ fn range_request(random: &mut Random, current: i64) -> RangeRequest {
     }
 }
 
-struct Lab {
+struct Fixture {
     disk: MemoryDisk,
     backend: Arc<Backend>,
     store: Store,
@@ -218,16 +219,16 @@ struct Lab {
     random: Random,
 }
 
-impl Lab {
-    fn new(seed: u64) -> Lab {
+impl Fixture {
+    fn new(seed: u64) -> Fixture {
         let disk = MemoryDisk::default();
         let (backend, store) = open(&disk);
-        Lab { disk, backend, store, model: Model::new(), random: Random(SplitMix64(seed)) }
+        Fixture { disk, backend, store, model: Model::new(), random: Random(SplitMix64(seed)) }
     }
 
     /// A transaction of a few puts and deletes.
     fn write(&mut self) {
-        let Lab { store, model, random, .. } = self;
+        let Fixture { store, model, random, .. } = self;
         let mut txn = store.write();
         let main = model.current + 1;
         let mut sub = 0;
@@ -264,7 +265,7 @@ impl Lab {
             model.current = main;
         }
         assert_eq!(committed.revision, model.current, "REV-03");
-        let Changes::Events(events) = committed.changes else { panic!("no events") };
+        let TxnChanges::Events(events) = committed.changes else { panic!("no events") };
         let events: Vec<_> = events.into_iter().map(|event| event.kv.unwrap()).collect();
         let changes = model.changes.iter().filter(|(change, _)| change.main == main);
         assert_eq!(events, changes.map(|(_, kv)| kv.clone()).collect::<Vec<_>>());
@@ -283,7 +284,7 @@ impl Lab {
     }
 
     fn check(&mut self) {
-        let Lab { store, model, random, .. } = self;
+        let Fixture { store, model, random, .. } = self;
         assert_eq!(store.current_revision(), model.current, "REV-06");
         assert_eq!(store.compact_revision(), model.compacted);
         assert_eq!(store.key_count(), model.at(i64::MAX).len() as u64, "MET-01");
@@ -315,16 +316,16 @@ impl Lab {
             });
             // If a key has several changes at the compact revision itself, only the last must
             // remain.
-            let certain = |events: Vec<(i64, Bytes, bool)>| {
+            let without_superseded = |events: Vec<(i64, Bytes, bool)>| {
                 let superseded = |n: usize| {
                     let (main, key, _) = &events[n];
                     let mut later = events[n + 1..].iter();
                     *main == removed && later.any(|(m, k, _)| m == main && k == key)
                 };
-                let certain = (0..events.len()).filter(|n| !superseded(*n));
-                certain.map(|n| events[n].clone()).collect::<Vec<_>>()
+                let without_superseded = (0..events.len()).filter(|n| !superseded(*n));
+                without_superseded.map(|n| events[n].clone()).collect::<Vec<_>>()
             };
-            assert_eq!(certain(flat.collect()), certain(expected));
+            assert_eq!(without_superseded(flat.collect()), without_superseded(expected));
         }
         if random.chance(10) {
             let revision = random.below(model.current + 2);
@@ -349,7 +350,7 @@ impl Lab {
 fn open(disk: &MemoryDisk) -> (Arc<Backend>, Store) {
     let options = BackendOptions {
         cache_bytes: 1 << 20,
-        recent_bytes: 2 << 10,
+        write_cache_bytes: 2 << 10,
         large_value_bytes: 16,
         ..BackendOptions::DEFAULT
     };
@@ -359,26 +360,26 @@ fn open(disk: &MemoryDisk) -> (Arc<Backend>, Store) {
 }
 
 #[test]
-fn any_history_reads_as_the_model() {
+fn random_histories_match_the_model() {
     for seed in 1..=40 {
-        let mut lab = Lab::new(seed);
+        let mut fixture = Fixture::new(seed);
         for _ in 0..150 {
-            match lab.random.below(100) {
-                0..=59 => lab.write(),
-                60..=63 => lab.compact(),
+            match fixture.random.below(100) {
+                0..=59 => fixture.write(),
+                60..=63 => fixture.compact(),
                 64..=75 => {
-                    lab.store.compact_step(COMPACTION_BATCH).unwrap();
+                    fixture.store.compact_step(COMPACTION_BATCH).unwrap();
                 }
-                76..=79 => lab.backend.flush().unwrap(),
-                80 => lab.restart(),
+                76..=79 => fixture.backend.flush().unwrap(),
+                80 => fixture.restart(),
                 _ => {}
             }
-            lab.check();
+            fixture.check();
         }
-        while lab.store.compact_step(COMPACTION_BATCH).unwrap() {}
-        let stored = lab.backend.all(Bucket::Key).unwrap();
+        while fixture.store.compact_step(COMPACTION_BATCH).unwrap() {}
+        let stored = fixture.backend.all(Bucket::Key).unwrap();
         let stored: Vec<_> = stored.iter().map(|(key, _)| key.clone()).collect();
-        let kept = lab.model.kept();
+        let kept = fixture.model.kept();
         let kept: Vec<Bytes> = kept.iter().map(|(change, _)| change.stored_key().into()).collect();
         assert_eq!(stored, kept, "CMP-03, seed {seed}");
     }
@@ -483,7 +484,7 @@ fn cmp_02_a_crash_after_any_step_of_a_compaction_changes_no_key_and_no_hash() {
 }
 
 #[test]
-fn cmp_02_frequent_compactions_do_not_keep_each_other_from_removing() {
+fn cmp_02_frequent_compactions_do_not_starve_removal() {
     let (backend, store) = open(&MemoryDisk::default());
     // Enough changes for a hash in several steps.
     for _ in 0..5_000 {
@@ -515,7 +516,7 @@ fn cmp_03_a_watcher_from_the_compact_revision_still_sees_the_delete() {
 }
 
 #[test]
-fn leases_of_live_keys_are_found_again_at_start() {
+fn lease_attachments_are_restored_at_startup() {
     let disk = MemoryDisk::default();
     let (backend, store) = open(&disk);
     let mut txn = store.write();
@@ -558,7 +559,7 @@ fn an_abandoned_transaction_is_never_stored() {
 }
 
 #[test]
-fn a_damaged_value_is_fatal() {
+fn a_corrupt_value_is_fatal() {
     let (backend, store) = open(&MemoryDisk::default());
     write(&store, &[("a", "1")]);
     let key = Revision::put(2, 0).stored_key();
@@ -586,9 +587,9 @@ fn kv_09_long_ranges_and_deletes_cross_slices() {
     assert_eq!(some.kvs[..], all.kvs[..1_700]);
     let mut txn = store.write();
     assert_eq!(txn.delete_range(&KeyRange::From(b"k00100"), &mut |_, _| {}), 2_400);
-    let Changes::Events(events) = txn.commit().changes else { panic!("no events") };
+    let TxnChanges::Events(events) = txn.commit().changes else { panic!("no events") };
     assert_eq!(events.len(), 2_400);
-    assert_eq!(store.events(3, 10).unwrap().unwrap(), [RevisionEvents::listed(3, events)]);
+    assert_eq!(store.events(3, 10).unwrap().unwrap(), [RevisionEvents::inline(3, events)]);
     assert_eq!(store.range(&request).unwrap().unwrap().count, 100);
 }
 
@@ -606,9 +607,9 @@ fn a_store_reloads_the_content_of_a_snapshot() {
         restorer.write_chunk(&chunk.unwrap()).unwrap();
     }
     restorer.finish().unwrap();
-    let restored = backend.restored().unwrap();
-    let loaded = Loaded::of(&restored.view()).unwrap();
-    other.replace(loaded, || restored.adopt()).remove().unwrap();
+    let restored = backend.open_restored().unwrap();
+    let loaded = LoadedKeySpace::load(&restored.view()).unwrap();
+    other.replace(loaded, || restored.install()).remove().unwrap();
     assert_eq!((other.current_revision(), other.compact_revision()), (3, 2));
     assert_eq!(other.hash_kv(0).unwrap(), store.hash_kv(0).unwrap());
     assert_eq!(other.hash().unwrap(), store.hash().unwrap());
@@ -618,7 +619,7 @@ fn a_store_reloads_the_content_of_a_snapshot() {
 fn watch_14_readers_see_no_mixture_of_states_when_a_snapshot_replaces_one() {
     let (backend, store) = open(&MemoryDisk::default());
     write(&store, &[("a", "1")]);
-    // The leader has the same history, has more revisions, and has compacted the beginning.
+    // The leader has the same history plus more revisions, and has compacted the oldest ones.
     let (source, leader) = open(&MemoryDisk::default());
     write(&leader, &[("a", "1")]);
     write(&leader, &[("a", "2")]);
@@ -630,14 +631,14 @@ fn watch_14_readers_see_no_mixture_of_states_when_a_snapshot_replaces_one() {
     }
     restorer.finish().unwrap();
     // A reader that has read the index, and will read the values later.
-    let found = store.view().slice(&KeyRange::Key(b"a"), None, 1, false).unwrap().found;
-    let restored = backend.restored().unwrap();
-    let loaded = Loaded::of(&restored.view()).unwrap();
+    let found = store.view().slice(&KeyRange::Key(b"a"), None, 1, false).unwrap().visible;
+    let restored = backend.open_restored().unwrap();
+    let loaded = LoadedKeySpace::load(&restored.view()).unwrap();
     // Until the swap nothing changes.
     assert_eq!(store.values(&found, 2).unwrap().unwrap()[0].value, "1");
     assert_eq!(store.events(2, 10).unwrap().unwrap().len(), 1);
     let replaced = store.replace(loaded, || {
-        let replaced = restored.adopt();
+        let replaced = restored.install();
         assert_eq!(store.values(&found, 2).unwrap(), Err(Error::Compacted));
         assert_eq!(store.events(2, 10).unwrap(), Err(Error::Compacted));
         replaced
@@ -661,17 +662,17 @@ fn mnt_06_a_hash_computed_in_steps_is_that_of_one_revision() {
             break hash;
         }
     };
-    let begun = || {
+    let started = || {
         let mut steps = HashKvSteps::new(0);
         assert_eq!(steps.step(&store).unwrap(), None, "it takes more than one");
         steps
     };
-    let (expected, steps) = (store.hash_kv(0).unwrap(), begun());
+    let (expected, steps) = (store.hash_kv(0).unwrap(), started());
     write(&store, &[("k0001", "later")]);
     assert_eq!(finish(steps), expected, "what is written meanwhile is not in it");
-    // A compaction meanwhile makes it start again, and changes that were removed in between do no
-    // harm.
-    let steps = begun();
+    // A concurrent compaction restarts the hash, and changes removed between steps do not affect
+    // it.
+    let steps = started();
     store.compact(5_000).unwrap();
     let mut steps = [steps, HashKvSteps::new(0)];
     for steps in &mut steps {
@@ -706,7 +707,8 @@ fn mnt_06_the_hash_from_before_a_compaction_is_kept() {
     hashes[..2].fill(None);
     assert_eq!(kept.collect::<Vec<_>>(), hashes, "the last ten are kept");
     assert_eq!(store.hash_before_compaction(compactions[5] + 1), None);
-    // Half done before a restart, so some changes that belong to the hash are gone.
+    // A compaction that is resumed after a restart has no hash, because some of its changes may be
+    // gone.
     let revision = write(&store, &[("a", "1")]);
     store.compact(revision).unwrap();
     backend.flush().unwrap();
@@ -717,7 +719,7 @@ fn mnt_06_the_hash_from_before_a_compaction_is_kept() {
 }
 
 #[test]
-fn readers_and_compaction_run_beside_the_writer() {
+fn readers_and_compaction_run_concurrently_with_the_writer() {
     let (backend, store) = open(&MemoryDisk::default());
     let (store, rounds) = (Arc::new(store), 300);
     #[allow(clippy::disallowed_methods)]
@@ -761,7 +763,7 @@ fn watch_03_the_index_finds_the_same_events_as_the_history() {
     let key = |random: &mut SplitMix64| Bytes::from(format!("{:05}", random.below(40_000)));
     for _ in 0..2_000 {
         let mut txn = store.write();
-        // More keys than one branch of the index has.
+        // Write more keys than one branch of the index holds.
         (0..30).for_each(|_| _ = txn.put(key(&mut random), Bytes::from_static(b"v"), 0));
         txn.delete_range(&KeyRange::Key(&key(&mut random)), &mut |_, _| {});
         txn.commit();
@@ -781,7 +783,7 @@ fn watch_03_the_index_finds_the_same_events_as_the_history() {
         let (mut found, mut next) = (Vec::new(), first);
         while next < until {
             let read = store.events_in(&ranges, next..until, 7, 100).unwrap().unwrap();
-            // A short rest may have an event in most revisions.
+            // The index may decline the last few revisions, if most of them have a matching event.
             let Some((revisions, covered)) = read else { break };
             found.extend(revisions.into_iter().flat_map(|revision| revision.events));
             next = covered;

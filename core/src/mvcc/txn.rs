@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::encoded::{begin_field, field_length};
-use super::index::Ended;
+use super::index::DeletedKey;
 use super::operations::Operations;
 use super::range::View;
 use super::revision::Revision;
@@ -23,84 +23,88 @@ const KEY_FIELD: u32 = 1;
 
 /// A write transaction. It sees its own changes; others see them after the commit.
 ///
-/// Changes cannot be undone, so everything that may refuse a request must be checked before the
-/// first change. If a transaction with changes is dropped without a commit, the backend never
-/// stores anything again.
+/// Changes cannot be rolled back, so everything that may reject a request must be checked before
+/// the first change. If a transaction with changes is dropped without a commit, the backend is
+/// marked as failed and never flushes again.
 pub struct WriteTxn<'a> {
     store: &'a Store,
     _writer: MutexGuard<'a, ()>,
     begin: i64,
-    changes: Changes,
+    changes: TxnChanges,
     operations: Operations,
 }
 
 /// The result of a transaction.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Committed {
-    /// The store's revision after the transaction, which is the former one if nothing changed.
+pub struct CommittedTxn {
+    /// The store's revision after the transaction, which is unchanged if nothing was written.
     pub revision: i64,
-    pub changes: Changes,
+    pub changes: TxnChanges,
 }
 
 /// The changes of a transaction, in order.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Changes {
-    /// Their `mod_revision` is the transaction's.
+pub enum TxnChanges {
+    /// The events, whose `mod_revision` is the transaction's revision.
     Events(Vec<Event>),
-    /// More than [`Store::step_keys`] changes, and the bounds of their keys. [`Store::events_of`]
-    /// reads the events.
-    Unlisted { count: usize, least: Bytes, greatest: Bytes },
+    /// More than [`Store::step_keys`] changes, so only their count and key bounds are kept.
+    /// [`Store::events_of`] reads the events.
+    Oversized { count: usize, min_key: Bytes, max_key: Bytes },
 }
 
-impl Default for Changes {
-    fn default() -> Changes {
-        Changes::Events(Vec::new())
+impl Default for TxnChanges {
+    fn default() -> TxnChanges {
+        TxnChanges::Events(Vec::new())
     }
 }
 
-impl Changes {
+impl TxnChanges {
     fn len(&self) -> usize {
         match self {
-            Changes::Events(events) => events.len(),
-            Changes::Unlisted { count, .. } => *count,
+            TxnChanges::Events(events) => events.len(),
+            TxnChanges::Oversized { count, .. } => *count,
         }
     }
 
-    fn push(&mut self, kind: EventType, kv: KeyValue, most_listed: usize) {
+    fn push(&mut self, kind: EventType, kv: KeyValue, max_events: usize) {
         match self {
-            Changes::Events(events) if events.len() < most_listed => {
+            TxnChanges::Events(events) if events.len() < max_events => {
                 events.push(Event { r#type: kind as i32, kv: Some(kv), prev_kv: None });
             }
-            Changes::Events(events) => {
-                let listed = std::mem::take(events);
-                *self = Changes::Unlisted { count: 1, least: kv.key.clone(), greatest: kv.key };
-                listed.into_iter().flat_map(|event| event.kv).for_each(|kv| self.push(kind, kv, 0));
+            TxnChanges::Events(events) => {
+                let buffered = std::mem::take(events);
+                *self =
+                    TxnChanges::Oversized { count: 1, min_key: kv.key.clone(), max_key: kv.key };
+                buffered
+                    .into_iter()
+                    .flat_map(|event| event.kv)
+                    .for_each(|kv| self.push(kind, kv, 0));
             }
-            Changes::Unlisted { count, least, greatest } => {
+            TxnChanges::Oversized { count, min_key, max_key } => {
                 *count += 1;
-                if kv.key > *greatest {
-                    *greatest = kv.key;
-                } else if kv.key < *least {
-                    *least = kv.key;
+                if kv.key > *max_key {
+                    *max_key = kv.key;
+                } else if kv.key < *min_key {
+                    *min_key = kv.key;
                 }
             }
         }
     }
 }
 
-/// Receives the lease and the key of each deleted key that had a lease.
-type Detach<'a> = dyn FnMut(i64, &[u8]) + 'a;
+/// A callback that receives the lease and the key of each deleted key that had a lease.
+type DetachFn<'a> = dyn FnMut(i64, &[u8]) + 'a;
 
 impl<'a> WriteTxn<'a> {
     pub(super) fn begin(store: &'a Store) -> WriteTxn<'a> {
         let writer = store.writer.lock();
         let begin = store.current_revision();
         let operations = Operations::default();
-        WriteTxn { store, _writer: writer, begin, changes: Changes::default(), operations }
+        WriteTxn { store, _writer: writer, begin, changes: TxnChanges::default(), operations }
     }
 
-    /// The revision for a response within the transaction: the former one until the first change,
-    /// then the new one.
+    /// The revision for a response within the transaction: the starting revision until the first
+    /// change, then the new one.
     pub fn revision(&self) -> i64 {
         self.begin + i64::from(self.changes.len() > 0)
     }
@@ -110,14 +114,14 @@ impl<'a> WriteTxn<'a> {
         View { store: self.store, revision: self.revision() }
     }
 
-    /// [`WriteTxn::view`] for a read operation of the transaction, which is counted.
+    /// Like [`WriteTxn::view`], but counts a read operation in the metrics.
     pub fn read(&mut self) -> View<'a> {
         self.operations.ranges += 1;
         self.view()
     }
 
-    /// Sets `key` to `value` with `lease` (0 for none). Returns the key's former lease, 0 if it had
-    /// none.
+    /// Sets `key` to `value` with `lease` (0 for none). Returns the key's previous lease, 0 if it
+    /// had none.
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: i64) -> i64 {
         self.operations.puts += 1;
         self.operations.put_bytes += (key.len() + value.len()) as u64;
@@ -138,7 +142,7 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Deletes every key in `range`, and returns their number.
-    pub fn delete_range(&mut self, range: &KeyRange<&[u8]>, detach: &mut Detach<'_>) -> usize {
+    pub fn delete_range(&mut self, range: &KeyRange<&[u8]>, detach: &mut DetachFn<'_>) -> usize {
         self.operations.deletes += 1;
         let main = self.begin + 1;
         let before = self.changes.len();
@@ -162,10 +166,10 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Stores the tombstones of `deleted`, all in one allocation.
-    fn write_tombstones(&mut self, deleted: &[Ended], detach: &mut Detach<'_>) {
+    fn write_tombstones(&mut self, deleted: &[DeletedKey], detach: &mut DetachFn<'_>) {
         let stored_length = |key: &[u8]| field_length(key.len());
         let length =
-            |(key, change, _): &Ended| change.stored_key().as_ref().len() + stored_length(key);
+            |(key, change, _): &DeletedKey| change.stored_key().as_ref().len() + stored_length(key);
         let mut bytes = Vec::with_capacity(deleted.iter().map(length).sum());
         for (key, change, _) in deleted {
             bytes.extend_from_slice(change.stored_key().as_ref());
@@ -189,7 +193,7 @@ impl<'a> WriteTxn<'a> {
         self.store.backend.put_all(Bucket::Key, entries);
     }
 
-    fn delete_key(&self, key: &[u8], change: Revision) -> Vec<Ended> {
+    fn delete_key(&self, key: &[u8], change: Revision) -> Vec<DeletedKey> {
         self.store.index_mut().delete(&KeyRange::Key(key), None, 1, |_| change).0
     }
 
@@ -217,9 +221,9 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Makes the changes visible to readers.
-    pub fn commit(mut self) -> Committed {
+    pub fn commit(mut self) -> CommittedTxn {
         let committed =
-            Committed { revision: self.revision(), changes: std::mem::take(&mut self.changes) };
+            CommittedTxn { revision: self.revision(), changes: std::mem::take(&mut self.changes) };
         self.store.current.store(committed.revision, Ordering::Release);
         committed
     }
@@ -230,7 +234,7 @@ impl Drop for WriteTxn<'_> {
         self.store.operations.add(self.operations);
         if self.changes.len() > 0 {
             // Part of a transaction is in memory now, and must never become durable.
-            self.store.backend.fail();
+            self.store.backend.mark_failed();
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Finds the prefixes that take the most space and get the most writes.
 //!
-//! The index has the exact number of keys and changes, but not their sizes. A [`UsageScan`] looks
-//! up the size of some changes, and takes each as the size of all changes up to the next one. It
-//! looks up all changes of a small store, and the first one of each prefix.
+//! The index has the exact number of keys and changes, but not their sizes. A [`UsageScan`] samples
+//! the size of some changes, and uses each sample for all changes up to the next one. It samples
+//! every change of a small store, and the first change of each prefix.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -18,25 +18,26 @@ use crate::key_range::Interval;
 
 /// Writes are counted in this many of the latest revisions.
 const WRITE_REVISIONS: i64 = 10_000;
-/// The distance between two samples doubles after this many.
+/// The distance between two samples doubles after this many samples.
 const SAMPLES_PER_STRIDE: u32 = 1_000;
-/// The first change is a sample in at most this many prefixes.
+/// The maximum number of prefixes whose first change is always sampled.
 const SAMPLED_PREFIXES: u32 = 2_000;
-/// The work of one step.
+/// The limits of one step: keys visited, and sizes sampled.
 const STEP_KEYS: usize = 8_192;
 const STEP_SAMPLES: usize = 128;
 /// The longest prefix, in bytes.
 const PREFIX_BYTES: usize = 200;
-/// The length of the result's lists.
-const LISTED: usize = 8;
+/// The maximum number of prefixes in each list of the result.
+const MAX_LISTED_PREFIXES: usize = 8;
 
-/// The keys that begin with a prefix.
+/// The usage statistics of the keys with one prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PrefixUsage {
-    /// Up to the first or the second slash after the first byte; empty for keys without one.
+    /// The prefix, up to the first or the second slash after the first byte; empty for keys without
+    /// a slash.
     pub prefix: Bytes,
     pub keys: u64,
-    /// Of all stored changes.
+    /// The total size of all stored changes, including old versions.
     pub bytes: u64,
     pub writes: u64,
 }
@@ -62,29 +63,29 @@ pub struct Usage {
     pub revisions: i64,
 }
 
-/// Consecutive changes with the same prefix, which count as equally large.
-struct Run {
-    /// Without its bytes.
+/// Consecutive changes with the same prefix, which are assumed to have the same size.
+struct SampleRun {
+    /// The run's key and write counts. Its `bytes` are filled in once the sample is read.
     usage: PrefixUsage,
     changes: u64,
-    /// `None` if the sample of the run before applies.
+    /// The change whose size to look up; `None` to reuse the previous run's sample.
     sample: Option<Revision>,
 }
 
-/// Visits ranges of keys in steps.
+/// An incremental scan that computes the usage of key ranges by prefix.
 pub struct UsageScan {
-    /// What remains of the ranges.
+    /// The parts of the ranges that have not been scanned yet.
     ranges: VecDeque<Interval>,
     /// The first revision whose writes count.
-    recent: i64,
+    first_write_revision: i64,
     revisions: i64,
     sampler: Sampler,
-    runs: VecDeque<Run>,
+    runs: VecDeque<SampleRun>,
     prefix: Option<Bytes>,
     /// The size of the last sample.
     size: u64,
     current_bytes: u64,
-    tally: Tally,
+    totals: PrefixTotals,
 }
 
 impl UsageScan {
@@ -94,14 +95,14 @@ impl UsageScan {
         let before = (current - WRITE_REVISIONS).max(store.compact_revision()).max(1);
         UsageScan {
             ranges: ranges.into(),
-            recent: before + 1,
+            first_write_revision: before + 1,
             revisions: current - before,
             sampler: Sampler { is_exact, ..Sampler::default() },
             runs: VecDeque::new(),
             prefix: None,
             size: 0,
             current_bytes: 0,
-            tally: Tally::default(),
+            totals: PrefixTotals::default(),
         }
     }
 
@@ -112,17 +113,17 @@ impl UsageScan {
         }
         let mut samples = 0;
         while samples < STEP_SAMPLES
-            && let Some(Run { mut usage, changes, sample }) = self.runs.pop_front()
+            && let Some(SampleRun { mut usage, changes, sample }) = self.runs.pop_front()
         {
             if let Some(sample) = sample {
                 // A compaction may have removed the change.
-                let length = store.backend.length(Bucket::Key, sample.stored_key().as_ref())?;
+                let length = store.backend.value_len(Bucket::Key, sample.stored_key().as_ref())?;
                 self.size = length.unwrap_or(0) as u64;
                 samples += 1;
             }
             usage.bytes = changes * self.size;
             self.current_bytes += usage.keys * self.size;
-            self.tally.add(&usage);
+            self.totals.add(&usage);
         }
         Ok(self.runs.is_empty() && self.ranges.is_empty())
     }
@@ -154,26 +155,26 @@ impl UsageScan {
                 let prefix = self.prefix.clone().unwrap_or_default();
                 let usage = PrefixUsage { prefix, ..PrefixUsage::default() };
                 let sample = is_sample.then(|| index.nth(at));
-                self.runs.push_back(Run { usage, changes: 0, sample });
+                self.runs.push_back(SampleRun { usage, changes: 0, sample });
             }
             at += changes;
             let Some(run) = self.runs.back_mut() else { return };
             run.changes += changes as u64;
             if at == count {
                 run.usage.keys += u64::from(index.alive().is_some());
-                run.usage.writes += index.count_since(self.recent) as u64;
+                run.usage.writes += index.count_since(self.first_write_revision) as u64;
             }
         }
     }
 
     /// The result after the last step.
     pub fn finish(mut self) -> Usage {
-        self.tally.close(1);
-        self.tally.close(0);
-        let Tally { total, plain, rankings: [bytes, writes], .. } = self.tally;
+        self.totals.close(1);
+        self.totals.close(0);
+        let PrefixTotals { total, unprefixed, rankings: [bytes, writes], .. } = self.totals;
         Usage {
-            by_bytes: bytes.finish(&plain),
-            by_writes: writes.finish(&plain),
+            by_bytes: bytes.finish(&unprefixed),
+            by_writes: writes.finish(&unprefixed),
             total,
             current_bytes: self.current_bytes,
             is_estimate: self.sampler.has_skipped,
@@ -182,7 +183,7 @@ impl UsageScan {
     }
 }
 
-/// The beginning of `key` with up to `depth` slashes after its first byte.
+/// The prefix of `key` with up to `depth` slashes after its first byte.
 fn prefix_of(key: &[u8], depth: usize) -> &[u8] {
     let bytes = key.iter().take(PREFIX_BYTES).enumerate().skip(1);
     let slash = bytes.filter(|(_, byte)| **byte == b'/').take(depth).last();
@@ -213,7 +214,7 @@ impl Sampler {
         let is_sample = self.skip == 0;
         if is_sample {
             let doublings = if self.is_exact { 0 } else { self.samples / SAMPLES_PER_STRIDE };
-            // The distances vary, because the sizes of neighbouring keys often follow a pattern.
+            // Jitter the distance, because the sizes of neighbouring keys often follow a pattern.
             let scattered = self.samples.wrapping_mul(0x9e37_79b1).rotate_left(16) as usize;
             self.skip = 1 + scattered % (1 << doublings.min(24));
             self.has_skipped |= self.skip > 1;
@@ -225,29 +226,35 @@ impl Sampler {
     }
 }
 
-/// Sums by prefix. The keys of a prefix are adjacent, so only one of each depth is open.
-struct Tally {
+/// Totals by prefix. The keys of a prefix are adjacent, so only one prefix per depth is accumulated
+/// at a time.
+struct PrefixTotals {
     total: PrefixUsage,
     /// The keys without a slash, which are not adjacent.
-    plain: PrefixUsage,
+    unprefixed: PrefixUsage,
     open: [PrefixUsage; 2],
     rankings: [Ranking; 2],
 }
 
-impl Default for Tally {
-    fn default() -> Tally {
-        let (total, plain, open) = Default::default();
+impl Default for PrefixTotals {
+    fn default() -> PrefixTotals {
+        let (total, unprefixed, open) = Default::default();
         let ranking = |measure| Ranking { measure, best: Default::default() };
-        Tally { total, plain, open, rankings: [ranking(|it| it.bytes), ranking(|it| it.writes)] }
+        PrefixTotals {
+            total,
+            unprefixed,
+            open,
+            rankings: [ranking(|it| it.bytes), ranking(|it| it.writes)],
+        }
     }
 }
 
-impl Tally {
+impl PrefixTotals {
     fn add(&mut self, usage: &PrefixUsage) {
         self.total.add(usage);
         let parent = prefix_of(&usage.prefix, 1).len();
         let depths = match parent {
-            0 => return self.plain.add(usage),
+            0 => return self.unprefixed.add(usage),
             _ if parent == usage.prefix.len() => &[parent][..],
             _ => &[parent, usage.prefix.len()],
         };
@@ -275,40 +282,40 @@ struct Ranking {
 impl Ranking {
     fn offer(&mut self, depth: usize, usage: &PrefixUsage) {
         let (best, amount) = (&mut self.best[depth], (self.measure)(usage));
-        let place = best.partition_point(|other| (self.measure)(other) >= amount);
-        if amount > 0 && place < LISTED {
-            best.insert(place, usage.clone());
-            best.truncate(LISTED);
+        let rank = best.partition_point(|other| (self.measure)(other) >= amount);
+        if amount > 0 && rank < MAX_LISTED_PREFIXES {
+            best.insert(rank, usage.clone());
+            best.truncate(MAX_LISTED_PREFIXES);
         }
     }
 
-    /// Lists a prefix of the second depth if it has a fiftieth of its parent, and the parent unless
-    /// these make up nine tenths of it. Then adds what that has left out, if it is larger than a
-    /// listed prefix.
-    fn finish(mut self, plain: &PrefixUsage) -> Vec<PrefixUsage> {
-        self.offer(0, plain);
+    /// Builds the final list. A second-level prefix is listed if it has at least 2% of its parent,
+    /// and the parent is listed unless those children make up 90% of it. Then any omitted prefix is
+    /// added that is larger than a listed one.
+    fn finish(mut self, unprefixed: &PrefixUsage) -> Vec<PrefixUsage> {
+        self.offer(0, unprefixed);
         let (measure, [parents, children]) = (self.measure, self.best);
         let mut listed = Vec::new();
         for parent in &parents {
-            let is_own = |child: &&PrefixUsage| {
+            let is_child = |child: &&PrefixUsage| {
                 prefix_of(&child.prefix, 1) == parent.prefix
                     && measure(child) * 50 >= measure(parent)
             };
-            let own: Vec<_> = children.iter().filter(is_own).cloned().collect();
+            let own: Vec<_> = children.iter().filter(is_child).cloned().collect();
             if own.iter().map(measure).sum::<u64>() * 10 < measure(parent) * 9 {
                 listed.push(parent.clone());
             }
             listed.extend(own);
         }
-        let least = listed.iter().map(measure).min().unwrap_or(0);
+        let smallest = listed.iter().map(measure).min().unwrap_or(0);
         for other in children.iter().chain(&parents) {
             let is_part = |it: &&PrefixUsage| it.prefix.starts_with(&other.prefix);
-            if measure(other) > least + listed.iter().filter(is_part).map(measure).sum::<u64>() {
+            if measure(other) > smallest + listed.iter().filter(is_part).map(measure).sum::<u64>() {
                 listed.push(other.clone());
             }
         }
         listed.sort_by_key(|usage| std::cmp::Reverse(measure(usage)));
-        listed.truncate(LISTED);
+        listed.truncate(MAX_LISTED_PREFIXES);
         listed
     }
 }

@@ -8,7 +8,7 @@ use super::{PrefixUsage, Store, Usage, UsageScan};
 use crate::backend::{Backend, BackendOptions};
 use crate::platform::MemoryDisk;
 
-/// A store with one revision for each key and length of its value.
+/// Creates a store with one put per item. Each item is a key and the length of its value.
 fn store(puts: impl IntoIterator<Item = (String, usize)>) -> Store {
     let backend = Backend::open(Arc::new(MemoryDisk::default()), BackendOptions::DEFAULT).unwrap();
     let store = Store::open(Arc::new(backend)).unwrap().0;
@@ -62,7 +62,7 @@ fn an_estimate_finds_few_large_values_and_is_not_misled_by_a_pattern() {
 }
 
 #[test]
-fn a_prefix_beside_a_very_busy_one_is_listed_before_a_quieter_one() {
+fn a_sibling_of_a_hot_prefix_is_listed_before_a_quieter_prefix() {
     let writes = [("/r/leases/a", 6_000), ("/r/pods/a", 100), ("/other/a", 1)];
     let puts = writes.into_iter().flat_map(|(key, count)| vec![(key.to_owned(), 0); count]);
     assert_eq!(names(&scan(&store(puts), false).by_writes), ["/r/leases/", "/r/pods/", "/other/"]);

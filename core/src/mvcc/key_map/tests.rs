@@ -7,7 +7,7 @@ use crate::mvcc::key_index::Generation;
 use crate::mvcc::revision::Revision;
 use crate::platform::SplitMix64;
 
-/// Like the map, but every operation visits every key.
+/// A naive reference model of the map, in which every operation visits every key.
 #[derive(Default)]
 struct Model(BTreeMap<Vec<u8>, Vec<Revision>>);
 
@@ -23,9 +23,9 @@ impl Model {
     }
 }
 
-/// Keys of different lengths, many with the same beginning.
-fn key(random: &mut SplitMix64, different: u64) -> Vec<u8> {
-    let number = random.below(different);
+/// A random key. The keys have different lengths, and many share a prefix.
+fn key(random: &mut SplitMix64, distinct_keys: u64) -> Vec<u8> {
+    let number = random.below(distinct_keys);
     match number % 3 {
         0 => format!("/registry/pods/{number}").into_bytes(),
         1 => number.to_be_bytes().to_vec(),
@@ -35,7 +35,7 @@ fn key(random: &mut SplitMix64, different: u64) -> Vec<u8> {
 
 fn push(map: &mut KeyMap, model: &mut Model, key: &[u8], change: Revision) {
     let generation = Generation::default();
-    map.change(
+    map.upsert(
         key,
         |index| index.push(change, generation),
         || (KeyIndex::new(change, generation), ()),
@@ -43,9 +43,9 @@ fn push(map: &mut KeyMap, model: &mut Model, key: &[u8], change: Revision) {
     model.0.entry(key.to_vec()).or_default().push(change);
 }
 
-fn check(map: &KeyMap, model: &Model, random: &mut SplitMix64, different: u64, newest: i64) {
-    assert_eq!(map.live(), model.count((Bound::Unbounded, Bound::Unbounded), newest));
-    let (a, b) = (key(random, different), key(random, different));
+fn check(map: &KeyMap, model: &Model, random: &mut SplitMix64, distinct_keys: u64, newest: i64) {
+    assert_eq!(map.live_count(), model.count((Bound::Unbounded, Bound::Unbounded), newest));
+    let (a, b) = (key(random, distinct_keys), key(random, distinct_keys));
     let (from, to) = (a.clone().min(b.clone()), a.max(b));
     let ranges = [
         (Bound::Unbounded, Bound::Unbounded),
@@ -58,22 +58,23 @@ fn check(map: &KeyMap, model: &Model, random: &mut SplitMix64, different: u64, n
             continue;
         }
         let found: Vec<_> = map.range(bounds).map(|(key, _)| key.to_vec()).collect();
-        let wanted: Vec<_> = model.0.range::<[u8], _>(bounds).map(|(key, _)| key.clone()).collect();
-        assert_eq!(found, wanted);
+        let expected: Vec<_> =
+            model.0.range::<[u8], _>(bounds).map(|(key, _)| key.clone()).collect();
+        assert_eq!(found, expected);
         let revision = newest - random.below(newest as u64 + 1) as i64 / 4;
-        for looks in [1, 100, usize::MAX] {
-            assert_eq!(count(map, bounds, revision, looks), model.count(bounds, revision));
+        for max_visits in [1, 100, usize::MAX] {
+            assert_eq!(count(map, bounds, revision, max_visits), model.count(bounds, revision));
         }
     }
     assert_eq!(map.get(&from).is_some(), model.0.contains_key(&from));
 }
 
-/// Counts in parts.
-fn count(map: &KeyMap, (from, to): Bounds<'_>, revision: i64, looks: usize) -> usize {
-    let mut part = map.count((from, to), revision, looks);
+/// Counts the keys within the bounds, in steps of `max_visits`.
+fn count(map: &KeyMap, (from, to): Bounds<'_>, revision: i64, max_visits: usize) -> usize {
+    let mut part = map.count((from, to), revision, max_visits);
     let mut sum = part.keys;
     while let Some(last) = part.last {
-        part = map.count((Bound::Excluded(&last), to), revision, looks);
+        part = map.count((Bound::Excluded(&last), to), revision, max_visits);
         sum += part.keys;
     }
     sum
@@ -81,23 +82,23 @@ fn count(map: &KeyMap, (from, to): Bounds<'_>, revision: i64, looks: usize) -> u
 
 #[test]
 fn the_map_agrees_with_a_simple_one_under_random_changes() {
-    for (seed, different) in [(1, 30), (2, 1_000), (3, 100_000)] {
+    for (seed, distinct_keys) in [(1, 30), (2, 1_000), (3, 100_000)] {
         let mut random = SplitMix64(seed);
         let (mut map, mut model) = (KeyMap::default(), Model::default());
         for main in 1..20_000 {
-            let key = key(&mut random, different);
-            let lives = model.0.get(&key).is_some_and(|changes| Model::at(changes, main));
-            let change = match lives && random.below(2) == 0 {
+            let key = key(&mut random, distinct_keys);
+            let is_live = model.0.get(&key).is_some_and(|changes| Model::at(changes, main));
+            let change = match is_live && random.below(2) == 0 {
                 true => Revision::tombstone(main, 0),
                 false => Revision::put(main, 0),
             };
             push(&mut map, &mut model, &key, change);
             if main % 500 == 0 {
-                check(&map, &model, &mut random, different, main);
+                check(&map, &model, &mut random, distinct_keys, main);
             }
             if main % 5_000 == 0 {
                 compact(&mut map, &mut model, main - 100);
-                check(&map, &model, &mut random, different, main);
+                check(&map, &model, &mut random, distinct_keys, main);
             }
         }
     }
@@ -105,7 +106,7 @@ fn the_map_agrees_with_a_simple_one_under_random_changes() {
 
 fn compact(map: &mut KeyMap, model: &mut Model, revision: i64) {
     map.visit_mut((Bound::Unbounded, Bound::Unbounded), 0, |_, index| {
-        if index.compact(revision) { Visit::Continue } else { Visit::Remove }
+        if index.compact(revision) { VisitAction::Continue } else { VisitAction::Remove }
     });
     model.0.retain(|_, changes| {
         let last = changes.iter().rposition(|change| change.main <= revision);
@@ -129,13 +130,13 @@ fn keys_in_order_fill_the_leaves_and_can_all_be_removed() {
     let mut seen = 0;
     map.visit_mut((Bound::Included(b"00001000"), Bound::Excluded(b"00099000")), 0, |_, _| {
         seen += 1;
-        Visit::Remove
+        VisitAction::Remove
     });
-    assert_eq!((seen, map.live()), (98_000, 2_000));
-    map.visit_mut((Bound::Unbounded, Bound::Unbounded), 0, |_, _| Visit::Remove);
+    assert_eq!((seen, map.live_count()), (98_000, 2_000));
+    map.visit_mut((Bound::Unbounded, Bound::Unbounded), 0, |_, _| VisitAction::Remove);
     assert!(map.branches.is_empty() && map.get(b"00000000").is_none());
     push(&mut map, &mut model, b"again", Revision::put(200_000, 0));
-    assert_eq!(map.live(), 1);
+    assert_eq!(map.live_count(), 1);
 }
 
 #[test]

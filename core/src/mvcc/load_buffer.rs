@@ -1,7 +1,9 @@
-//! Changes on their way into the index while a store is opened.
+//! A buffer that sorts changes by key before they are inserted into the index, while a store is
+//! opened.
 //!
-//! They are stored in the order of revisions, in which neighbours usually have distant keys: most
-//! of the time would be spent waiting for memory. So many changes at a time are sorted by key.
+//! Changes are stored in revision order, in which neighbours usually have distant keys, so
+//! inserting them directly would spend most of the time on CPU cache misses. They are therefore
+//! sorted by key in large batches.
 
 use super::index::Index;
 use super::key_index::Generation;
@@ -9,50 +11,50 @@ use super::revision::Revision;
 
 /// How many changes are sorted at a time, and how many bytes of keys. Hosts with WebAssembly have
 /// little memory.
-const CHANGES: usize = if cfg!(target_family = "wasm") { 1 << 13 } else { 1 << 16 };
-const KEY_BYTES: usize = CHANGES * 128;
+const MAX_CHANGES: usize = if cfg!(target_family = "wasm") { 1 << 13 } else { 1 << 16 };
+const MAX_KEY_BYTES: usize = MAX_CHANGES * 128;
 
 #[derive(Default)]
-pub(super) struct Unsorted {
-    /// All keys, one behind the other.
+pub(super) struct LoadBuffer {
+    /// All keys, packed contiguously.
     keys: Vec<u8>,
-    changes: Vec<Change>,
+    changes: Vec<BufferedChange>,
 }
 
-struct Change {
-    /// The place of the key in `keys`.
+struct BufferedChange {
+    /// The key's byte range in `keys`.
     start: usize,
     end: usize,
     revision: Revision,
     generation: Generation,
 }
 
-impl Unsorted {
+impl LoadBuffer {
     pub(super) fn add(&mut self, key: &[u8], revision: Revision, generation: Generation) {
-        // A growing vector would leave as much freed memory behind as it holds.
-        self.changes.reserve_exact(CHANGES.saturating_sub(self.changes.len()));
+        // Allocate once: growing the vector would leave as much freed memory behind as it holds.
+        self.changes.reserve_exact(MAX_CHANGES.saturating_sub(self.changes.len()));
         let start = self.keys.len();
         self.keys.extend_from_slice(key);
-        self.changes.push(Change { start, end: self.keys.len(), revision, generation });
+        self.changes.push(BufferedChange { start, end: self.keys.len(), revision, generation });
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.changes.len() >= CHANGES || self.keys.len() >= KEY_BYTES
+        self.changes.len() >= MAX_CHANGES || self.keys.len() >= MAX_KEY_BYTES
     }
 
     /// Adds all changes to `index`, those of each key in the order of revisions.
-    pub(super) fn move_into(&mut self, index: &mut Index) {
-        let key = |change: &Change| &self.keys[change.start..change.end];
+    pub(super) fn drain_into(&mut self, index: &mut Index) {
+        let key = |change: &BufferedChange| &self.keys[change.start..change.end];
         let shared = self.shared_prefix();
         // Comparing these eight bytes decides most comparisons without reading the keys.
-        let head = |change: &Change| {
+        let head = |change: &BufferedChange| {
             let mut head = [0; 8];
             let rest = &key(change)[shared..];
             let length = rest.len().min(head.len());
             head[..length].copy_from_slice(&rest[..length]);
             u64::from_be_bytes(head)
         };
-        let mut order: Vec<(u64, &Change)> =
+        let mut order: Vec<(u64, &BufferedChange)> =
             self.changes.iter().map(|change| (head(change), change)).collect();
         order.sort_unstable_by(|(one_head, one), (other_head, other)| {
             let by_key = one_head.cmp(other_head).then_with(|| key(one).cmp(key(other)));
@@ -65,7 +67,7 @@ impl Unsorted {
         self.changes.clear();
     }
 
-    /// How many bytes all keys begin with.
+    /// The length of the common prefix of all keys.
     fn shared_prefix(&self) -> usize {
         let mut keys = self.changes.iter().map(|change| &self.keys[change.start..change.end]);
         let Some(first) = keys.next() else { return 0 };
@@ -81,11 +83,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_index_is_the_same_as_in_the_order_of_revisions() {
+    fn sorted_loading_builds_the_same_index_as_revision_order() {
         let keys: [&[u8]; 7] =
             [b"/a", b"/a\0", b"/a/long/key/1", b"/a/long/key/2", b"/a/long", b"/b", b"/"];
         let (mut expected, mut index) = (Index::default(), Index::default());
-        let mut changes = Unsorted::default();
+        let mut changes = LoadBuffer::default();
         for main in 2..200 {
             let key = keys[(main * main % 23) as usize % keys.len()];
             let change = match main % 5 {
@@ -96,10 +98,10 @@ mod tests {
             expected.push(key, change, generation);
             changes.add(key, change, generation);
             if main % 50 == 0 {
-                changes.move_into(&mut index);
+                changes.drain_into(&mut index);
             }
         }
-        changes.move_into(&mut index);
+        changes.drain_into(&mut index);
         for revision in 1..201 {
             for key in keys {
                 let at = |index: &Index| index.get(key).map(|changes| changes.at(revision));
