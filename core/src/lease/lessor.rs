@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::clock::Clock;
-use super::renewals::{Renewals, Renewed};
-use super::start::{Due, Start};
+use super::clock::LeaseClock;
+use super::promotion::{LeaseDeadline, Promotion};
+use super::renewals::{RenewalRecord, Renewals};
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb::LeaseCheckpoint;
 use crate::error::Error;
 use crate::limits::{MAX_LEASE_TTL, STEP_KEYS};
 use crate::sync::Mutex;
 
-/// About how many bytes of memory the deletion of `key` takes until it is stored, with its event.
+/// Estimates the bytes of memory that deleting `key` holds until the deletion is flushed, including
+/// its watch event.
 pub fn key_weight(key: &[u8]) -> usize {
     520 + 2 * key.len()
 }
@@ -26,7 +27,7 @@ pub fn key_weight(key: &[u8]) -> usize {
 ///
 /// Times are durations since an arbitrary start of the host's monotonic clock, TTLs are in seconds.
 pub struct Lessor {
-    state: Mutex<State>,
+    state: Mutex<LessorState>,
 }
 
 impl Default for Lessor {
@@ -36,39 +37,40 @@ impl Default for Lessor {
 }
 
 #[derive(Default)]
-struct State {
+struct LessorState {
     leases: BTreeMap<i64, Lease>,
-    /// Only on the leader ("primary" in etcd).
-    clock: Option<Clock>,
-    /// On a new leader that has not started its clock yet.
-    elected: Option<Elected>,
-    /// While that clock lacks deadlines of leases from earlier terms.
-    start: Option<Start>,
-    /// What is left to free of earlier clocks.
+    /// The lease deadlines. Only the leader ("primary" in etcd) has a clock.
+    clock: Option<LeaseClock>,
+    /// Set on a new leader until it starts its clock.
+    elected: Option<PendingPromotion>,
+    /// Set while the new clock still lacks the deadlines of leases from earlier terms.
+    promotion: Option<Promotion>,
+    /// The clocks of earlier terms, which are freed incrementally.
     stopped_clocks: Vec<Box<dyn Iterator<Item = ()> + Send>>,
-    /// How many leases or keys a call visits.
-    step: usize,
-    /// How many clocks were started. A task that waits for a lease which an earlier clock reported
-    /// as expired stops waiting.
-    clocks: u64,
-    /// Leases that were granted on the leader since the last call with the time. They have no
-    /// deadline yet.
-    unclocked: VecDeque<i64>,
-    /// The number of leases granted since the start.
-    grants: u64,
-    /// Leases whose checkpoint was returned to be proposed, but is not applied yet.
-    checkpointing: BTreeSet<i64>,
+    /// Maximum number of leases or keys that one call visits.
+    batch_size: usize,
+    /// The number of clocks started so far. When it changes, tasks stop waiting for leases that an
+    /// earlier clock reported as expired.
+    clock_generation: u64,
+    /// Leases that were granted on the leader since the last call that passed the current time.
+    /// They have no deadline yet.
+    without_deadline: VecDeque<i64>,
+    /// The number of leases granted since startup.
+    grant_count: u64,
+    /// Leases whose checkpoint was handed out to be proposed, but is not applied yet.
+    pending_checkpoints: BTreeSet<i64>,
     /// Leases whose checkpoint is cleared by an entry that is committed, but not applied yet.
-    cleared: BTreeSet<i64>,
+    cleared_checkpoints: BTreeSet<i64>,
     /// Tasks that wait until an expired lease is revoked.
-    waiting: BTreeMap<i64, Vec<Waker>>,
-    /// After [`Lessor::resume`]: leases whose deadlines have changed since the host stored them.
-    unstored: Option<BTreeSet<i64>>,
-    /// After [`Lessor::record_renewals`].
+    revocation_waiters: BTreeMap<i64, Vec<Waker>>,
+    /// Leases whose deadlines have changed since the host persisted them. Set by
+    /// [`Lessor::resume`].
+    unpersisted: Option<BTreeSet<i64>>,
+    /// The time of each lease's last renewal. Set by [`Lessor::record_renewals`].
     renewals: Option<Renewals>,
 }
 
-struct Elected {
+struct PendingPromotion {
     term: u64,
     at: Duration,
 }
@@ -76,12 +78,12 @@ struct Elected {
 #[derive(Default)]
 struct Lease {
     ttl: i64,
-    /// How many leases were granted here before this one; all leases from before the start count as
-    /// one.
-    granted: u64,
+    /// The position of this lease in grant order. All leases from before startup share one
+    /// position.
+    grant_sequence: u64,
     /// Seconds left at the last checkpoint; 0 means the full TTL.
     remaining_ttl: i64,
-    /// The log index of that checkpoint; 0 if it was applied before the start.
+    /// The log index of the last checkpoint; 0 if it was applied before startup.
     checkpoint_index: u64,
     keys: BTreeSet<Bytes>,
 }
@@ -94,49 +96,49 @@ pub enum Renewal {
     /// checkpoint.
     Renewed { ttl: i64, clear_checkpoint: bool },
     /// The lease has expired, but its revocation is not applied yet. It must not be renewed: the
-    /// caller waits for [`Lessor::settled`] and answers with a TTL of 0.
+    /// caller awaits [`Lessor::wait_revoked`] and responds with a TTL of 0.
     Expired,
-    /// There is no such lease; the answer is a TTL of 0.
+    /// The lease does not exist; the response is a TTL of 0.
     NotFound,
-    /// This member is not the leader, which has the clock.
+    /// This member is not the leader, so it has no lease clock.
     NotPrimary,
 }
 
-/// A lease at one moment, for a host that only displays it.
+/// A point-in-time view of a lease, for display by the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseView {
     pub id: i64,
     /// The granted TTL in seconds.
-    pub granted: i64,
-    /// The time that is left; `None` on a member without the clock.
-    pub left: Option<Duration>,
+    pub granted_ttl: i64,
+    /// The remaining time; `None` on a member without the lease clock.
+    pub remaining: Option<Duration>,
     /// The attached keys, sorted.
     pub keys: Vec<Bytes>,
 }
 
-/// Orders the leases in a list: on the leader by deadline, and among equal ones by when they were
-/// granted; on other members by ID.
+/// The sort key for listing leases: on the leader by deadline, then by grant order; on other
+/// members by ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LeasePlace {
+pub struct LeaseSortKey {
     deadline: Duration,
-    granted: u64,
+    grant_sequence: u64,
     pub id: i64,
 }
 
-/// A lease and its time.
+/// A lease's granted and remaining TTL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeToLive {
     /// The granted TTL in seconds.
     pub granted: i64,
-    /// Whole seconds left, rounded down; 0 after it has expired. On a member without the clock, the
-    /// time with which it would start as leader.
+    /// Whole seconds left, rounded down; 0 once the lease has expired. A member without the lease
+    /// clock reports the time that the lease would get if the member became leader.
     pub remaining: i64,
 }
 
 /// The replicated part: the same calls in the same order on every member.
 impl Lessor {
-    /// The lessor for the stored `records`, with the `attachments` of keys in the key space. This
-    /// member is not primary.
+    /// Creates a lessor from the stored `records` and the `attachments` of keys to leases. It
+    /// starts as non-primary.
     pub fn open(
         records: impl IntoIterator<Item = LeaseRecord>,
         attachments: impl IntoIterator<Item = (i64, Bytes)>,
@@ -146,14 +148,15 @@ impl Lessor {
         lessor
     }
 
-    /// Sets the work of one step; see [`STEP_KEYS`]. The lessor's steps are a quarter of that,
-    /// because renewals wait for its lock.
+    /// Sets the batch size; see [`STEP_KEYS`]. The lessor uses a quarter of `keys`, because
+    /// renewals wait for its lock.
     pub fn with_step(self, keys: usize) -> Lessor {
-        self.state.lock().step = (keys / 4).max(2);
+        self.state.lock().batch_size = (keys / 4).max(2);
         self
     }
 
-    /// Replaces all leases after a raft snapshot. This member is not primary then.
+    /// Replaces all leases after a raft snapshot is installed. The lessor is non-primary
+    /// afterwards.
     pub fn restore(
         &self,
         records: impl IntoIterator<Item = LeaseRecord>,
@@ -161,8 +164,8 @@ impl Lessor {
     ) {
         let waiting = self.state.lock().stop_clock();
         waiting.for_each(Waker::wake);
-        // The new leases are built, and the former ones freed, without the lock.
-        let mut restored = State::default();
+        // Build the new leases, and free the old ones, outside the lock.
+        let mut restored = LessorState::default();
         for LeaseRecord { id, ttl, remaining_ttl } in records {
             restored.leases.insert(id, Lease { ttl, remaining_ttl, ..Lease::default() });
         }
@@ -171,7 +174,7 @@ impl Lessor {
         }
         let mut state = self.state.lock();
         std::mem::swap(&mut state.leases, &mut restored.leases);
-        // The snapshot may contain marks that this member has not seen.
+        // The snapshot may contain renewal marks that this member has not seen.
         state.renewals.iter_mut().for_each(|renewals| renewals.retain(|_| false));
         state.record_marks();
     }
@@ -189,11 +192,11 @@ impl Lessor {
         if state.leases.contains_key(&id) {
             return Err(Error::LeaseExist);
         }
-        state.grants += 1;
-        let granted = state.grants;
-        state.leases.insert(id, Lease { ttl, granted, ..Lease::default() });
+        state.grant_count += 1;
+        let grant_sequence = state.grant_count;
+        state.leases.insert(id, Lease { ttl, grant_sequence, ..Lease::default() });
         if state.clock.is_some() {
-            state.unclocked.push_back(id);
+            state.without_deadline.push_back(id);
         }
         Ok(())
     }
@@ -203,14 +206,14 @@ impl Lessor {
     pub fn revoke(&self, id: i64) -> Result<BTreeSet<Bytes>, Error> {
         let mut state = self.state.lock();
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
-        state.checkpointing.remove(&id);
-        state.cleared.remove(&id);
-        state.unstored.as_mut().map(|unstored| unstored.insert(id));
+        state.pending_checkpoints.remove(&id);
+        state.cleared_checkpoints.remove(&id);
+        state.unpersisted.as_mut().map(|unpersisted| unpersisted.insert(id));
         state.renewals.iter_mut().for_each(|renewals| renewals.remove(id));
         if let Some(clock) = &mut state.clock {
             clock.remove(id);
         }
-        let waiting = state.waiting.remove(&id);
+        let waiting = state.revocation_waiters.remove(&id);
         drop(state);
         waiting.into_iter().flatten().for_each(Waker::wake);
         Ok(lease.keys)
@@ -229,40 +232,40 @@ impl Lessor {
         }
     }
 
-    /// The first key of lease `id` from `from` on. An unknown lease has no keys.
+    /// Returns the first key of lease `id` at or after `from`. An unknown lease has no keys.
     pub fn first_key_from(&self, id: i64, from: &[u8]) -> Option<Bytes> {
         let state = self.state.lock();
         let bounds = (Bound::Included(from), Bound::Unbounded);
         state.leases.get(&id)?.keys.range::<[u8], _>(bounds).next().cloned()
     }
 
-    /// Passes one step's keys of lease `id` to `visit`, in order, from `from` on. Returns the key
-    /// at which the next step begins, if there is one.
+    /// Passes one batch of the keys of lease `id` to `visit`, in order, starting at `from`. Returns
+    /// the first key of the next batch, if any.
     pub fn visit_keys(&self, id: i64, from: &[u8], visit: &mut dyn FnMut(&Bytes)) -> Option<Bytes> {
         let state = self.state.lock();
         let bounds = (Bound::Included(from), Bound::Unbounded);
         let mut keys = state.leases.get(&id)?.keys.range::<[u8], _>(bounds);
-        keys.by_ref().take(state.step).for_each(visit);
+        keys.by_ref().take(state.batch_size).for_each(visit);
         keys.next().cloned()
     }
 
-    /// Whether `holds` returns true for every key of lease `id`. It holds the lock meanwhile.
-    pub fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
+    /// Whether `predicate` returns true for every key of lease `id`. Holds the lock throughout.
+    pub fn all_keys(&self, id: i64, predicate: &mut dyn FnMut(&[u8]) -> bool) -> bool {
         let state = self.state.lock();
-        state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| holds(key)))
+        state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| predicate(key)))
     }
 
-    /// Whether the keys of lease `id` [weigh](key_weight) more than `most` together.
-    pub fn outweighs(&self, id: i64, most: usize) -> bool {
+    /// Whether the total [weight](key_weight) of the keys of lease `id` exceeds `most`.
+    pub fn key_weight_exceeds(&self, id: i64, most: usize) -> bool {
         let mut weight = 0;
-        !self.every_key(id, &mut |key| {
+        !self.all_keys(id, &mut |key| {
             weight += key_weight(key);
             weight <= most
         })
     }
 
-    /// The smallest ID of a lease from `least` on.
-    pub fn first_from(&self, least: i64) -> Option<i64> {
+    /// Returns the smallest lease ID that is at least `least`.
+    pub fn first_id_from(&self, least: i64) -> Option<i64> {
         self.state.lock().leases.range(least..).next().map(|(id, _)| *id)
     }
 
@@ -276,20 +279,20 @@ impl Lessor {
         self.state.lock().leases.contains_key(&id)
     }
 
-    /// Records that lease `id` had `remaining_ttl` seconds left; 0 removes the record. An unknown
-    /// lease was revoked meanwhile, and is ignored.
+    /// Applies a checkpoint: lease `id` had `remaining_ttl` seconds left; 0 clears the checkpoint.
+    /// An unknown lease has been revoked in the meantime, and is ignored.
     pub fn checkpoint(&self, id: i64, remaining_ttl: i64) {
         let mut state = self.state.lock();
-        state.checkpointing.remove(&id);
-        state.cleared.remove(&id);
+        state.pending_checkpoints.remove(&id);
+        state.cleared_checkpoints.remove(&id);
         if let Some(lease) = state.leases.get_mut(&id) {
             lease.remaining_ttl = remaining_ttl;
         }
     }
 
-    /// Records that entry `index` contains the checkpoint that lease `id` has just got.
+    /// Records `index` as the log index of the checkpoint that was just applied to lease `id`.
     pub fn set_checkpoint_index(&self, id: i64, index: u64) {
-        let State { leases, renewals, .. } = &mut *self.state.lock();
+        let LessorState { leases, renewals, .. } = &mut *self.state.lock();
         let Some(lease) = leases.get_mut(&id) else { return };
         lease.checkpoint_index = index;
         if let Some(renewals) = renewals.as_mut().filter(|_| lease.is_marked()) {
@@ -311,35 +314,35 @@ impl Lessor {
         self.state.lock().leases.len()
     }
 
-    /// The number of leases that were granted since the start.
+    /// The number of leases granted since startup.
     pub fn grants(&self) -> u64 {
-        self.state.lock().grants
+        self.state.lock().grant_count
     }
 
-    /// Adds one step's leases to `places`, from the ID `from` on. Returns the ID at which the next
-    /// step begins, if there is one.
-    pub fn list(&self, from: i64, places: &mut Vec<LeasePlace>) -> Option<i64> {
+    /// Appends one batch of leases to `sort_keys`, starting at ID `from`. Returns the first ID of
+    /// the next batch, if any.
+    pub fn list(&self, from: i64, sort_keys: &mut Vec<LeaseSortKey>) -> Option<i64> {
         let state = self.state.lock();
-        let place = |(&id, lease): (&i64, &Lease)| match state.clock {
+        let sort_key = |(&id, lease): (&i64, &Lease)| match state.clock {
             Some(_) => {
                 let deadline = state.deadline(id, lease).unwrap_or(Duration::MAX);
-                LeasePlace { deadline, granted: lease.granted, id }
+                LeaseSortKey { deadline, grant_sequence: lease.grant_sequence, id }
             }
-            None => LeasePlace { deadline: Duration::ZERO, granted: 0, id },
+            None => LeaseSortKey { deadline: Duration::ZERO, grant_sequence: 0, id },
         };
         let mut leases = state.leases.range(from..);
-        places.extend(leases.by_ref().take(state.step).map(place));
+        sort_keys.extend(leases.by_ref().take(state.batch_size).map(sort_key));
         leases.next().map(|(id, _)| *id)
     }
 }
 
-/// The leader's part: the clock.
+/// The leader's part: the lease clock.
 impl Lessor {
     /// Records that this member has become the leader of `term`, and stops the clock of an earlier
     /// term.
-    pub fn note_elected(&self, term: u64, now: Duration) {
+    pub fn record_elected(&self, term: u64, now: Duration) {
         self.demote();
-        self.state.lock().elected = Some(Elected { term, at: now });
+        self.state.lock().elected = Some(PendingPromotion { term, at: now });
     }
 
     /// Starts the clock of `term`, whose leader has applied the entries of all earlier terms.
@@ -347,22 +350,22 @@ impl Lessor {
     ///
     /// Every lease gets its remaining time, counted from `extend` (one election timeout) after the
     /// election, because clients must first find the leader; or from `now`, if that is later. With
-    /// many leases, [`Lessor::advance`] does most of that.
+    /// many leases, [`Lessor::advance`] does most of this work.
     pub fn promote(&self, term: u64, now: Duration, extend: Duration) -> bool {
         let mut state = self.state.lock();
         let Some(elected) = state.elected.take_if(|elected| elected.term == term) else {
             return false;
         };
         let at = elected.at.max(now.saturating_sub(extend));
-        state.clock = Some(Clock::default());
-        state.clocks += 1;
-        state.start = Some(Start::new(at, extend, state.grants, state.leases.len()));
-        state.continue_start();
+        state.clock = Some(LeaseClock::default());
+        state.clock_generation += 1;
+        state.promotion = Some(Promotion::new(at, extend, state.grant_count, state.leases.len()));
+        state.continue_promotion();
         true
     }
 
-    /// Stops the clock because this member does not lead any more, and wakes all tasks in
-    /// [`Lessor::settled`].
+    /// Stops the clock because this member is no longer the leader, and wakes all tasks in
+    /// [`Lessor::wait_revoked`].
     pub fn demote(&self) {
         let mut state = self.state.lock();
         state.elected = None;
@@ -371,48 +374,58 @@ impl Lessor {
         waiting.for_each(Waker::wake);
     }
 
-    /// Takes one step of what other calls have left: setting deadlines, and freeing earlier clocks.
-    /// Returns whether more is left.
+    /// Does one batch of deferred work: setting deadlines and freeing earlier clocks. Returns
+    /// whether more work remains.
     pub fn advance(&self, now: Duration) -> bool {
         self.state.lock().advance(now)
     }
 
-    /// Whether this member has the clock.
+    /// Whether this member runs the lease clock.
     pub fn is_primary(&self) -> bool {
         self.state.lock().clock.is_some()
     }
 
-    /// Starts the time of leases that were granted since the last call, unless they are more than
-    /// one step. All other calls with the time do so, too.
+    /// Sets the deadlines of the leases granted since the last call, unless they exceed one batch.
+    /// The other methods that take `now` do this too.
     pub fn tick(&self, now: Duration) {
         self.state.lock().tick(now);
     }
 
-    /// Renews lease `id`: it ends after its full TTL from `now` on.
+    /// Renews lease `id`, so that it expires a full TTL after `now`.
     pub fn renew(&self, id: i64, now: Duration) -> Renewal {
         let mut state = self.state.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, cleared, unstored, renewals, .. } = &mut *state;
+        let LessorState {
+            leases,
+            clock,
+            pending_checkpoints,
+            cleared_checkpoints,
+            unpersisted,
+            renewals,
+            ..
+        } = &mut *state;
         let Some(clock) = clock else { return Renewal::NotPrimary };
         let Some(lease) = leases.get(&id) else { return Renewal::NotFound };
         if clock.deadline(id).is_some_and(|deadline| deadline <= now) {
             return Renewal::Expired;
         }
         clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
-        unstored.as_mut().map(|unstored| unstored.insert(id));
+        unpersisted.as_mut().map(|unpersisted| unpersisted.insert(id));
         renewals.iter_mut().for_each(|renewals| renewals.renew(id));
-        let has_checkpoint = lease.remaining_ttl > 0 || checkpointing.contains(&id);
+        let has_checkpoint = lease.remaining_ttl > 0 || pending_checkpoints.contains(&id);
         Renewal::Renewed {
             ttl: lease.ttl,
-            clear_checkpoint: has_checkpoint && !cleared.contains(&id),
+            clear_checkpoint: has_checkpoint && !cleared_checkpoints.contains(&id),
         }
     }
 
-    /// For a renewal that has arrived and may take as long as `limit`: gives lease `id` its full
-    /// TTL if it would expire meanwhile. That is safe without a quorum, because the holder is not
-    /// told.
-    pub fn hold(&self, id: i64, now: Duration, limit: Duration) {
-        let State { leases, clock: Some(clock), .. } = &mut *self.state.lock() else { return };
+    /// Protects lease `id` while a renewal is in flight for up to `limit`: if the lease would
+    /// expire in that time, it gets its full TTL. This is safe without a quorum, because the holder
+    /// is not told.
+    pub fn extend_for_renewal(&self, id: i64, now: Duration, limit: Duration) {
+        let LessorState { leases, clock: Some(clock), .. } = &mut *self.state.lock() else {
+            return;
+        };
         let Some((lease, deadline)) = leases.get(&id).zip(clock.deadline(id)) else { return };
         let renewed = now.saturating_add(seconds(lease.ttl));
         if now < deadline && deadline < renewed.min(now.saturating_add(limit)) {
@@ -421,36 +434,35 @@ impl Lessor {
     }
 
     /// Records that the entry which clears the checkpoint of lease `id` is committed, so that
-    /// further renewals need none while it waits to be applied.
-    pub fn note_cleared(&self, id: i64) {
+    /// further renewals need not propose another one while it waits to be applied.
+    pub fn record_checkpoint_cleared(&self, id: i64) {
         let mut state = self.state.lock();
         let is_stored = state.leases.get(&id).is_some_and(|lease| lease.remaining_ttl > 0);
-        if state.clock.is_some() && (is_stored || state.checkpointing.contains(&id)) {
-            state.cleared.insert(id);
+        if state.clock.is_some() && (is_stored || state.pending_checkpoints.contains(&id)) {
+            state.cleared_checkpoints.insert(id);
         }
     }
 
-    /// For how long the oldest expired lease has waited for its revocation; zero without a clock.
+    /// How long the oldest expired lease has been waiting for its revocation; zero without a clock.
     pub fn expiry_lag(&self, now: Duration) -> Duration {
-        let first = self.state.lock().clock.as_ref().and_then(Clock::first_deadline);
+        let first = self.state.lock().clock.as_ref().and_then(LeaseClock::first_deadline);
         first.map_or(Duration::ZERO, |deadline| now.saturating_sub(deadline))
     }
 
-    /// Waits until lease `id` is gone, or until the clock by which it expired has stopped because
-    /// the leader changed.
-    pub async fn settled(&self, id: i64) {
-        let clock = self.state.lock().clocks;
-        poll_fn(|context| self.poll_settled(id, clock, context)).await;
+    /// Waits until lease `id` is revoked, or until a leader change stops the clock that expired it.
+    pub async fn wait_revoked(&self, id: i64) {
+        let clock = self.state.lock().clock_generation;
+        poll_fn(|context| self.poll_revoked(id, clock, context)).await;
     }
 
-    /// The time and keys of lease `id`; `None` if it does not exist.
+    /// Returns the granted and remaining TTL of lease `id`; `None` if it does not exist.
     pub fn time_to_live(&self, id: i64, now: Duration) -> Option<TimeToLive> {
         let mut state = self.state.lock();
         state.tick(now);
         let lease = state.leases.get(&id)?;
         let left = match state.deadline(id, lease) {
             Some(deadline) => deadline.saturating_sub(now),
-            None => lease.left(),
+            None => lease.remaining_time(),
         };
         Some(TimeToLive {
             granted: lease.ttl,
@@ -458,19 +470,19 @@ impl Lessor {
         })
     }
 
-    /// Returns all leases as they are at `now`, by identifier. Unlike the other calls with a time,
-    /// this one changes nothing.
-    pub fn look(&self, now: Duration) -> Vec<LeaseView> {
+    /// Returns all leases as of `now`, ordered by ID. Unlike the other methods that take `now`, it
+    /// has no side effects.
+    pub fn inspect(&self, now: Duration) -> Vec<LeaseView> {
         let state = self.state.lock();
-        // A lease that was just granted has no deadline yet, because its time begins later.
+        // A lease that was just granted has no deadline until the next tick.
         let left = |id: i64, lease: &Lease| {
             let deadline = state.clock.as_ref().map(|_| state.deadline(id, lease))?;
-            Some(deadline.map_or(lease.left(), |deadline| deadline.saturating_sub(now)))
+            Some(deadline.map_or(lease.remaining_time(), |deadline| deadline.saturating_sub(now)))
         };
         let view = |(&id, lease): (&i64, &Lease)| LeaseView {
             id,
-            granted: lease.ttl,
-            left: left(id, lease),
+            granted_ttl: lease.ttl,
+            remaining: left(id, lease),
             keys: lease.keys.iter().cloned().collect(),
         };
         state.leases.iter().map(view).collect()
@@ -495,26 +507,31 @@ impl Lessor {
     pub fn due_checkpoints(&self, now: Duration, limit: usize) -> Vec<LeaseCheckpoint> {
         let mut state = self.state.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, cleared, renewals, .. } = &mut *state;
+        let LessorState {
+            leases, clock, pending_checkpoints, cleared_checkpoints, renewals, ..
+        } = &mut *state;
         let due = clock.as_mut().map_or_else(Vec::new, |clock| clock.take_checkpoints(now, limit));
-        due.iter().for_each(|(id, _)| _ = cleared.remove(id));
+        due.iter().for_each(|(id, _)| _ = cleared_checkpoints.remove(id));
         due.into_iter()
-            // The time that `promote` added is not part of the TTL, so nothing of the TTL is used
-            // up yet.
+            // The extension that `promote` added is not part of the TTL, so the TTL is still
+            // intact.
             .filter(|(id, left)| leases.get(id).is_some_and(|lease| *left < lease.ttl))
-            // A checkpoint would replace the mark, which is more exact.
+            // A checkpoint would replace the renewal mark, which is more precise.
             .filter(|(id, _)| renewals.is_none() || !leases[id].is_marked())
-            .inspect(|(id, _)| _ = checkpointing.insert(*id))
+            .inspect(|(id, _)| _ = pending_checkpoints.insert(*id))
             .map(|(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl })
             .collect()
     }
 
-    fn poll_settled(&self, id: i64, clock: u64, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_revoked(&self, id: i64, clock: u64, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
-        if state.clock.is_none() || state.clocks != clock || !state.leases.contains_key(&id) {
+        if state.clock.is_none()
+            || state.clock_generation != clock
+            || !state.leases.contains_key(&id)
+        {
             return Poll::Ready(());
         }
-        let wakers = state.waiting.entry(id).or_default();
+        let wakers = state.revocation_waiters.entry(id).or_default();
         if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
             wakers.push(context.waker().clone());
         }
@@ -522,29 +539,33 @@ impl Lessor {
     }
 }
 
-/// For the only member of a cluster, whose host stores the deadlines. No other leader can have
-/// renewed a lease while that member did not run.
+/// Persisted deadlines, for a single-member cluster whose host stores them. No other leader can
+/// have renewed a lease while that member was down.
 impl Lessor {
-    /// Sets the deadlines that the host has stored. Other leases keep their full time.
+    /// Restores the deadlines that the host has persisted. Other leases keep their full time.
     pub fn resume(&self, now: Duration, stored: BTreeMap<i64, Duration>) {
         let mut state = self.state.lock();
         while state.advance(now) {}
-        let State { leases, clock: Some(clock), unstored, .. } = &mut *state else { return };
+        let LessorState { leases, clock: Some(clock), unpersisted, .. } = &mut *state else {
+            return;
+        };
         let is_stale = |id: &&i64| leases.contains_key(id) != stored.contains_key(id);
-        *unstored = Some(leases.keys().chain(stored.keys()).filter(is_stale).copied().collect());
+        *unpersisted = Some(leases.keys().chain(stored.keys()).filter(is_stale).copied().collect());
         for (id, deadline) in stored.iter().filter(|(id, _)| leases.contains_key(id)) {
             clock.set(*id, now, *deadline);
         }
     }
 
     /// The deadlines that have changed since [`Lessor::resume`] or the last call; `None` for a
-    /// lease that has ended.
-    pub fn take_unstored(&self, now: Duration) -> Vec<(i64, Option<Duration>)> {
+    /// revoked lease.
+    pub fn take_unpersisted(&self, now: Duration) -> Vec<(i64, Option<Duration>)> {
         let mut state = self.state.lock();
         while state.advance(now) {}
-        let State { clock, unstored: Some(unstored), .. } = &mut *state else { return Vec::new() };
+        let LessorState { clock, unpersisted: Some(unpersisted), .. } = &mut *state else {
+            return Vec::new();
+        };
         let deadline = |id| (id, clock.as_ref().and_then(|clock| clock.deadline(id)));
-        std::mem::take(unstored).into_iter().map(deadline).collect()
+        std::mem::take(unpersisted).into_iter().map(deadline).collect()
     }
 
     /// When [`Lessor::expired`] next returns a lease.
@@ -553,11 +574,12 @@ impl Lessor {
     }
 }
 
-/// For the members of a cluster whose hosts store the times of renewals; see [`Renewals`].
+/// Persisted renewal times, for a cluster whose hosts store them; see [`Renewals`].
 impl Lessor {
-    /// Begins with the `stored` times. The host must then call [`Lessor::take_renewals`] and store
-    /// the result before it stores the member's files or sends its messages.
-    pub fn record_renewals(&self, stored: BTreeMap<i64, Renewed>) {
+    /// Starts tracking renewal times, beginning with the `stored` ones. The host must then call
+    /// [`Lessor::take_renewals`] and persist the result before it persists the member's files or
+    /// sends its messages.
+    pub fn record_renewals(&self, stored: BTreeMap<i64, RenewalRecord>) {
         let mut state = self.state.lock();
         state.renewals = Some(Renewals::new(stored));
         state.record_marks();
@@ -567,52 +589,62 @@ impl Lessor {
         self.state.lock().renewals.is_some()
     }
 
-    /// The times that have changed since the last call; `None` for one that must be removed.
-    pub fn take_renewals(&self, now_millis: u64) -> Vec<(i64, Option<Renewed>)> {
-        self.state.lock().renewals.as_mut().map_or_else(Vec::new, |it| it.take_unstored(now_millis))
+    /// Returns the renewal times that have changed since the last call; `None` means delete the
+    /// record.
+    pub fn take_renewals(&self, now_millis: u64) -> Vec<(i64, Option<RenewalRecord>)> {
+        self.state
+            .lock()
+            .renewals
+            .as_mut()
+            .map_or_else(Vec::new, |it| it.take_unpersisted(now_millis))
     }
 
-    /// Records that the leader has renewed lease `id`. Returns false if this member does not.
-    pub fn hear_renewal(&self, id: i64) -> bool {
-        let State { clock: None, renewals: Some(renewals), .. } = &mut *self.state.lock() else {
+    /// Records on a follower that the leader has renewed lease `id`. Returns false if this member
+    /// runs the clock itself or does not track renewals.
+    pub fn record_leader_renewal(&self, id: i64) -> bool {
+        let LessorState { clock: None, renewals: Some(renewals), .. } = &mut *self.state.lock()
+        else {
             return false;
         };
         renewals.renew(id);
         true
     }
 
-    /// Whether lease `id` is marked, and no other checkpoint is proposed for it.
+    /// Whether lease `id` has a renewal mark, and no other checkpoint is in flight for it.
     pub fn is_marked(&self, id: i64) -> bool {
         let state = self.state.lock();
-        state.leases.get(&id).is_some_and(Lease::is_marked) && !state.checkpointing.contains(&id)
+        state.leases.get(&id).is_some_and(Lease::is_marked)
+            && !state.pending_checkpoints.contains(&id)
     }
 
-    /// Up to `limit` marks to propose, for the leases without a checkpoint.
+    /// Returns up to `limit` renewal marks to propose, for the leases without a checkpoint.
     pub fn due_marks(&self, limit: usize) -> Vec<LeaseCheckpoint> {
-        let State { leases, clock: Some(_), checkpointing, renewals: Some(_), .. } =
+        let LessorState { leases, clock: Some(_), pending_checkpoints, renewals: Some(_), .. } =
             &mut *self.state.lock()
         else {
             return Vec::new();
         };
         let unmarked = leases.iter().filter(|(_, lease)| lease.remaining_ttl == 0).take(limit);
         unmarked
-            .inspect(|(id, _)| _ = checkpointing.insert(**id))
+            .inspect(|(id, _)| _ = pending_checkpoints.insert(**id))
             .map(|(&id, lease)| LeaseCheckpoint { id, remaining_ttl: lease.ttl })
             .collect()
     }
 
-    /// On a new leader that has applied the entries of all earlier terms: ends each marked lease
-    /// its TTL after its last renewal. Its holder could not renew it during the election, so it
-    /// gets `extend` from `now` on, but in all no more than twice `extend` beyond its TTL.
-    pub fn continue_marked(&self, now: Duration, now_millis: u64, extend: Duration) {
+    /// Makes each marked lease expire one TTL after its last renewal. Called on a new leader that
+    /// has applied the entries of all earlier terms. The holder could not renew during the
+    /// election, so a lease gets at least `extend` from `now`, but in total no more than twice
+    /// `extend` beyond its TTL.
+    pub fn resume_marked(&self, now: Duration, now_millis: u64, extend: Duration) {
         let mut state = self.state.lock();
-        while state.start.is_some() {
-            state.continue_start();
+        while state.promotion.is_some() {
+            state.continue_promotion();
         }
-        let State { leases, clock: Some(clock), renewals: Some(renewals), .. } = &mut *state else {
+        let LessorState { leases, clock: Some(clock), renewals: Some(renewals), .. } = &mut *state
+        else {
             return;
         };
-        // A release that does not store these times may have revoked leases.
+        // A release that does not store renewal times may have revoked leases.
         renewals.retain(|id| leases.contains_key(&id));
         for (&id, lease) in leases.iter().filter(|(_, lease)| lease.is_marked()) {
             let Some(millis) = renewals.millis(id) else { continue };
@@ -627,7 +659,7 @@ impl Lessor {
     }
 }
 
-impl State {
+impl LessorState {
     fn record_marks(&mut self) {
         let Some(renewals) = &mut self.renewals else { return };
         for (id, lease) in self.leases.iter().filter(|(_, lease)| lease.is_marked()) {
@@ -641,73 +673,92 @@ impl State {
         }
     }
 
-    /// Returns the tasks that wait in [`Lessor::settled`].
+    /// Stops the clock, and returns the wakers of the tasks in [`Lessor::wait_revoked`].
     fn stop_clock(&mut self) -> impl Iterator<Item = Waker> + use<> {
         if let Some(clock) = self.clock.take() {
-            let checkpointing = std::mem::take(&mut self.checkpointing).into_iter().map(drop);
-            self.stopped_clocks.push(Box::new(clock.into_parts().chain(checkpointing)));
+            let checkpointing = std::mem::take(&mut self.pending_checkpoints).into_iter().map(drop);
+            self.stopped_clocks.push(Box::new(clock.into_drop_steps().chain(checkpointing)));
         }
-        self.start = None;
-        self.unclocked.clear();
-        self.cleared.clear();
-        std::mem::take(&mut self.waiting).into_values().flatten()
+        self.promotion = None;
+        self.without_deadline.clear();
+        self.cleared_checkpoints.clear();
+        std::mem::take(&mut self.revocation_waiters).into_values().flatten()
     }
 
-    /// When `lease` ends; for an inherited one that has no deadline yet, when it ends at least.
+    /// When `lease` expires. For an inherited lease that has no deadline yet, this is a lower
+    /// bound.
     fn deadline(&self, id: i64, lease: &Lease) -> Option<Duration> {
         self.clock.as_ref()?.deadline(id).or_else(|| {
-            let start = self.start.as_ref().filter(|start| lease.granted <= start.grants)?;
-            Some(start.earliest_deadline(lease.left()))
+            let start = self
+                .promotion
+                .as_ref()
+                .filter(|start| lease.grant_sequence <= start.grant_count)?;
+            Some(start.earliest_deadline(lease.remaining_time()))
         })
     }
 
     fn advance(&mut self, now: Duration) -> bool {
         self.start_new_leases(now);
-        self.continue_start();
-        let step = self.step;
+        self.continue_promotion();
+        let step = self.batch_size;
         self.stopped_clocks.pop_if(|parts| parts.nth(step).is_none());
-        !self.unclocked.is_empty() || self.start.is_some() || !self.stopped_clocks.is_empty()
+        !self.without_deadline.is_empty()
+            || self.promotion.is_some()
+            || !self.stopped_clocks.is_empty()
     }
 
-    /// Takes one step of [`Start`]: it first sorts all inherited leases, and then sets their
-    /// deadlines.
-    fn continue_start(&mut self) {
-        let State { leases, clock: Some(clock), start: Some(start), step, .. } = self else {
+    /// Runs one batch of the [`Promotion`], which first sorts all inherited leases and then sets
+    /// their deadlines.
+    fn continue_promotion(&mut self) {
+        let LessorState { leases, clock: Some(clock), promotion: Some(start), batch_size, .. } =
+            self
+        else {
             return;
         };
-        if let Some(from) = start.unvisited {
+        if let Some(from) = start.next_unvisited {
             let mut rest = leases.range(from..);
-            rest.by_ref().take(*step).for_each(|(id, lease)| start.add(*id, lease.left()));
-            start.unvisited = rest.next().map(|(id, _)| *id);
+            rest.by_ref()
+                .take(*batch_size)
+                .for_each(|(id, lease)| start.add(*id, lease.remaining_time()));
+            start.next_unvisited = rest.next().map(|(id, _)| *id);
         }
-        for _ in 0..if start.unvisited.is_none() { *step } else { 0 } {
-            let Some(Due { deadline, id }) = start.take_next() else {
-                self.start = None;
+        for _ in 0..if start.next_unvisited.is_none() { *batch_size } else { 0 } {
+            let Some(LeaseDeadline { deadline, id }) = start.take_next() else {
+                self.promotion = None;
                 return;
             };
-            // It may have been renewed or revoked meanwhile, and its ID granted again.
-            let is_inherited = leases.get(&id).is_some_and(|lease| lease.granted <= start.grants);
+            // The lease may have been renewed or revoked meanwhile, and its ID reused.
+            let is_inherited =
+                leases.get(&id).is_some_and(|lease| lease.grant_sequence <= start.grant_count);
             if is_inherited && clock.deadline(id).is_none() {
-                clock.set(id, start.at, start.spread(deadline));
+                clock.set(id, start.started_at, start.spread(deadline));
             }
         }
     }
 
     fn tick(&mut self, now: Duration) {
-        // Otherwise a series of calls would do all of it, without a pause.
-        if self.unclocked.len() <= self.step {
+        // Leave a larger backlog to `advance`: a series of calls would drain it without yielding.
+        if self.without_deadline.len() <= self.batch_size {
             self.start_new_leases(now);
         }
     }
 
-    /// Sets the deadlines of one step's new leases. They start late rather than early: a lease may
-    /// live slightly longer than promised, but not shorter.
+    /// Sets the deadlines of one batch of new leases. They start late rather than early: a lease
+    /// may live slightly longer than its TTL, but never shorter.
     fn start_new_leases(&mut self, now: Duration) {
-        let State { leases, clock: Some(clock), unclocked, unstored, step, .. } = self else {
+        let LessorState {
+            leases,
+            clock: Some(clock),
+            without_deadline,
+            unpersisted,
+            batch_size,
+            ..
+        } = self
+        else {
             return;
         };
-        for id in unclocked.drain(..unclocked.len().min(*step)) {
-            unstored.as_mut().map(|unstored| unstored.insert(id));
+        for id in without_deadline.drain(..without_deadline.len().min(*batch_size)) {
+            unpersisted.as_mut().map(|unpersisted| unpersisted.insert(id));
             if let Some(lease) = leases.get(&id).filter(|_| clock.deadline(id).is_none()) {
                 clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
             }
@@ -716,12 +767,13 @@ impl State {
 }
 
 impl Lease {
-    /// See [`Renewals`]. Other checkpoints have less than the TTL.
+    /// Whether the checkpoint is a renewal mark (see [`Renewals`]). Ordinary checkpoints hold less
+    /// than the full TTL.
     fn is_marked(&self) -> bool {
         self.remaining_ttl == self.ttl
     }
 
-    fn left(&self) -> Duration {
+    fn remaining_time(&self) -> Duration {
         seconds(if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl })
     }
 

@@ -11,28 +11,29 @@
 //!   revoke ─► gone, keys returned for deletion        due_checkpoints ─► propose checkpoint
 //! ```
 //!
-//! Entries contain no times of day. Only the leader measures time, and its conclusions (revoke this
-//! lease, that one has 40 s left) become entries. So the replicated part is a function of the log,
-//! and a wrong clock on one member can only make a proposal too early or too late.
+//! Entries contain no wall-clock times. Only the leader measures time, and its decisions (revoke
+//! this lease, that lease has 40 s left) become entries. So the replicated state is a function of
+//! the log, and a wrong clock on one member can only cause a proposal to be made too early or too
+//! late.
 //!
-//! A new leader does not know when its predecessor saw the last renewal. So every lease starts
-//! again with its full TTL or, if there is a checkpoint, with the time left at that checkpoint,
-//! plus one election timeout, during which it could not be renewed. The clock starts only when the
-//! leader has applied the entries of earlier terms, because it accepts no renewal before.
+//! A new leader does not know when its predecessor saw the last renewal. So every lease restarts
+//! with its full TTL or, if there is a checkpoint, with the time left at that checkpoint, plus one
+//! election timeout, during which it could not be renewed. The clock starts only when the leader
+//! has applied the entries of earlier terms, because it accepts no keep-alive until then.
 //! Checkpoints limit how much longer a lease can live if elections are frequent (Kubernetes
 //! #65497). A host that restarts its members often can store the times of renewals instead
 //! (`renewals`).
 //!
 //! Invariants:
-//! - An expired lease is never renewed: between its deadline and the revocation it only waits for
-//!   the log, and its holder must not be told otherwise (LEASE-05).
+//! - An expired lease is never renewed: between its deadline and its revocation it is only waiting
+//!   for the revoke entry to be applied, and its holder must not be told otherwise (LEASE-05).
 //! - A lease never expires earlier than its TTL after the last confirmed renewal.
 //! - A lease does not expire while renewals keep reaching the leader, however late it responds.
 //! - After a change of leader at most 750 leases expire in any second (LEASE-08).
-//! - No call holds the lock for more than one step's leases or keys, except those for the edge and
-//!   the laboratory, which have one thread.
+//! - No call holds the lock for more than one batch of leases or keys, except the calls for the
+//!   edge and the laboratory, which are single-threaded.
 //!
-//! Not here: proposing, waiting for a quorum, forwarding to the leader and the limits of TTLs (all
+//! Handled elsewhere: proposing, waiting for a quorum, forwarding to the leader and TTL limits (all
 //! in `node`), and deleting the keys of a revoked lease (`apply`).
 //!
 //! Sources: etcd's `server/lease` and its documentation of leases, and Gray and Cheriton's "Leases:
@@ -40,13 +41,13 @@
 
 mod clock;
 mod lessor;
+mod promotion;
 mod renewals;
-mod start;
 mod throttle;
 
-pub use lessor::{LeasePlace, LeaseView, Lessor, Renewal, TimeToLive, key_weight};
-pub use renewals::Renewed;
-pub use throttle::{Admission, GrantThrottle};
+pub use lessor::{LeaseSortKey, LeaseView, Lessor, Renewal, TimeToLive, key_weight};
+pub use renewals::RenewalRecord;
+pub use throttle::{GrantAdmission, GrantThrottle};
 
 #[cfg(test)]
 mod tests;

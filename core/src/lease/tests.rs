@@ -1,4 +1,4 @@
-//! Tests both parts of the lessor, with the time as an argument.
+//! Tests the lessor's replicated state and its lease clock, with the time passed as an argument.
 
 use std::future::Future;
 use std::pin::pin;
@@ -22,7 +22,7 @@ fn at(seconds: u64) -> Duration {
 }
 
 /// A leader's lessor with these leases (ID, TTL), which all start at `now`.
-fn leader(now: Duration, leases: &[(i64, i64)]) -> Lessor {
+fn primary_lessor(now: Duration, leases: &[(i64, i64)]) -> Lessor {
     let lessor = Lessor::default();
     for &(id, ttl) in leases {
         lessor.grant(id, ttl).unwrap();
@@ -37,11 +37,11 @@ fn keys_of(lessor: &Lessor, id: i64) -> Vec<Bytes> {
     keys
 }
 
-fn listed(lessor: &Lessor) -> Vec<i64> {
-    let mut places = Vec::new();
-    assert_eq!(lessor.list(i64::MIN, &mut places), None);
-    places.sort();
-    places.iter().map(|place| place.id).collect()
+fn listed_ids(lessor: &Lessor) -> Vec<i64> {
+    let mut sort_keys = Vec::new();
+    assert_eq!(lessor.list(i64::MIN, &mut sort_keys), None);
+    sort_keys.sort();
+    sort_keys.iter().map(|sort_key| sort_key.id).collect()
 }
 
 fn remaining(lessor: &Lessor, id: i64, now: Duration) -> i64 {
@@ -49,7 +49,7 @@ fn remaining(lessor: &Lessor, id: i64, now: Duration) -> i64 {
 }
 
 #[test]
-fn lease_01_grant_refuses_zero_and_taken_ids_and_takes_negative_ones() {
+fn lease_01_grant_rejects_zero_and_duplicate_ids_and_accepts_negative_ones() {
     let lessor = Lessor::default();
     assert_eq!(lessor.grant(0, 10), Err(Error::LeaseNotFound));
     assert_eq!(lessor.grant(-7, 10), Ok(()));
@@ -59,7 +59,7 @@ fn lease_01_grant_refuses_zero_and_taken_ids_and_takes_negative_ones() {
 }
 
 #[test]
-fn lease_02_grant_refuses_a_too_large_ttl() {
+fn lease_02_grant_rejects_a_too_large_ttl() {
     let lessor = Lessor::default();
     assert_eq!(lessor.grant(1, MAX_LEASE_TTL + 1), Err(Error::LeaseTTLTooLarge));
     assert_eq!(lessor.grant(1, MAX_LEASE_TTL), Ok(()));
@@ -69,7 +69,7 @@ fn lease_02_grant_refuses_a_too_large_ttl() {
 
 #[test]
 fn lease_03_leases_expire_in_order_of_their_deadlines_and_within_the_limit() {
-    let lessor = leader(at(100), &[(1, 30), (2, 10), (3, 20), (4, 20)]);
+    let lessor = primary_lessor(at(100), &[(1, 30), (2, 10), (3, 20), (4, 20)]);
     assert_eq!(lessor.expired(at(109), 10), []);
     assert_eq!(lessor.expired(at(130), 3), [2, 3, 4]);
     assert_eq!(lessor.expired(at(130), 3), [1]);
@@ -78,7 +78,7 @@ fn lease_03_leases_expire_in_order_of_their_deadlines_and_within_the_limit() {
 
 #[test]
 fn lease_03_a_lease_whose_revoke_was_lost_is_reported_again() {
-    let lessor = leader(at(0), &[(1, 2)]);
+    let lessor = primary_lessor(at(0), &[(1, 2)]);
     assert_eq!(lessor.expired(at(2), 10), [1]);
     assert_eq!(lessor.expired(at(4), 10), []);
     assert_eq!(lessor.expired(at(5), 10), [1]);
@@ -88,7 +88,7 @@ fn lease_03_a_lease_whose_revoke_was_lost_is_reported_again() {
 
 #[test]
 fn lease_03_only_the_leader_has_a_clock() {
-    let lessor = leader(at(0), &[(1, 2)]);
+    let lessor = primary_lessor(at(0), &[(1, 2)]);
     assert!(lessor.is_primary());
     lessor.demote();
     assert!(!lessor.is_primary());
@@ -111,7 +111,7 @@ fn lease_04_revoke_returns_the_keys_sorted() {
 }
 
 #[test]
-fn lease_04_keys_of_unknown_leases_are_left_alone() {
+fn lease_04_attach_and_detach_ignore_unknown_leases() {
     let lessor = Lessor::default();
     lessor.attach(0, Bytes::from("a"));
     lessor.attach(9, Bytes::from("a"));
@@ -122,7 +122,7 @@ fn lease_04_keys_of_unknown_leases_are_left_alone() {
 
 #[test]
 fn lease_05_renewal_gives_the_full_ttl() {
-    let lessor = leader(at(0), &[(1, 10)]);
+    let lessor = primary_lessor(at(0), &[(1, 10)]);
     let renewed = Renewal::Renewed { ttl: 10, clear_checkpoint: false };
     assert_eq!(lessor.renew(1, at(9)), renewed);
     assert_eq!(lessor.expired(at(18), 10), []);
@@ -133,7 +133,7 @@ fn lease_05_renewal_gives_the_full_ttl() {
 
 #[test]
 fn lease_05_an_expired_lease_does_not_revive() {
-    let lessor = leader(at(0), &[(1, 10)]);
+    let lessor = primary_lessor(at(0), &[(1, 10)]);
     assert_eq!(lessor.renew(1, at(10)), Renewal::Expired);
     assert_eq!(lessor.expired(at(10), 10), [1]);
     assert_eq!(lessor.renew(1, at(11)), Renewal::Expired);
@@ -153,12 +153,12 @@ impl Wake for CountingWaker {
 
 #[test]
 fn lease_05_renewing_an_expired_lease_waits_until_it_is_revoked() {
-    let lessor = leader(at(0), &[(1, 10), (2, 10)]);
+    let lessor = primary_lessor(at(0), &[(1, 10), (2, 10)]);
     let count = Arc::new(CountingWaker::default());
     let waker = Waker::from(count.clone());
     let mut context = Context::from_waker(&waker);
-    let mut first = pin!(lessor.settled(1));
-    let mut second = pin!(lessor.settled(2));
+    let mut first = pin!(lessor.wait_revoked(1));
+    let mut second = pin!(lessor.wait_revoked(2));
     assert!(first.as_mut().poll(&mut context).is_pending());
     assert!(first.as_mut().poll(&mut context).is_pending());
     assert!(second.as_mut().poll(&mut context).is_pending());
@@ -166,7 +166,7 @@ fn lease_05_renewing_an_expired_lease_waits_until_it_is_revoked() {
     assert_eq!(count.0.load(Ordering::Relaxed), 1);
     assert!(first.as_mut().poll(&mut context).is_ready());
     assert!(second.as_mut().poll(&mut context).is_pending());
-    // The new leader decides about the other lease.
+    // Demotion wakes the other waiter: its lease is now up to the new leader.
     lessor.demote();
     assert_eq!(count.0.load(Ordering::Relaxed), 2);
     assert!(second.as_mut().poll(&mut context).is_ready());
@@ -174,8 +174,8 @@ fn lease_05_renewing_an_expired_lease_waits_until_it_is_revoked() {
 
 #[test]
 fn lease_08_the_clock_of_a_new_term_replaces_the_old_one() {
-    let lessor = leader(at(0), &[(1, 10)]);
-    let mut settled = pin!(lessor.settled(1));
+    let lessor = primary_lessor(at(0), &[(1, 10)]);
+    let mut settled = pin!(lessor.wait_revoked(1));
     let count = Arc::new(CountingWaker::default());
     let waker = Waker::from(count.clone());
     let mut context = Context::from_waker(&waker);
@@ -183,7 +183,7 @@ fn lease_08_the_clock_of_a_new_term_replaces_the_old_one() {
     assert!(settled.as_mut().poll(&mut context).is_pending());
     promote(&lessor, at(11), NO_EXTENSION);
     assert_eq!(remaining(&lessor, 1, at(11)), 10);
-    // The task that waited for the revocation by the old clock continues.
+    // The task that was waiting for a revocation under the old clock is woken.
     assert_eq!(count.0.load(Ordering::Relaxed), 1);
     assert!(settled.as_mut().poll(&mut context).is_ready());
     let renewed = lessor.renew(1, at(12));
@@ -192,7 +192,7 @@ fn lease_08_the_clock_of_a_new_term_replaces_the_old_one() {
 
 #[test]
 fn lease_06_time_to_live_counts_whole_seconds_and_sorts_keys() {
-    let lessor = leader(at(0), &[(1, 10)]);
+    let lessor = primary_lessor(at(0), &[(1, 10)]);
     lessor.attach(1, Bytes::from("b"));
     lessor.attach(1, Bytes::from("a"));
     let known = lessor.time_to_live(1, Duration::from_millis(500)).unwrap();
@@ -205,22 +205,22 @@ fn lease_06_time_to_live_counts_whole_seconds_and_sorts_keys() {
 
 #[test]
 fn lease_07_the_leader_lists_the_next_to_expire_first() {
-    let lessor = leader(at(0), &[(1, 30), (2, 10), (3, 20)]);
-    assert_eq!(listed(&lessor), [2, 3, 1]);
+    let lessor = primary_lessor(at(0), &[(1, 30), (2, 10), (3, 20)]);
+    assert_eq!(listed_ids(&lessor), [2, 3, 1]);
     assert_eq!(lessor.count(), 3);
     lessor.renew(2, at(9));
     lessor.renew(2, at(18));
-    assert_eq!(listed(&lessor), [3, 2, 1]);
+    assert_eq!(listed_ids(&lessor), [3, 2, 1]);
     lessor.demote();
-    assert_eq!(listed(&lessor), [1, 2, 3]);
+    assert_eq!(listed_ids(&lessor), [1, 2, 3]);
     // Leases with equal deadlines are ordered by when they were granted.
-    let lessor = leader(at(0), &[(5, 10), (3, 10), (4, 10)]);
-    assert_eq!(listed(&lessor), [5, 3, 4]);
+    let lessor = primary_lessor(at(0), &[(5, 10), (3, 10), (4, 10)]);
+    assert_eq!(listed_ids(&lessor), [5, 3, 4]);
 }
 
 #[test]
 fn lease_08_a_new_leader_starts_every_lease_over_plus_one_election_timeout() {
-    let lessor = leader(at(0), &[(1, 10)]);
+    let lessor = primary_lessor(at(0), &[(1, 10)]);
     lessor.demote();
     promote(&lessor, at(100), at(1));
     assert_eq!(lessor.expired(at(110), 10), []);
@@ -228,8 +228,8 @@ fn lease_08_a_new_leader_starts_every_lease_over_plus_one_election_timeout() {
 }
 
 #[test]
-fn lease_08_a_checkpointed_lease_starts_at_what_was_left() {
-    let lessor = leader(at(0), &[(1, 1000)]);
+fn lease_08_a_checkpointed_lease_resumes_with_its_remaining_ttl() {
+    let lessor = primary_lessor(at(0), &[(1, 1000)]);
     assert_eq!(lessor.due_checkpoints(at(299), 10), []);
     let checkpoints = lessor.due_checkpoints(at(300), 10);
     assert_eq!(checkpoints, [LeaseCheckpoint { id: 1, remaining_ttl: 700 }]);
@@ -238,7 +238,7 @@ fn lease_08_a_checkpointed_lease_starts_at_what_was_left() {
     lessor.demote();
     promote(&lessor, at(5000), NO_EXTENSION);
     assert_eq!(remaining(&lessor, 1, at(5000)), 700);
-    // Renewing it must remove the checkpoint, which takes another entry.
+    // A renewal must clear the checkpoint, which takes another entry.
     assert_eq!(lessor.renew(1, at(5001)), Renewal::Renewed { ttl: 1000, clear_checkpoint: true });
     assert_eq!(remaining(&lessor, 1, at(5001)), 1000);
     lessor.checkpoint(1, 0);
@@ -246,8 +246,8 @@ fn lease_08_a_checkpointed_lease_starts_at_what_was_left() {
 }
 
 #[test]
-fn lease_08_a_checkpoint_under_way_does_not_outlive_a_renewal() {
-    let lessor = leader(at(0), &[(1, 1000)]);
+fn lease_08_an_in_flight_checkpoint_does_not_outlive_a_renewal() {
+    let lessor = primary_lessor(at(0), &[(1, 1000)]);
     assert_eq!(lessor.due_checkpoints(at(300), 10).len(), 1);
     // The checkpoint is proposed but not applied yet, so the entry that removes it must come later
     // in the log.
@@ -256,7 +256,8 @@ fn lease_08_a_checkpoint_under_way_does_not_outlive_a_renewal() {
     lessor.checkpoint(1, 700);
     lessor.checkpoint(1, 0);
     assert_eq!(lessor.renew(1, at(302)), renewed(false));
-    // Another leader's log may lack the checkpoint; there, what is applied counts.
+    // Another leader's log may lack the checkpoint, so after a promotion only applied checkpoints
+    // count.
     assert_eq!(lessor.due_checkpoints(at(602), 10).len(), 1);
     promote(&lessor, at(603), NO_EXTENSION);
     assert_eq!(lessor.renew(1, at(604)), renewed(false));
@@ -264,7 +265,7 @@ fn lease_08_a_checkpoint_under_way_does_not_outlive_a_renewal() {
 
 #[test]
 fn lease_08_checkpoints_come_every_five_minutes_while_more_is_left() {
-    let lessor = leader(at(0), &[(1, 300), (2, 700), (3, 901)]);
+    let lessor = primary_lessor(at(0), &[(1, 300), (2, 700), (3, 901)]);
     assert_eq!(lessor.due_checkpoints(at(300), 1), [LeaseCheckpoint { id: 2, remaining_ttl: 400 }]);
     assert_eq!(lessor.due_checkpoints(at(300), 9), [LeaseCheckpoint { id: 3, remaining_ttl: 601 }]);
     assert_eq!(lessor.due_checkpoints(at(599), 9), []);
@@ -280,7 +281,7 @@ fn lease_08_checkpoints_come_every_five_minutes_while_more_is_left() {
 
 #[test]
 fn lease_08_leases_that_are_renewed_in_time_have_no_checkpoints() {
-    let lessor = leader(at(0), &[(1, 600)]);
+    let lessor = primary_lessor(at(0), &[(1, 600)]);
     for renewal in 1..20 {
         lessor.renew(1, at(200 * renewal));
         assert_eq!(lessor.due_checkpoints(at(200 * renewal + 199), 9), []);
@@ -312,7 +313,7 @@ fn lease_08_after_a_promotion_at_most_750_leases_expire_in_a_second() {
 
 #[test]
 fn lease_08_a_lease_granted_on_the_leader_lives_its_ttl_at_least() {
-    let lessor = leader(at(0), &[]);
+    let lessor = primary_lessor(at(0), &[]);
     lessor.grant(1, 10).unwrap();
     lessor.tick(at(5));
     lessor.grant(2, 10).unwrap();
@@ -342,11 +343,11 @@ fn lease_records_and_attachments_survive_a_restart() {
 
 #[test]
 fn lease_restore_replaces_everything() {
-    let lessor = leader(at(0), &[(1, 10), (2, 10)]);
+    let lessor = primary_lessor(at(0), &[(1, 10), (2, 10)]);
     lessor.attach(1, Bytes::from("old"));
     lessor.restore([LeaseRecord { id: 1, ttl: 30, remaining_ttl: 0 }], [(1, Bytes::from("new"))]);
     assert!(!lessor.is_primary());
-    assert_eq!(listed(&lessor), [1]);
+    assert_eq!(listed_ids(&lessor), [1]);
     assert_eq!(keys_of(&lessor, 1), ["new"]);
 }
 
@@ -370,7 +371,7 @@ fn lease_08_a_new_leader_serves_while_it_starts_its_clock_in_steps() {
 }
 
 #[test]
-fn lease_08_the_end_of_a_term_stops_the_start_and_frees_the_clock_in_steps() {
+fn lease_08_demotion_cancels_the_promotion_and_frees_the_clock_in_steps() {
     let lessor = Lessor::default().with_step(8);
     (1..=20).for_each(|id| lessor.grant(id, 10).unwrap());
     promote(&lessor, at(0), NO_EXTENSION);
@@ -383,7 +384,7 @@ fn lease_08_the_end_of_a_term_stops_the_start_and_frees_the_clock_in_steps() {
 
 /// Starts the clock of a leader that has nothing left to apply when it is elected.
 fn promote(lessor: &Lessor, now: Duration, extend: Duration) {
-    lessor.note_elected(1, now);
+    lessor.record_elected(1, now);
     assert!(lessor.promote(1, now, extend));
 }
 
@@ -392,7 +393,7 @@ fn lease_08_the_clock_starts_once_in_its_term_when_the_leader_has_caught_up() {
     for (caught_up, deadline) in [(100, 112), (101, 112), (130, 140)] {
         let lessor = Lessor::default();
         lessor.grant(1, 10).unwrap();
-        lessor.note_elected(2, at(100));
+        lessor.record_elected(2, at(100));
         assert_eq!(lessor.expired(at(caught_up), 10), []);
         assert!(!lessor.promote(1, at(caught_up), at(2)));
         assert!(lessor.promote(2, at(caught_up), at(2)));
@@ -400,20 +401,20 @@ fn lease_08_the_clock_starts_once_in_its_term_when_the_leader_has_caught_up() {
         assert_eq!(lessor.next_expiry(), Some(at(deadline)));
     }
     let lessor = Lessor::default();
-    lessor.note_elected(2, at(0));
+    lessor.record_elected(2, at(0));
     lessor.demote();
     assert!(!lessor.promote(2, at(1), at(2)));
 }
 
 #[test]
-fn lease_05_an_arriving_renewal_holds_a_lease_but_does_not_revive_it() {
+fn lease_05_an_in_flight_renewal_extends_a_lease_but_does_not_revive_it() {
     let lessor = Lessor::default();
     lessor.grant(1, 10).unwrap();
     promote(&lessor, at(0), NO_EXTENSION);
-    lessor.hold(1, at(9), at(7));
+    lessor.extend_for_renewal(1, at(9), at(7));
     assert_eq!(lessor.expired(at(18), 10), []);
     assert_eq!(lessor.expired(at(20), 10), [1]);
-    lessor.hold(1, at(20), at(7));
+    lessor.extend_for_renewal(1, at(20), at(7));
     assert_eq!(lessor.renew(1, at(21)), Renewal::Expired);
     assert_eq!(lessor.expiry_lag(at(21)), at(2));
     lessor.revoke(1).unwrap();
