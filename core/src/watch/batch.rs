@@ -1,12 +1,12 @@
 //! The events that one pass over some revisions found for a stream's watchers.
 //!
-//! A batch contains the revisions once and, for each watcher, the positions of its events in them.
-//! Each response is made only when the consumer asks for it. Previous values are read then, and
+//! A batch holds each revision once and, for each watcher, the locations of its events in them.
+//! Responses are built lazily, when the consumer polls for them. Previous values are read then, and
 //! nothing is copied in advance.
 //!
-//! A message begins with its length, and a watcher without fragments must get a revision in one
+//! A message is length-prefixed, and a watcher without fragments must get a revision in one
 //! message. So the events of a long response are read twice: to measure it, and to send it in
-//! pieces. A compaction in between can shorten them, and the response then cannot be completed.
+//! chunks. A compaction in between can shorten them, and the response then cannot be completed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,57 +14,58 @@ use std::task::Poll;
 
 use super::RevisionEvents;
 use super::hub::Hub;
-use super::previous::{PreviousValues, Source};
-use super::stored::{Read, StoredEvents};
+use super::oversized::{OversizedReader, ReadOutcome};
+use super::prev_values::{BatchPrevCache, EventSource};
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
-use crate::error::{Answer, Code, Error, Fatal};
+use crate::error::{ApplyResult, Code, Error, Fatal};
 use crate::limits::{GRPC_OVERHEAD_BYTES, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
 use crate::mvcc::encoded::field_length;
 use prost::Message;
 
 /// What protobuf adds to a message in a list, in bytes: a tag and a length.
 const FRAMING_BYTES: usize = 6;
-/// The number of `events` in `WatchResponse`, its last field.
+/// The protobuf field number of `events` in `WatchResponse`, its last field.
 const EVENTS_FIELD: u32 = 11;
 /// The maximum size of a response without events, in bytes.
 const EMPTY_RESPONSE_BYTES: usize = 64;
-/// The work of one step, as bytes that are read; and what an event and a lookup of its previous
-/// value count.
+/// The work budget of one step, in bytes read, and the bytes charged for an event and for a lookup
+/// of its previous value.
 const STEP_BYTES: usize = 1 << 20;
 const EVENT_WORK: usize = 64;
 const LOOKUP_WORK: usize = 512;
 
-/// Events of some revisions for some watchers.
+/// The events of some revisions, and their pending deliveries to a stream's watchers.
 #[derive(Default)]
 pub(super) struct Batch {
     entries: Vec<Arc<RevisionEvents>>,
     deliveries: VecDeque<Delivery>,
     /// Whether some fragments of the first delivery were sent, and more follow.
     fragmented: bool,
-    /// The beginning of the first delivery's next response.
-    draft: Option<Draft>,
+    /// The partly built next response of the first delivery.
+    draft: Option<DraftResponse>,
     /// The rest of the last response, if it was returned without all of its events.
-    unsent: Option<Box<Unsent>>,
-    /// The work since the last response, piece or pause.
+    unsent: Option<Box<UnsentTail>>,
+    /// The work done since the last response, chunk or yield.
     work: usize,
-    previous: PreviousValues,
-    /// The last response, if the next delivery has the same events.
-    repeatable: Option<Repeatable>,
+    previous: BatchPrevCache,
+    /// Set if the next delivery has the same events as the last response, which may then be reused.
+    reuse_key: Option<ReuseKey>,
 }
 
-/// The options of the watcher for which a response was made.
+/// The watcher options that a response was built with. It can be reused for a watcher with equal
+/// options.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Repeatable {
+struct ReuseKey {
     prev_kv: bool,
     fragment: bool,
     compacted: i64,
 }
 
-impl Repeatable {
-    fn of(watcher: &Watcher) -> Repeatable {
-        Repeatable {
+impl ReuseKey {
+    fn for_watcher(watcher: &Watcher) -> ReuseKey {
+        ReuseKey {
             prev_kv: watcher.prev_kv,
             fragment: watcher.fragment,
             compacted: watcher.compacted,
@@ -75,105 +76,110 @@ impl Repeatable {
 /// The events for one watcher, in one response or, if that would be too large, several.
 #[derive(Clone)]
 struct Delivery {
-    /// The stream's own number for the watcher, because IDs may be reused.
+    /// The watcher's serial number within the stream. Unlike watch IDs, serials are never reused.
     serial: u64,
-    events: Events,
+    events: DeliveryEvents,
     /// The position in `events` at which the next response begins.
     next: u32,
-    /// With the last of these events, the watcher has everything up to this revision.
+    /// The revision up to which the watcher is complete once all these events are sent.
     revision: i64,
 }
 
 #[derive(Clone)]
-enum Events {
-    /// Events of the batch's revisions. A position is an index.
-    Held(VecDeque<Place>),
-    /// Those of the batch's revision with this index that the watcher wants. A position is an index
-    /// in that revision.
+enum DeliveryEvents {
+    /// Events of the batch's revisions that have already been matched. A position is an index into
+    /// this list.
+    Matched(VecDeque<EventLocation>),
+    /// The events of the batch's revision at this index, which are matched against the watcher
+    /// lazily. A position is an index into that revision's events.
     Unmatched(usize),
-    /// Those of the delivery's revision, which is unlisted. A position is a sub-revision.
-    Stored(Box<StoredEvents>),
+    /// The events of an oversized revision, which are read from the history. A position is a
+    /// sub-revision.
+    Oversized(Box<OversizedReader>),
 }
 
 impl Delivery {
-    fn places(&self) -> Option<&VecDeque<Place>> {
+    fn locations(&self) -> Option<&VecDeque<EventLocation>> {
         match &self.events {
-            Events::Held(places) => Some(places),
-            Events::Unmatched(_) | Events::Stored(_) => None,
+            DeliveryEvents::Matched(locations) => Some(locations),
+            DeliveryEvents::Unmatched(_) | DeliveryEvents::Oversized(_) => None,
         }
     }
 
-    /// `position` must be that of an event.
-    fn source(&self, position: u32) -> Source {
+    /// Where the event at `position` comes from. There must be an event at that position.
+    fn source(&self, position: u32) -> EventSource {
         match &self.events {
-            Events::Held(places) => Source::Batch(places[position as usize]),
-            Events::Unmatched(index) => Source::Batch(Place::new(*index, position as usize)),
-            Events::Stored(_) => Source::History,
+            DeliveryEvents::Matched(locations) => EventSource::Batch(locations[position as usize]),
+            DeliveryEvents::Unmatched(index) => {
+                EventSource::Batch(EventLocation::new(*index, position as usize))
+            }
+            DeliveryEvents::Oversized(_) => EventSource::History,
         }
     }
 }
 
-/// The position of an event: the index of its revision, and its index within that.
+/// The location of an event in a batch: the index of its revision, and its index within that
+/// revision.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(u32, u32);
+pub(super) struct EventLocation(u32, u32);
 
-impl Place {
-    pub(super) fn new(revision: usize, event: usize) -> Place {
+impl EventLocation {
+    pub(super) fn new(revision: usize, event: usize) -> EventLocation {
         // A revision has fewer than 2^31 changes.
-        Place(revision as u32, event as u32)
+        EventLocation(revision as u32, event as u32)
     }
 }
 
-/// The events of a response that is not complete yet.
+/// A response that is still being built.
 #[derive(Default)]
-struct Draft {
+struct DraftResponse {
     events: Vec<Event>,
     /// The position of the next event.
     position: u32,
     /// The encoded size of the events, including those that were only measured.
     bytes: usize,
-    /// The last place where the response may be cut.
-    cut: Option<Cut>,
-    measured: Option<Measured>,
-    /// The removed revision when the draft began. Events up to it get no previous values.
+    /// The last point at which the response may be split.
+    cut: Option<SplitPoint>,
+    measured: Option<MeasuredTail>,
+    /// The history's removed revision when the draft began. Events up to it get no previous values.
     removed: i64,
 }
 
 #[derive(Clone, Copy)]
-struct Cut {
-    /// The number of events before it.
+struct SplitPoint {
+    /// The number of events before the split point.
     events: usize,
     position: u32,
 }
 
-/// The further events of a response, which are not kept.
-struct Measured {
-    /// The position of the first.
+/// The trailing events of a long response, which are measured but not kept in memory.
+struct MeasuredTail {
+    /// The position of the first measured event.
     from: u32,
     revision: i64,
     count: usize,
-    /// The length of their fields in the response.
+    /// The total encoded length of the measured events in the response.
     bytes: usize,
 }
 
-/// Why [`Batch::fill`] has returned.
-enum Filled {
-    /// A step's work is done.
-    Partly,
-    UpTo(Cut),
-    /// The draft has the rest of the delivery.
-    Wholly,
-    /// The watcher ends with this response.
+/// The reason why [`Batch::fill`] returned.
+enum FillOutcome {
+    /// The step's work budget is used up.
+    Yielded,
+    SplitAt(SplitPoint),
+    /// The draft holds all remaining events of the delivery.
+    Complete,
+    /// The watcher is cancelled with this response.
     Cancelled(WatchResponse),
 }
 
-struct Unsent {
-    /// Its `next` is the first event that is not sent.
+struct UnsentTail {
+    /// The delivery, whose `next` is the first unsent event.
     delivery: Delivery,
     /// The position at which the response ends.
     until: u32,
     bytes: usize,
-    /// A copy, because the client may cancel the watcher meanwhile.
+    /// A copy of the watcher, because the client may cancel it while the response is being sent.
     watcher: Watcher,
 }
 
@@ -183,48 +189,53 @@ impl Batch {
     }
 
     /// Adds the events of each watcher from one pass, which covers everything up to `revision`.
-    pub(super) fn deliver(&mut self, found: BTreeMap<u64, VecDeque<Place>>, revision: i64) {
+    pub(super) fn deliver(&mut self, found: BTreeMap<u64, VecDeque<EventLocation>>, revision: i64) {
         let deliveries = found.into_iter();
-        self.deliveries.extend(deliveries.map(|(serial, places)| Delivery {
+        self.deliveries.extend(deliveries.map(|(serial, locations)| Delivery {
             serial,
-            events: Events::Held(places),
+            events: DeliveryEvents::Matched(locations),
             next: 0,
             revision,
         }));
     }
 
-    /// Lets each of `watchers` find its own events in the revision with this `index`, which is
-    /// unlisted or has too many for them all. Those that were `found` before it come first.
+    /// Adds a lazily matched delivery for each of `watchers`, for the revision at `index`, which is
+    /// oversized or has too many events to match for all watchers at once. The events `found` in
+    /// earlier revisions are delivered first.
     pub(super) fn deliver_unmatched<'a>(
         &mut self,
-        mut found: BTreeMap<u64, VecDeque<Place>>,
+        mut found: BTreeMap<u64, VecDeque<EventLocation>>,
         index: usize,
         watchers: impl Iterator<Item = (&'a u64, &'a Watcher)>,
     ) {
         let entry = self.entries[index].clone();
         let revision = entry.revision;
-        found.retain(|_, places| {
-            places.truncate(places.partition_point(|place| *place < Place::new(index, 0)));
-            !places.is_empty()
+        found.retain(|_, locations| {
+            locations.truncate(
+                locations.partition_point(|location| *location < EventLocation::new(index, 0)),
+            );
+            !locations.is_empty()
         });
         self.deliver(found, revision - 1);
         for (&serial, watcher) in watchers {
-            let events = match &entry.unlisted {
-                Some(keys) if watcher.range.touches(keys) => Events::Stored(Box::default()),
+            let events = match &entry.oversized {
+                Some(keys) if watcher.range.may_overlap(keys) => {
+                    DeliveryEvents::Oversized(Box::default())
+                }
                 Some(_) => continue,
-                None => Events::Unmatched(index),
+                None => DeliveryEvents::Unmatched(index),
             };
             self.deliveries.push_back(Delivery { serial, events, next: 0, revision });
         }
     }
 
     /// The oldest revision for which the batch may still read the history.
-    pub(super) fn oldest(&self) -> Option<i64> {
+    pub(super) fn oldest_revision(&self) -> Option<i64> {
         let is_open = !self.deliveries.is_empty() || self.unsent.is_some();
         self.entries.first().filter(|_| is_open).map(|entry| entry.revision)
     }
 
-    /// The watcher that gets the next response.
+    /// The serial of the watcher that gets the next response.
     pub(super) fn next_serial(&self) -> Option<u64> {
         self.deliveries.front().map(|delivery| delivery.serial)
     }
@@ -238,56 +249,58 @@ impl Batch {
     /// Drops the next delivery, because its watcher is gone.
     pub(super) fn skip(&mut self) {
         self.deliveries.pop_front();
-        (self.fragmented, self.draft, self.repeatable) = Default::default();
-        self.release();
+        (self.fragmented, self.draft, self.reuse_key) = Default::default();
+        self.release_if_done();
     }
 
-    /// Takes the next delivery, which is for `watcher`, if its response would be the last one with
-    /// another ID. Returns whether it did.
-    pub(super) fn repeat(&mut self, watcher: &Watcher, hub: &Hub) -> bool {
-        let is_alike = self.repeatable == Some(Repeatable::of(watcher));
-        let Some(delivery) = self.deliveries.pop_front_if(|_| is_alike) else { return false };
-        hub.count_events(delivery.places().map_or(0, VecDeque::len));
-        self.note_whole(&delivery, watcher);
-        self.release();
+    /// Consumes the next delivery, which is for `watcher`, if its response would equal the last one
+    /// except for the watch ID. Returns whether it did.
+    pub(super) fn reuse_response(&mut self, watcher: &Watcher, hub: &Hub) -> bool {
+        let is_reusable = self.reuse_key == Some(ReuseKey::for_watcher(watcher));
+        let Some(delivery) = self.deliveries.pop_front_if(|_| is_reusable) else { return false };
+        hub.count_events(delivery.locations().map_or(0, VecDeque::len));
+        self.update_reuse_key(&delivery, watcher);
+        self.release_if_done();
         true
     }
 
-    /// Notes that the last response had all of `delivery`.
-    fn note_whole(&mut self, delivery: &Delivery, watcher: &Watcher) {
+    /// Records whether the last response, which held all of `delivery`, can be reused for the next
+    /// delivery.
+    fn update_reuse_key(&mut self, delivery: &Delivery, watcher: &Watcher) {
         let next = self.deliveries.front().filter(|it| it.revision == delivery.revision);
-        let alike = next.and_then(Delivery::places).filter(|it| Some(*it) == delivery.places());
-        self.repeatable = alike.map(|_| Repeatable::of(watcher));
+        let identical =
+            next.and_then(Delivery::locations).filter(|it| Some(*it) == delivery.locations());
+        self.reuse_key = identical.map(|_| ReuseKey::for_watcher(watcher));
     }
 
-    /// The next response for `watcher`. It is cut before it exceeds the largest request plus the
-    /// transport's overhead: between two revisions or, for a watcher that accepts fragments,
-    /// between any two events.
+    /// Builds the next response for `watcher`. It is split before it exceeds the largest request
+    /// plus the transport's overhead: between two revisions or, for a watcher that accepts
+    /// fragments, between any two events.
     ///
-    /// `Pending` if a step was not enough for it; the next call continues. `None` if an unmatched
-    /// revision has nothing for the watcher. With `in_pieces`, the later events of a large revision
-    /// are left to [`Batch::next_piece`].
+    /// Returns `Pending` if the step's work budget ran out; the next call continues. Returns `None`
+    /// if a lazily matched revision has no events for the watcher. With `in_chunks`, the later
+    /// events of a large revision are left to [`Batch::next_chunk`].
     pub(super) fn respond(
         &mut self,
         watcher: &Watcher,
         hub: &Hub,
-        in_pieces: bool,
+        in_chunks: bool,
     ) -> Result<Poll<Option<WatchResponse>>, Fatal> {
         let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
-        self.repeatable = None;
+        self.reuse_key = None;
         let mut draft = self.draft.take().unwrap_or_else(|| {
             let removed = hub.history.removed_revision();
-            Draft { position: delivery.next, removed, ..Draft::default() }
+            DraftResponse { position: delivery.next, removed, ..DraftResponse::default() }
         });
-        let filled = self.fill(&mut draft, &mut delivery, watcher, hub, in_pieces)?;
-        let is_valid = !draft.is_outdated(hub.history.removed_revision());
+        let filled = self.fill(&mut draft, &mut delivery, watcher, hub, in_chunks)?;
+        let is_valid = !draft.is_stale(hub.history.removed_revision());
         let cut = match filled {
-            Filled::Cancelled(response) => {
+            FillOutcome::Cancelled(response) => {
                 self.deliveries.push_front(delivery);
                 return Ok(Poll::Ready(Some(response)));
             }
-            Filled::UpTo(cut) if is_valid => Some(cut),
-            Filled::Wholly if is_valid => None,
+            FillOutcome::SplitAt(cut) if is_valid => Some(cut),
+            FillOutcome::Complete if is_valid => None,
             _ => {
                 self.draft = is_valid.then_some(draft);
                 self.deliveries.push_front(delivery);
@@ -296,82 +309,87 @@ impl Batch {
             }
         };
         let response = self.finish(draft, cut, delivery, watcher, hub);
-        self.release();
+        self.release_if_done();
         Ok(Poll::Ready(response))
     }
 
-    /// Adds events to `draft`, for at most the rest of a step.
+    /// Adds events to `draft` until it is complete or the step's work budget runs out.
     fn fill(
         &mut self,
-        draft: &mut Draft,
+        draft: &mut DraftResponse,
         delivery: &mut Delivery,
         watcher: &Watcher,
         hub: &Hub,
-        in_pieces: bool,
-    ) -> Result<Filled, Fatal> {
+        in_chunks: bool,
+    ) -> Result<FillOutcome, Fatal> {
         let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
         while self.work < STEP_BYTES {
             let mut event = match self.read(delivery, &mut draft.position, watcher, hub)? {
-                Read::Event(event) => event,
-                Read::Later { .. } => continue,
-                Read::End => return Ok(Filled::Wholly),
-                Read::Compacted => {
+                ReadOutcome::Event(event) => event,
+                ReadOutcome::Pending { .. } => continue,
+                ReadOutcome::End => return Ok(FillOutcome::Complete),
+                ReadOutcome::Compacted => {
                     let compacted = compacted(watcher.id, hub.history.compact_revision());
-                    return Ok(Filled::Cancelled(compacted));
+                    return Ok(FillOutcome::Cancelled(compacted));
                 }
-                Read::TooMany => {
-                    return Ok(Filled::Cancelled(too_large(watcher.id, delivery.revision)));
+                ReadOutcome::TooManyEvents => {
+                    return Ok(FillOutcome::Cancelled(too_large_response(
+                        watcher.id,
+                        delivery.revision,
+                    )));
                 }
             };
             let is_large = draft.bytes >= limit || draft.events.len() >= WATCH_RESPONSE_EVENTS;
             let next_revision = revision(&event);
             let last = draft.events.last();
             if last.is_some_and(|last| watcher.fragment || revision(last) != next_revision) {
-                draft.cut = Some(Cut { events: draft.events.len(), position: draft.position });
+                draft.cut =
+                    Some(SplitPoint { events: draft.events.len(), position: draft.position });
             }
             if let Some(cut) = draft.cut.filter(|_| is_large) {
-                return Ok(Filled::UpTo(cut));
+                return Ok(FillOutcome::SplitAt(cut));
             }
             let length =
-                self.complete(&mut event, delivery.source(draft.position), watcher, hub)?;
+                self.attach_prev_kv(&mut event, delivery.source(draft.position), watcher, hub)?;
             draft.bytes += length + FRAMING_BYTES;
             if let Some(cut) = draft.cut.filter(|_| draft.bytes >= limit) {
-                return Ok(Filled::UpTo(cut));
+                return Ok(FillOutcome::SplitAt(cut));
             }
             if draft.bytes > hub.options.largest_response_bytes {
-                return Ok(Filled::Cancelled(too_large(watcher.id, next_revision)));
+                return Ok(FillOutcome::Cancelled(too_large_response(watcher.id, next_revision)));
             }
-            match is_large && in_pieces {
+            match is_large && in_chunks {
                 true => draft.measure(next_revision, length),
                 false => draft.events.push(event),
             }
             draft.position += 1;
         }
-        Ok(Filled::Partly)
+        Ok(FillOutcome::Yielded)
     }
 
-    /// Makes the response from `draft`, which ends at `cut` or else with the delivery.
+    /// Builds the response from `draft`. It ends at `cut` or, without one, at the end of the
+    /// delivery.
     fn finish(
         &mut self,
-        draft: Draft,
-        cut: Option<Cut>,
+        draft: DraftResponse,
+        cut: Option<SplitPoint>,
         mut delivery: Delivery,
         watcher: &Watcher,
         hub: &Hub,
     ) -> Option<WatchResponse> {
-        let Draft { mut events, position, measured, .. } = draft;
+        let DraftResponse { mut events, position, measured, .. } = draft;
         if events.is_empty() && !self.fragmented {
             return None;
         }
         events.truncate(cut.map_or(usize::MAX, |cut| cut.events));
         let until = cut.map_or(position, |cut| cut.position);
         hub.count_events(events.len() + measured.as_ref().map_or(0, |measured| measured.count));
-        if let Some(Measured { from, bytes, .. }) = measured {
+        if let Some(MeasuredTail { from, bytes, .. }) = measured {
             let delivery = Delivery { next: from, ..delivery.clone() };
             let watcher = watcher.clone();
-            self.unsent = Some(Box::new(Unsent { delivery, until, bytes, watcher }));
+            self.unsent = Some(Box::new(UnsentTail { delivery, until, bytes, watcher }));
         } else if cut.is_none() && delivery.next == 0 {
-            self.note_whole(&delivery, watcher);
+            self.update_reuse_key(&delivery, watcher);
         }
         let covered = match events.last() {
             Some(last) if cut.is_some() && !watcher.fragment => revision(last),
@@ -392,67 +410,75 @@ impl Batch {
         })
     }
 
-    /// The encoded length of the events that the last response lacks.
+    /// The encoded length of the last response's events that have not been sent yet.
     pub(super) fn unsent_bytes(&self) -> usize {
         self.unsent.as_ref().map_or(0, |unsent| unsent.bytes)
     }
 
-    /// The next of those events, encoded as fields of a `WatchResponse`; none if a step has found
-    /// none. Fails if the events are no longer as long as they were measured.
-    pub(super) fn next_piece(&mut self, hub: &Hub) -> Answer<Vec<u8>> {
+    /// The next chunk of the last response's unsent events, encoded as fields of a `WatchResponse`.
+    /// Empty if this step found none. Fails if the events no longer have their measured length.
+    pub(super) fn next_chunk(&mut self, hub: &Hub) -> ApplyResult<Vec<u8>> {
         let Some(mut unsent) = self.unsent.take() else { return Ok(Ok(Vec::new())) };
-        let Unsent { delivery, until, bytes, watcher } = &mut *unsent;
-        let mut piece = Vec::with_capacity((RANGE_STEP_BYTES * 5 / 4).min(*bytes));
+        let UnsentTail { delivery, until, bytes, watcher } = &mut *unsent;
+        let mut chunk = Vec::with_capacity((RANGE_STEP_BYTES * 5 / 4).min(*bytes));
         let mut position = delivery.next;
-        while piece.len() < RANGE_STEP_BYTES.min(*bytes) && self.work < STEP_BYTES {
+        while chunk.len() < RANGE_STEP_BYTES.min(*bytes) && self.work < STEP_BYTES {
             let mut event = match self.read(delivery, &mut position, watcher, hub)? {
-                Read::Event(event) if position < *until => event,
-                Read::Later { .. } => continue,
-                _ => return Ok(Err(lost_rest())),
+                ReadOutcome::Event(event) if position < *until => event,
+                ReadOutcome::Pending { .. } => continue,
+                _ => return Ok(Err(tail_compacted_error())),
             };
-            self.complete(&mut event, delivery.source(position), watcher, hub)?;
-            prost::encoding::message::encode(EVENTS_FIELD, &event, &mut piece);
+            self.attach_prev_kv(&mut event, delivery.source(position), watcher, hub)?;
+            prost::encoding::message::encode(EVENTS_FIELD, &event, &mut chunk);
             position += 1;
         }
-        let Some(left) = bytes.checked_sub(piece.len()) else { return Ok(Err(lost_rest())) };
+        let Some(left) = bytes.checked_sub(chunk.len()) else {
+            return Ok(Err(tail_compacted_error()));
+        };
         (*bytes, delivery.next, self.work) = (left, position, 0);
         self.unsent = Some(unsent).filter(|_| left > 0);
-        self.release();
-        Ok(Ok(piece))
+        self.release_if_done();
+        Ok(Ok(chunk))
     }
 
-    /// Looks for the first event of `delivery` from `position` on, and moves `position` to it.
+    /// Seeks the first event of `delivery` at or after `position`, and advances `position` to it.
     fn read(
         &mut self,
         delivery: &mut Delivery,
         position: &mut u32,
         watcher: &Watcher,
         hub: &Hub,
-    ) -> Result<Read, Fatal> {
+    ) -> Result<ReadOutcome, Fatal> {
         let read = match &mut delivery.events {
-            Events::Stored(stored) => stored.read(delivery.revision, position, watcher, hub)?,
-            Events::Unmatched(index) => {
+            DeliveryEvents::Oversized(stored) => {
+                stored.read(delivery.revision, position, watcher, hub)?
+            }
+            DeliveryEvents::Unmatched(index) => {
                 let rest = &self.entries[*index].events[*position as usize..];
-                let skipped = rest.iter().take_while(|event| !watcher.wants(event)).count();
+                let skipped = rest.iter().take_while(|event| !watcher.matches(event)).count();
                 *position += skipped as u32;
                 self.work += skipped * EVENT_WORK / 4;
-                rest.get(skipped).cloned().map_or(Read::End, Read::Event)
+                rest.get(skipped).cloned().map_or(ReadOutcome::End, ReadOutcome::Event)
             }
-            Events::Held(places) => places.get(*position as usize).map_or(Read::End, |place| {
-                Read::Event(self.entries[place.0 as usize].events[place.1 as usize].clone())
-            }),
+            DeliveryEvents::Matched(locations) => {
+                locations.get(*position as usize).map_or(ReadOutcome::End, |location| {
+                    ReadOutcome::Event(
+                        self.entries[location.0 as usize].events[location.1 as usize].clone(),
+                    )
+                })
+            }
         };
-        if let Read::Later { work } = read {
+        if let ReadOutcome::Pending { work } = read {
             self.work += work;
         }
         Ok(read)
     }
 
     /// Adds the previous value to `event` if the watcher wants it. Returns the encoded length.
-    fn complete(
+    fn attach_prev_kv(
         &mut self,
         event: &mut Event,
-        source: Source,
+        source: EventSource,
         watcher: &Watcher,
         hub: &Hub,
     ) -> Result<usize, Fatal> {
@@ -465,44 +491,46 @@ impl Batch {
     }
 
     /// Frees the revisions after the last delivery.
-    fn release(&mut self) {
+    fn release_if_done(&mut self) {
         if self.deliveries.is_empty() && self.unsent.is_none() {
             *self = Batch::default();
         }
     }
 }
 
-impl Draft {
+impl DraftResponse {
     /// Counts the event at `position`, whose encoding has this `length`.
     fn measure(&mut self, revision: i64, length: usize) {
-        let first = Measured { from: self.position, revision, count: 0, bytes: 0 };
+        let first = MeasuredTail { from: self.position, revision, count: 0, bytes: 0 };
         let measured = self.measured.get_or_insert(first);
         measured.count += 1;
         measured.bytes += field_length(length);
     }
 
     /// Whether a compaction has removed previous values that may have been measured.
-    fn is_outdated(&self, removed: i64) -> bool {
-        self.measured.as_ref().is_some_and(|Measured { revision, .. }| {
+    fn is_stale(&self, removed: i64) -> bool {
+        self.measured.as_ref().is_some_and(|MeasuredTail { revision, .. }| {
             self.removed < *revision && *revision <= removed
         })
     }
 }
 
-fn lost_rest() -> Error {
+fn tail_compacted_error() -> Error {
     let text = "a compaction has removed the rest of a long watch response; watch again";
     Error::Other(Code::Unavailable, text.to_owned())
 }
 
-/// Ends watcher `id`, whose next revision is compacted (WATCH-09). As in etcd, the response has no
-/// reason and no revision in its header, only the revision from which the client can watch again.
+/// The response that cancels watcher `id`, whose next revision is compacted (WATCH-09). As in etcd,
+/// it has no reason and no revision in its header, only the revision from which the client can
+/// watch again.
 pub(super) fn compacted(id: i64, compact_revision: i64) -> WatchResponse {
     let header = Some(ResponseHeader::default());
     WatchResponse { header, watch_id: id, canceled: true, compact_revision, ..Default::default() }
 }
 
-/// Ends watcher `id` at `revision`. Clients handle it like a compaction, and read the keys again.
-fn too_large(id: i64, revision: i64) -> WatchResponse {
+/// The response that cancels watcher `id` because `revision` is too large. Clients handle it like a
+/// compaction, and read the keys again.
+fn too_large_response(id: i64, revision: i64) -> WatchResponse {
     WatchResponse {
         header: Some(ResponseHeader { revision: revision - 1, ..ResponseHeader::default() }),
         watch_id: id,

@@ -11,20 +11,21 @@ use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS};
 
 /// The unsynced watchers of a stream, grouped by the next revision that they need.
 ///
-/// One read serves a whole group. The groups take turns, so that one with a long way to go does not
-/// delay the others. A group is never moved past the next one, so groups merge when they meet.
+/// One read serves a whole group. The groups are served round-robin, so that one that is far behind
+/// does not starve the others. A group is never moved past the next one, so groups merge when they
+/// meet.
 #[derive(Default)]
 pub(super) struct CatchUp {
     groups: BTreeMap<i64, BTreeSet<u64>>,
-    /// The position of the last group after its turn.
-    last_turn: i64,
+    /// The round-robin cursor: the new position of the group that was served last.
+    last_served: i64,
 }
 
 /// The revisions that were read for a group.
-pub(super) enum Past {
-    /// What the group needs of the revisions from its position to before `next`.
+pub(super) enum CatchUpRead {
+    /// The revisions that the group needs, from its position up to but excluding `next`.
     Slice { entries: Vec<Arc<RevisionEvents>>, next: i64 },
-    /// Older revisions are compacted.
+    /// The group's position is compacted. Holds the compact revision.
     Compacted(i64),
 }
 
@@ -34,7 +35,7 @@ impl CatchUp {
     }
 
     /// The oldest revision that a watcher needs.
-    pub(super) fn oldest(&self) -> Option<i64> {
+    pub(super) fn oldest_revision(&self) -> Option<i64> {
         self.groups.first_key_value().map(|(next, _)| *next)
     }
 
@@ -52,47 +53,47 @@ impl CatchUp {
         }
     }
 
-    /// The group whose turn it is, with its position and the position of the next group (or
-    /// `until`, if there is none). The group is removed; the caller adds its watchers at their new
-    /// position.
-    pub(super) fn take_turn(&mut self, until: i64) -> Option<(i64, i64, BTreeSet<u64>)> {
-        let after = self.groups.range(self.last_turn + 1..).next();
+    /// Removes and returns the next group in round-robin order, with its position and the position
+    /// of the following group (or `until`, if there is none). The caller reinserts its watchers at
+    /// their new position.
+    pub(super) fn pop_next_group(&mut self, until: i64) -> Option<(i64, i64, BTreeSet<u64>)> {
+        let after = self.groups.range(self.last_served + 1..).next();
         let (&from, _) = after.or_else(|| self.groups.first_key_value())?;
         let group = self.groups.remove(&from)?;
         let next_group = self.groups.range(from + 1..).next().map(|(&next, _)| next);
         Some((from, next_group.map_or(until, |next| next.min(until)), group))
     }
 
-    /// Records the group's position after its turn.
-    pub(super) fn end_turn(&mut self, next: i64) {
-        self.last_turn = next;
+    /// Records the new position of the group that was just served.
+    pub(super) fn mark_served(&mut self, next: i64) {
+        self.last_served = next;
     }
 }
 
 /// Reads revisions from `from` to before `until`: at most [`WATCH_BATCH_REVISIONS`] and, after the
 /// first one, at most `max_bytes`. They come from the ring if it still has them, otherwise from the
 /// history. The events outside `ranges` may be left out; `is_dense` says that there are few.
-pub(super) fn read_past(
+pub(super) fn read_missed(
     hub: &Hub,
     (from, until): (i64, i64),
     (ranges, is_dense): (&[KeyRange<&[u8]>], bool),
     max_bytes: usize,
-) -> Result<Past, Fatal> {
+) -> Result<CatchUpRead, Fatal> {
     if from < hub.history.removed_revision() {
-        return Ok(Past::Compacted(hub.history.compact_revision()));
+        return Ok(CatchUpRead::Compacted(hub.history.compact_revision()));
     }
-    if let Some(entries) = hub.recent(from, until, WATCH_BATCH_REVISIONS, max_bytes) {
+    if let Some(entries) = hub.read_ring(from, until, WATCH_BATCH_REVISIONS, max_bytes) {
         let next = entries.last().map_or(until, |entry| entry.revision + 1);
-        return Ok(Past::Slice { entries, next });
+        return Ok(CatchUpRead::Slice { entries, next });
     }
     if !is_dense {
         match hub.history.events_in(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
             Ok(Some((entries, next))) => {
                 let entries = entries.into_iter().map(Arc::new).collect();
-                return Ok(Past::Slice { entries, next });
+                return Ok(CatchUpRead::Slice { entries, next });
             }
             Ok(None) => {}
-            Err(_) => return Ok(Past::Compacted(hub.history.compact_revision())),
+            Err(_) => return Ok(CatchUpRead::Compacted(hub.history.compact_revision())),
         }
     }
     let (mut entries, mut next, mut bytes) = (Vec::new(), from, 0);
@@ -101,28 +102,28 @@ pub(super) fn read_past(
         count = count.min(WATCH_BATCH_REVISIONS - entries.len()).min((until - next) as usize);
         let read = match hub.history.events(next, count)? {
             Ok(read) => read,
-            // Compacted meanwhile, but the revisions that were already read are valid.
+            // A compaction overtook the read, but the revisions that were already read are valid.
             Err(_) if next > from => break,
-            Err(_) => return Ok(Past::Compacted(hub.history.compact_revision())),
+            Err(_) => return Ok(CatchUpRead::Compacted(hub.history.compact_revision())),
         };
         // A read may end early, because its size is limited. Only one that finds nothing or reaches
         // `until` is complete.
         let complete = read.last().is_none_or(|last| last.revision + 1 >= until);
-        let mut cut = false;
+        let mut is_truncated = false;
         for entry in read.into_iter().take_while(|entry| entry.revision < until) {
             bytes += revision_bytes(&entry);
             if bytes > max_bytes && !entries.is_empty() {
-                cut = true;
+                is_truncated = true;
                 break;
             }
             next = entry.revision + 1;
             entries.push(Arc::new(entry));
         }
-        if complete && !cut {
+        if complete && !is_truncated {
             next = until;
         }
         // The revisions are small so far, so read more of them at once.
         count *= 2;
     }
-    Ok(Past::Slice { entries, next })
+    Ok(CatchUpRead::Slice { entries, next })
 }

@@ -1,4 +1,4 @@
-//! The hub: keeps recent revisions in memory, and knows which streams want which keys.
+//! The watch hub: buffers recent revisions in memory, and tracks which streams watch which keys.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 
 use super::interests::Interests;
-use super::previous::SharedPrevious;
+use super::prev_values::SharedPrevCache;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
 use crate::key_range::KeyRange;
 use crate::limits::WATCH_BATCH_EVENTS;
@@ -24,13 +24,13 @@ use crate::sync::Mutex;
 pub struct Hub {
     pub(super) history: Arc<dyn History>,
     pub(super) options: WatchOptions,
-    pub(super) previous: SharedPrevious,
-    state: Mutex<State>,
+    pub(super) previous: SharedPrevCache,
+    state: Mutex<HubState>,
     /// The number of events in responses so far.
     events: AtomicU64,
 }
 
-/// Numbers for metrics.
+/// The hub's gauges and counters, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HubStats {
     pub streams: usize,
@@ -41,7 +41,7 @@ pub struct HubStats {
     pub events: u64,
 }
 
-struct State {
+struct HubState {
     /// The newest published revision.
     published: i64,
     /// The newest revisions, without gaps, up to `published`.
@@ -57,7 +57,7 @@ struct State {
     slow_watchers: usize,
 }
 
-/// The hub's information about a stream.
+/// The state that the hub shares with one stream.
 pub(super) struct StreamSignal {
     id: u64,
     /// The first matching revision that the stream has not processed; 0 if there is none. Only
@@ -66,12 +66,13 @@ pub(super) struct StreamSignal {
     /// The oldest revision that is no longer pending, but that a watcher has not been sent yet; 0
     /// if there is none.
     unsent: AtomicI64,
-    /// When the consumer last asked for a response, in milliseconds, or [`IDLE`].
+    /// When the consumer last polled for a response, in milliseconds, or [`IDLE`].
     read_at: AtomicU64,
     pub(super) waker: AtomicWaker,
 }
 
-/// The consumer has taken all responses, so it is not to blame for the time until the next one.
+/// The value of `read_at` while the consumer has taken all responses, so that idle time does not
+/// count as a stall.
 const IDLE: u64 = u64::MAX;
 
 /// A [`StreamSignal`], ordered by ID so that streams are woken in a fixed order.
@@ -80,7 +81,7 @@ pub(super) struct StreamHandle(pub(super) Arc<StreamSignal>);
 
 /// The position of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Position {
+pub(super) enum StreamPosition {
     /// The hub is closed; there are no more events.
     Closed,
     /// Nothing is pending. This is the next revision that may matter.
@@ -102,7 +103,7 @@ pub(super) struct RingSlice {
 impl Hub {
     /// A hub without streams, at `history`'s current revision.
     pub fn new(history: Arc<dyn History>, options: WatchOptions) -> Arc<Hub> {
-        let state = State {
+        let state = HubState {
             published: history.current_revision(),
             ring: VecDeque::new(),
             ring_bytes: 0,
@@ -114,7 +115,7 @@ impl Hub {
             watchers: 0,
             slow_watchers: 0,
         };
-        let previous = SharedPrevious::default();
+        let previous = SharedPrevCache::default();
         let state = Mutex::new(state);
         Arc::new(Hub { history, options, previous, state, events: AtomicU64::new(0) })
     }
@@ -147,12 +148,12 @@ impl Hub {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         assert_eq!(entry.revision, state.published + 1, "revisions are published once, in order");
-        // Beyond this, it is cheaper to let every stream look at the revision itself.
+        // Beyond this many visits, it is cheaper to wake every stream and let it match the events.
         let mut visits_left = state.streams.len() + WATCH_BATCH_EVENTS;
         for kv in entry.events.iter().filter_map(|event| event.kv.as_ref()) {
             state.interests.visit(&kv.key, &mut |stream| {
                 visits_left = visits_left.saturating_sub(1);
-                if stream.mark(entry.revision) {
+                if stream.mark_pending(entry.revision) {
                     woken.push(stream.clone());
                 }
             });
@@ -160,9 +161,9 @@ impl Hub {
                 break;
             }
         }
-        if entry.unlisted.is_some() || visits_left == 0 {
+        if entry.oversized.is_some() || visits_left == 0 {
             let streams = state.streams.values();
-            woken.extend(streams.filter(|stream| stream.mark(entry.revision)).cloned());
+            woken.extend(streams.filter(|stream| stream.mark_pending(entry.revision)).cloned());
         }
         woken.extend(std::mem::take(&mut state.awaiting));
         state.push(entry, &self.options);
@@ -170,19 +171,19 @@ impl Hub {
         wake_all(woken);
     }
 
-    /// Whether a stream's next revision is among `revisions`, and its consumer has read within
-    /// `patience` (see [`WatchStream::note_reading`]).
+    /// Whether some stream's next revision is among `revisions`, and its consumer has read within
+    /// `stall_timeout` (see [`WatchStream::mark_reading`]).
     pub fn has_readers(
         &self,
         revisions: RangeInclusive<i64>,
         now: Duration,
-        patience: Duration,
+        stall_timeout: Duration,
     ) -> bool {
         self.state.lock().streams.values().any(|stream| {
             let unsent = Some(stream.0.unsent.load(Memory::Acquire)).filter(|unsent| *unsent != 0);
             let mut needed = unsent.into_iter().chain(stream.pending());
             needed.any(|revision| revisions.contains(&revision))
-                && stream.stalled_for(now) < patience
+                && stream.stalled_for(now) < stall_timeout
         })
     }
 
@@ -192,7 +193,7 @@ impl Hub {
     /// # Panics
     /// If the snapshot is older than the last published revision.
     pub fn reset(&self, revision: i64) {
-        self.previous.forget();
+        self.previous.clear();
         let mut state = self.state.lock();
         assert!(revision >= state.published, "a raft snapshot never takes revisions back");
         let missed = state.published + 1;
@@ -203,14 +204,14 @@ impl Hub {
         let streams: Vec<_> = state.streams.values().cloned().collect();
         if revision >= missed {
             streams.iter().for_each(|stream| {
-                stream.mark(missed);
+                stream.mark_pending(missed);
             });
         }
         drop(state);
         wake_all(streams);
     }
 
-    /// Has the task of each stream poll it again.
+    /// Wakes every stream's task, so that it polls its stream again.
     pub fn wake_streams(&self) {
         let streams: Vec<_> = self.state.lock().streams.values().cloned().collect();
         wake_all(streams);
@@ -225,7 +226,7 @@ impl Hub {
         wake_all(streams);
     }
 
-    /// Numbers for metrics.
+    /// Returns the hub's gauges and counters, for metrics.
     pub fn stats(&self) -> HubStats {
         let state = self.state.lock();
         HubStats {
@@ -236,9 +237,9 @@ impl Hub {
         }
     }
 
-    /// Registers a range of `stream`, and returns the stream's position: matching revisions that
-    /// are published later are pending.
-    pub(super) fn join(&self, stream: &StreamHandle, range: &KeyRange<Bytes>) -> i64 {
+    /// Registers a watched range of `stream`, and returns the stream's cursor. Matching revisions
+    /// that are published later become pending for the stream.
+    pub(super) fn subscribe(&self, stream: &StreamHandle, range: &KeyRange<Bytes>) -> i64 {
         let mut state = self.state.lock();
         state.interests.add(range, stream);
         state.watchers += 1;
@@ -246,7 +247,7 @@ impl Hub {
     }
 
     /// Removes a range of `stream`.
-    pub(super) fn leave(&self, stream: &StreamHandle, range: &KeyRange<Bytes>) {
+    pub(super) fn unsubscribe(&self, stream: &StreamHandle, range: &KeyRange<Bytes>) {
         let mut state = self.state.lock();
         state.interests.remove(range, stream);
         state.watchers -= 1;
@@ -263,24 +264,25 @@ impl Hub {
         self.events.fetch_add(events as u64, Memory::Relaxed);
     }
 
-    /// Counts watchers that fell behind, and those that caught up or ended.
+    /// Updates the count of slow watchers: `added` fell behind, and `removed` caught up or were
+    /// cancelled.
     pub(super) fn count_slow(&self, added: usize, removed: usize) {
         let mut state = self.state.lock();
         state.slow_watchers = state.slow_watchers + added - removed;
     }
 
     /// The current position of `stream`.
-    pub(super) fn position(&self, stream: &StreamHandle) -> Position {
+    pub(super) fn position(&self, stream: &StreamHandle) -> StreamPosition {
         let state = self.state.lock();
         let end = state.published + 1;
         match stream.pending() {
-            _ if state.closed => Position::Closed,
-            None => Position::CaughtUp(end),
-            Some(from) if from >= state.low() => Position::Pending(from),
+            _ if state.closed => StreamPosition::Closed,
+            None => StreamPosition::CaughtUp(end),
+            Some(from) if from >= state.oldest_revision() => StreamPosition::Pending(from),
             Some(from) => {
-                stream.keep(from);
+                stream.hold_unsent(from);
                 stream.set_pending(None);
-                Position::Behind { from, cursor: end }
+                StreamPosition::Behind { from, cursor: end }
             }
         }
     }
@@ -299,7 +301,7 @@ impl Hub {
         };
         let entries = state.slice(from, state.published + 1, max_revisions, max_bytes);
         let next = entries.last().map_or(from, |entry| entry.revision + 1);
-        stream.keep(from);
+        stream.hold_unsent(from);
         stream.set_pending((next <= state.published).then_some(next));
         let backlog = usize::try_from(state.published + 1 - from).unwrap_or(usize::MAX);
         RingSlice { entries, backlog }
@@ -314,7 +316,7 @@ impl Hub {
 
     /// Revisions from `from` to before `until`, with the limits of [`Hub::take_pending`]; `None` if
     /// the ring no longer has `from`.
-    pub(super) fn recent(
+    pub(super) fn read_ring(
         &self,
         from: i64,
         until: i64,
@@ -322,7 +324,8 @@ impl Hub {
         max_bytes: usize,
     ) -> Option<Vec<Arc<RevisionEvents>>> {
         let state = self.state.lock();
-        (from >= state.low()).then(|| state.slice(from, until, max_revisions, max_bytes))
+        (from >= state.oldest_revision())
+            .then(|| state.slice(from, until, max_revisions, max_bytes))
     }
 
     /// Whether `revision` is published. If not, `stream` is woken at the next publication.
@@ -343,9 +346,9 @@ impl Hub {
     }
 }
 
-impl State {
+impl HubState {
     /// The oldest revision in the ring; the next one to be published if the ring is empty.
-    fn low(&self) -> i64 {
+    fn oldest_revision(&self) -> i64 {
         self.ring.front().map_or(self.published + 1, |entry| entry.revision)
     }
 
@@ -370,7 +373,7 @@ impl State {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Vec<Arc<RevisionEvents>> {
-        let skipped = usize::try_from(from - self.low()).unwrap_or(0);
+        let skipped = usize::try_from(from - self.oldest_revision()).unwrap_or(0);
         let mut bytes = 0;
         let entries = self.ring.iter().skip(skipped).take(max_revisions);
         entries
@@ -390,9 +393,9 @@ impl StreamHandle {
         (revision != 0).then_some(revision)
     }
 
-    /// Must precede the end of `revision` as a pending one, so that [`Hub::has_readers`] never
-    /// misses it.
-    fn keep(&self, revision: i64) {
+    /// Records `revision` as unsent. Must be called before it stops being pending, so that
+    /// [`Hub::has_readers`] never misses it.
+    fn hold_unsent(&self, revision: i64) {
         let unsent = self.0.unsent.load(Memory::Relaxed);
         self.set_unsent(Some(if unsent == 0 { revision } else { unsent.min(revision) }));
     }
@@ -401,13 +404,13 @@ impl StreamHandle {
         self.0.unsent.store(revision.unwrap_or(0), Memory::Release);
     }
 
-    /// `None` means that the consumer has taken all responses.
+    /// Records when the consumer last read. `None` means that it has taken all responses.
     pub(super) fn set_read_at(&self, now: Option<Duration>) {
         self.0.read_at.store(now.map_or(IDLE, |now| now.as_millis() as u64), Memory::Relaxed);
     }
 
-    /// For how long the consumer has left a response untaken. For one that was idle, that time
-    /// starts now.
+    /// How long the consumer has left a response unread. For an idle consumer, that time starts
+    /// now.
     fn stalled_for(&self, now: Duration) -> Duration {
         let millis = now.as_millis() as u64;
         let read_at =
@@ -420,7 +423,7 @@ impl StreamHandle {
     }
 
     /// Makes `revision` pending unless an earlier one is; returns whether it did.
-    fn mark(&self, revision: i64) -> bool {
+    fn mark_pending(&self, revision: i64) -> bool {
         let first = self.pending().is_none();
         if first {
             self.set_pending(Some(revision));

@@ -1,7 +1,7 @@
-//! Finds who is interested in a key: single keys are in a hash map, intervals in a tree, and each
-//! holder is counted.
+//! Finds the subscribers of a key. Single keys are in a hash map, intervals are in an interval
+//! tree, and subscriptions are reference-counted.
 //!
-//! The hub uses it to find streams, and a stream to find its watchers.
+//! The hub uses this index to find streams, and a stream uses it to find its watchers.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,14 +10,15 @@ use bytes::Bytes;
 use super::intervals::IntervalTree;
 use crate::key_range::KeyRange;
 
-/// Holders of type `T` by the key ranges that they want. A holder may be added several times.
+/// Subscribers of type `T`, indexed by the key ranges that they watch. A subscriber may be added
+/// several times.
 pub(super) struct Interests<T> {
-    keys: HashMap<Bytes, Holders<T>>,
-    intervals: IntervalTree<Holders<T>>,
+    keys: HashMap<Bytes, Subscribers<T>>,
+    intervals: IntervalTree<Subscribers<T>>,
 }
 
-/// How many times each holder was added.
-type Holders<T> = BTreeMap<T, usize>;
+/// How many times each subscriber was added.
+type Subscribers<T> = BTreeMap<T, usize>;
 
 impl<T> Default for Interests<T> {
     fn default() -> Interests<T> {
@@ -26,8 +27,10 @@ impl<T> Default for Interests<T> {
 }
 
 impl<T: Ord + Clone> Interests<T> {
-    pub(super) fn add(&mut self, range: &KeyRange<Bytes>, holder: &T) {
-        let mut add = |holders: &mut Holders<T>| *holders.entry(holder.clone()).or_default() += 1;
+    pub(super) fn add(&mut self, range: &KeyRange<Bytes>, subscriber: &T) {
+        let mut add = |subscribers: &mut Subscribers<T>| {
+            *subscribers.entry(subscriber.clone()).or_default() += 1
+        };
         match range {
             KeyRange::Key(key) => add(self.keys.entry(key.clone()).or_default()),
             KeyRange::Between(start, end) => self.intervals.update(start, Some(end), &mut add),
@@ -35,15 +38,15 @@ impl<T: Ord + Clone> Interests<T> {
         }
     }
 
-    pub(super) fn remove(&mut self, range: &KeyRange<Bytes>, holder: &T) {
-        let mut remove = |holders: &mut Holders<T>| {
-            if let Some(count) = holders.get_mut(holder) {
+    pub(super) fn remove(&mut self, range: &KeyRange<Bytes>, subscriber: &T) {
+        let mut remove = |subscribers: &mut Subscribers<T>| {
+            if let Some(count) = subscribers.get_mut(subscriber) {
                 *count -= 1;
                 if *count == 0 {
-                    holders.remove(holder);
+                    subscribers.remove(subscriber);
                 }
             }
-            holders.is_empty()
+            subscribers.is_empty()
         };
         match range {
             KeyRange::Key(key) => {
@@ -58,11 +61,11 @@ impl<T: Ord + Clone> Interests<T> {
         }
     }
 
-    /// Calls `visitor` for every holder that wants `key`, once for each of its matching ranges.
+    /// Calls `visitor` for every subscriber of `key`, once for each of its matching ranges.
     pub(super) fn visit(&self, key: &[u8], visitor: &mut dyn FnMut(&T)) {
-        if let Some(holders) = self.keys.get(key) {
-            holders.keys().for_each(&mut *visitor);
+        if let Some(subscribers) = self.keys.get(key) {
+            subscribers.keys().for_each(&mut *visitor);
         }
-        self.intervals.visit(key, &mut |holders| holders.keys().for_each(&mut *visitor));
+        self.intervals.visit(key, &mut |subscribers| subscribers.keys().for_each(&mut *visitor));
     }
 }

@@ -5,9 +5,9 @@
 //! all end before the key:
 //!
 //! ```text
-//!                 [d, k) reach z
+//! [d, k) max_end z
 //!               /                \
-//!     [a, c) reach c          [f, z) reach z       search "e": left reaches only c: skipped;
+//! [a, c) max_end c        [f, z) max_end z     search "e": left ends at c: skipped;
 //!                                                  [d, k) hit; right starts after "e": skipped
 //! ```
 //!
@@ -21,7 +21,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// Values by interval. An interval without an end extends to the last key.
+/// A map from key intervals to values. An interval without an end is unbounded.
 pub(super) struct IntervalTree<V> {
     root: Link<V>,
 }
@@ -32,7 +32,7 @@ struct Node<V> {
     start: Bytes,
     end: Option<Bytes>,
     /// The largest end in this subtree.
-    reach: Option<Bytes>,
+    max_end: Option<Bytes>,
     height: usize,
     left: Link<V>,
     right: Link<V>,
@@ -74,7 +74,7 @@ impl<V: Default> IntervalTree<V> {
 
 fn visit<V>(link: &Link<V>, key: &[u8], visitor: &mut dyn FnMut(&V)) {
     let Some(node) = link else { return };
-    if !ends_after(node.reach.as_ref(), key) {
+    if !ends_after(node.max_end.as_ref(), key) {
         return;
     }
     visit(&node.left, key, visitor);
@@ -94,9 +94,9 @@ fn update<V: Default>(
 ) -> Box<Node<V>> {
     let Some(mut node) = link else {
         let (start, end) = (start.clone(), end.cloned());
-        let (reach, value) = (end.clone(), V::default());
+        let (max_end, value) = (end.clone(), V::default());
         let mut node =
-            Box::new(Node { start, end, reach, height: 1, left: None, right: None, value });
+            Box::new(Node { start, end, max_end, height: 1, left: None, right: None, value });
         change(&mut node.value);
         return node;
     };
@@ -105,7 +105,7 @@ fn update<V: Default>(
         Ordering::Greater => node.right = Some(update(node.right.take(), start, end, change)),
         Ordering::Equal => change(&mut node.value),
     }
-    balanced(node)
+    rebalance(node)
 }
 
 fn remove_if<V>(
@@ -118,20 +118,20 @@ fn remove_if<V>(
     match node.compare(start, end) {
         Ordering::Less => node.left = remove_if(node.left.take(), start, end, change),
         Ordering::Greater => node.right = remove_if(node.right.take(), start, end, change),
-        Ordering::Equal if change(&mut node.value) => return joined(node.left, node.right),
+        Ordering::Equal if change(&mut node.value) => return join_subtrees(node.left, node.right),
         Ordering::Equal => {}
     }
-    Some(balanced(node))
+    Some(rebalance(node))
 }
 
 /// Joins two trees whose heights differ by at most one. All intervals of `left` must be before
 /// those of `right`.
-fn joined<V>(left: Link<V>, right: Link<V>) -> Link<V> {
+fn join_subtrees<V>(left: Link<V>, right: Link<V>) -> Link<V> {
     let Some(right) = right else { return left };
     let (mut first, rest) = take_first(right);
     first.left = left;
     first.right = rest;
-    Some(balanced(first))
+    Some(rebalance(first))
 }
 
 /// Splits a tree into its first node and the rest.
@@ -144,7 +144,7 @@ fn take_first<V>(mut node: Box<Node<V>>) -> (Box<Node<V>>, Link<V>) {
         Some(left) => {
             let (first, rest) = take_first(left);
             node.left = rest;
-            (first, Some(balanced(node)))
+            (first, Some(rebalance(node)))
         }
     }
 }
@@ -154,25 +154,25 @@ fn height<V>(link: &Link<V>) -> usize {
 }
 
 /// Restores the balance of `node` and its derived fields. Its subtrees must be valid.
-fn balanced<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
+fn rebalance<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
     if height(&node.left) > height(&node.right) + 1 {
         node.left = node.left.map(|left| {
-            if height(&left.right) > height(&left.left) { rotated_left(left) } else { left }
+            if height(&left.right) > height(&left.left) { rotate_left(left) } else { left }
         });
-        return rotated_right(node);
+        return rotate_right(node);
     }
     if height(&node.right) > height(&node.left) + 1 {
         node.right = node.right.map(|right| {
-            if height(&right.left) > height(&right.right) { rotated_right(right) } else { right }
+            if height(&right.left) > height(&right.right) { rotate_right(right) } else { right }
         });
-        return rotated_left(node);
+        return rotate_left(node);
     }
     node.refresh();
     node
 }
 
-/// Makes the right child, if there is one, the root.
-fn rotated_left<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
+/// Rotates left: the right child, if there is one, becomes the root.
+fn rotate_left<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
     let Some(mut right) = node.right.take() else { return node };
     node.right = right.left.take();
     node.refresh();
@@ -181,8 +181,8 @@ fn rotated_left<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
     right
 }
 
-/// Makes the left child, if there is one, the root.
-fn rotated_right<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
+/// Rotates right: the left child, if there is one, becomes the root.
+fn rotate_right<V>(mut node: Box<Node<V>>) -> Box<Node<V>> {
     let Some(mut left) = node.left.take() else { return node };
     node.left = left.right.take();
     node.refresh();
@@ -199,13 +199,13 @@ impl<V> Node<V> {
 
     /// Recomputes the fields that depend on the children.
     fn refresh(&mut self) {
-        let mut reach = &self.end;
+        let mut max_end = &self.end;
         for child in [&self.left, &self.right].into_iter().flatten() {
-            if compare_ends(child.reach.as_ref(), reach.as_ref()).is_gt() {
-                reach = &child.reach;
+            if compare_ends(child.max_end.as_ref(), max_end.as_ref()).is_gt() {
+                max_end = &child.max_end;
             }
         }
-        self.reach = reach.clone();
+        self.max_end = max_end.clone();
         self.height = 1 + height(&self.left).max(height(&self.right));
     }
 }
@@ -234,9 +234,9 @@ mod tests {
         let (left, right) = (check(&node.left), check(&node.right));
         assert_eq!(node.height, 1 + left.0.max(right.0));
         assert!(left.0.abs_diff(right.0) <= 1);
-        let ends = [&node.left, &node.right].into_iter().flatten().map(|child| &child.reach);
-        let reach = ends.chain([&node.end]).max_by(|a, b| compare_ends(a.as_ref(), b.as_ref()));
-        assert_eq!(Some(&node.reach), reach);
+        let ends = [&node.left, &node.right].into_iter().flatten().map(|child| &child.max_end);
+        let max_end = ends.chain([&node.end]).max_by(|a, b| compare_ends(a.as_ref(), b.as_ref()));
+        assert_eq!(Some(&node.max_end), max_end);
         for (child, order) in [(&node.left, Ordering::Less), (&node.right, Ordering::Greater)] {
             if let Some(child) = child {
                 assert_eq!(node.compare(&child.start, child.end.as_ref()), order);
@@ -259,11 +259,11 @@ mod tests {
             let start = draw(60);
             let end = (draw(8) > 0).then(|| key(start + 1 + draw(20)));
             let start = key(start);
-            let place = list.iter().position(|(s, e, _)| (s, e) == (&start, &end));
+            let position = list.iter().position(|(s, e, _)| (s, e) == (&start, &end));
             if draw(2) == 0 {
                 tree.update(&start, end.as_ref(), &mut |count| *count += 1);
-                match place {
-                    Some(place) => list[place].2 += 1,
+                match position {
+                    Some(position) => list[position].2 += 1,
                     None => list.push((start, end, 1)),
                 }
             } else {
@@ -271,17 +271,17 @@ mod tests {
                     *count -= 1;
                     *count == 0
                 });
-                if let Some(place) = place {
-                    list[place].2 -= 1;
+                if let Some(position) = position {
+                    list[position].2 -= 1;
                     list.retain(|(_, _, count)| *count > 0);
                 }
             }
             assert_eq!(check(&tree.root).1, list.len());
-            let wanted = key(draw(85));
+            let probe = key(draw(85));
             let mut found = 0;
-            tree.visit(&wanted, &mut |count| found += *count);
+            tree.visit(&probe, &mut |count| found += *count);
             let expected = list.iter().filter(|(start, end, _)| {
-                *start <= wanted && end.as_ref().is_none_or(|end| *end > wanted)
+                *start <= probe && end.as_ref().is_none_or(|end| *end > probe)
             });
             assert_eq!(found, expected.map(|(_, _, count)| count).sum());
         }

@@ -14,7 +14,7 @@
 //!   WatchStream   cursor ───────────────────────────────────────►  8 (pending)
 //!     synced watchers   one pass over the ring from the cursor on, for all of them
 //!     unsynced watchers, grouped by revision
-//!       at 2            History: slices of the past, one read per group, groups in turn ...
+//! at 2            History: slices of the past, one read per group, round-robin ...
 //!       at 6            ... and from the ring where it still reaches; merged when they meet
 //!     batch             what the last pass found, as positions; responses are made when pulled
 //! ```
@@ -27,10 +27,11 @@
 //! watcher becomes synced when it reaches the stream's cursor; from then on it gets its events from
 //! the ring.
 //!
-//! A revision with very many events is *unlisted*: the ring and the batches have only the bounds of
-//! its keys, and each watcher reads its events from the history, a page at a time (`stored`).
+//! A revision with very many events is *oversized*: the ring and the batches have only the bounds
+//! of its keys, and each watcher reads its events from the history, a page at a time (the
+//! `oversized` module).
 //!
-//! A new watcher below the compact revision is cancelled. Any other one reads compacted
+//! A new watcher below the compact revision is cancelled. An existing watcher can read compacted
 //! revisions for as long as they are stored, and their removal waits for streams that keep reading
 //! ([`Hub::has_readers`]).
 //!
@@ -40,12 +41,12 @@
 //! - the revision in a response's header is never one of which the watcher still lacks an event
 //!   (WATCH-12); the same holds for progress notifications, which have `cursor - 1` (WATCH-11, etcd
 //!   #15220);
-//! - the time of [`Hub::publish`] depends on the number of matching streams, and it waits for none
+//! - the cost of [`Hub::publish`] depends on the number of matching streams, and it blocks on none
 //!   of them;
 //! - a stream whose consumer is not reading holds at most one batch.
 //!
-//! Not here: the right to watch, the rest of the response header, timers (the caller calls
-//! [`WatchStream::progress_tick`]), and encoding.
+//! This module does not handle watch permissions, the rest of the response header, timers (the
+//! caller calls [`WatchStream::progress_tick`]), or encoding.
 //!
 //! Sources: etcd's `server/storage/mvcc/watchable_store.go`, and its issues #15220 (progress before
 //! events), #17529 (starvation of catching-up watchers), #16839 (memory).
@@ -55,15 +56,15 @@ mod catch_up;
 mod hub;
 mod interests;
 mod intervals;
-mod previous;
-mod stored;
+mod oversized;
+mod prev_values;
 mod stream;
 mod watcher;
 
 use std::ops::Range;
 
 use crate::api::mvccpb::{Event, KeyValue};
-use crate::error::{Answer, Error, Fatal};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{
     MAX_REQUEST_BYTES, STEP_KEYS, WATCH_BATCH_BYTES, WATCH_RING_BYTES, WATCH_RING_REVISIONS,
@@ -94,15 +95,15 @@ pub trait History: Send + Sync + 'static {
         max_revisions: usize,
     ) -> Result<Result<Vec<RevisionEvents>, Error>, Fatal>;
 
-    /// The events of `ranges` in the first of `revisions`, within the limits, and the first
-    /// revision that they do not cover. `None` if [`History::events`] is the cheaper way.
+    /// Reads the events in `ranges` for a prefix of `revisions`, within the limits. Also returns
+    /// the first revision that is not covered. `None` if [`History::events`] is cheaper.
     fn events_in(
         &self,
         _ranges: &[KeyRange<&[u8]>],
         _revisions: Range<i64>,
         _max_revisions: usize,
         _max_bytes: usize,
-    ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
+    ) -> ApplyResult<Option<(Vec<RevisionEvents>, i64)>> {
         Ok(Ok(None))
     }
 
@@ -115,19 +116,20 @@ pub trait History: Send + Sync + 'static {
         search: &mut ChangeSearch,
     ) -> Result<usize, Error>;
 
-    /// The first events of `revision` whose numbers are in `subs`; none only if there are none.
-    /// Fails below [`History::removed_revision`].
-    fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>>;
+    /// Reads a page of the events of `revision` whose sub-revisions are in `subs`. Empty only if
+    /// there are none. Fails below [`History::removed_revision`].
+    fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>>;
 
     /// `key` at `revision`; `None` if it did not exist or is compacted.
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal>;
 
-    /// The history from this revision on is still stored whole, even if it is compacted.
+    /// The oldest revision from which the history is still stored in full, even if it is compacted.
     fn removed_revision(&self) -> i64 {
         self.compact_revision()
     }
 
-    /// As [`History::value_at`], down to [`History::removed_revision`].
+    /// Like [`History::value_at`], but also reads compacted revisions down to
+    /// [`History::removed_revision`].
     fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
         self.value_at(key, revision)
     }
@@ -143,9 +145,10 @@ pub struct WatchOptions {
     pub ring_revisions: usize,
     /// Bytes of events that are kept in memory; the newest revision is always kept.
     pub ring_bytes: usize,
-    /// Lowers the bytes of events that a stream reads at once.
+    /// An additional cap on the bytes of events that a stream reads at once.
     pub batch_bytes: usize,
-    /// A watcher ends at a revision whose response has more bytes, or that has more events for it.
+    /// A watcher is cancelled at a revision whose response would exceed this many bytes, or
+    /// `largest_revision_events` events.
     pub largest_response_bytes: usize,
     pub largest_revision_events: usize,
     /// See [`STEP_KEYS`].
@@ -166,7 +169,7 @@ impl Default for WatchOptions {
     }
 }
 
-/// How much an event counts besides its keys and values; the same on every platform.
+/// The bytes charged for an event in addition to its key and value; the same on every platform.
 const EVENT_OVERHEAD_BYTES: usize = 256;
 
 /// The approximate memory for an event, in bytes.
@@ -175,9 +178,10 @@ fn event_bytes(event: &Event) -> usize {
     EVENT_OVERHEAD_BYTES + kv
 }
 
-/// The approximate memory for a revision's events, in bytes. An unlisted one fills a batch.
+/// The approximate memory for a revision's events, in bytes. An oversized revision counts as a full
+/// batch.
 fn revision_bytes(entry: &RevisionEvents) -> usize {
-    match entry.unlisted {
+    match entry.oversized {
         Some(_) => WATCH_BATCH_BYTES,
         None => entry.events.iter().map(event_bytes).sum(),
     }

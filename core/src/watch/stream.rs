@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::batch::{Batch, Place, compacted};
-use super::catch_up::{CatchUp, Past, read_past};
-use super::hub::{Hub, Position, StreamHandle};
+use super::batch::{Batch, EventLocation, compacted};
+use super::catch_up::{CatchUp, CatchUpRead, read_missed};
+use super::hub::{Hub, StreamHandle, StreamPosition};
 use super::interests::Interests;
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::error::{Answer, Error, Fatal};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{
     WATCH_BATCH_BYTES, WATCH_BATCH_EVENTS, WATCH_BATCH_REVISIONS, WATCH_FRAGMENTED_BATCH_BYTES,
@@ -24,11 +24,11 @@ use crate::limits::{
 
 /// The watcher ID in responses that are for no watcher, or for all of them.
 const NO_WATCHER: i64 = -1;
-/// How many passes one poll makes before it lets other tasks run.
+/// How many passes one poll makes before it yields to other tasks.
 const PASSES_PER_POLL: usize = 8;
 /// In groups of up to this many unsynced watchers, each one is checked for every event.
 const SMALL_GROUP: usize = 16;
-/// Noting an event for a watcher is this many times less work than deleting a key.
+/// Matching this many events to watchers costs as much as deleting one key.
 const MATCHES_PER_KEY: usize = 64;
 
 /// A client's watch stream: takes requests, and returns responses.
@@ -41,29 +41,31 @@ pub struct WatchStream {
     /// The next revision that synced watchers need.
     cursor: i64,
     watchers: BTreeMap<u64, Watcher>,
-    /// The watchers by their IDs, which the client knows.
+    /// Maps the client-visible watch IDs to the watchers' serials.
     serials: BTreeMap<i64, u64>,
     /// IDs of watchers that a compaction cancelled. As in etcd, an ID stays in use until the client
     /// cancels it, which gets a reply.
     compacted_ids: BTreeSet<i64>,
     interests: Interests<u64>,
     /// How many watchers have each [`Watcher::progress_floor`].
-    floors: BTreeMap<i64, usize>,
+    progress_floors: BTreeMap<i64, usize>,
     catch_up: CatchUp,
-    /// Whether unsynced watchers have had their turn, so that the ring is next.
-    ring_turn: bool,
-    /// Whether the unsynced watchers wanted most events of their last batch. Reading the history in
-    /// order is cheaper than finding their events by the index then.
-    is_past_dense: bool,
+    /// Whether the next pass serves the ring. Passes alternate between the ring and the unsynced
+    /// watchers.
+    is_ring_next: bool,
+    /// Whether most events of the last catch-up batch matched a watcher. If so, scanning the
+    /// history in order is cheaper than finding the events through the key index.
+    is_history_dense: bool,
     batch: Batch,
-    /// See [`WatchStream::respond_in_pieces`].
-    in_pieces: bool,
+    /// See [`WatchStream::respond_in_chunks`].
+    in_chunks: bool,
     /// Replies to requests, and cancellations.
     replies: VecDeque<WatchResponse>,
     /// Cancellations of new watchers below the compact revision. As in etcd, they follow the
     /// replies to the requests that have arrived together.
     rejections: VecDeque<WatchResponse>,
-    /// Unanswered progress requests, each with the revision that it must reach.
+    /// Pending progress requests, each with the revision that the stream must reach before it
+    /// responds.
     progress_requests: VecDeque<i64>,
     /// Watchers that should get a progress notification.
     progress_due: BTreeSet<u64>,
@@ -72,9 +74,9 @@ pub struct WatchStream {
 }
 
 /// The result of a pass.
-enum Pass {
+enum PassOutcome {
     Worked,
-    /// This may have taken long, so other tasks run before the next pass.
+    /// The pass read the history, which may be slow, so the stream yields before the next pass.
     ReadHistory,
     Idle,
     Closed,
@@ -91,12 +93,12 @@ impl WatchStream {
             serials: BTreeMap::new(),
             compacted_ids: BTreeSet::new(),
             interests: Interests::default(),
-            floors: BTreeMap::new(),
+            progress_floors: BTreeMap::new(),
             catch_up: CatchUp::default(),
-            ring_turn: true,
-            is_past_dense: false,
+            is_ring_next: true,
+            is_history_dense: false,
             batch: Batch::default(),
-            in_pieces: false,
+            in_chunks: false,
             replies: VecDeque::new(),
             rejections: VecDeque::new(),
             progress_requests: VecDeque::new(),
@@ -117,48 +119,49 @@ impl WatchStream {
         }
     }
 
-    /// Rejects a request for a watcher that the client has no right to. WATCH-17.
-    pub fn refuse_create(&mut self, reason: &str) {
-        self.refuse(self.hub.history.current_revision(), reason);
+    /// Rejects a create request for which the client lacks permission. WATCH-17.
+    pub fn reject_create(&mut self, reason: &str) {
+        self.reject(self.hub.history.current_revision(), reason);
     }
 
-    /// The number of its watchers.
+    /// The number of watchers on this stream.
     pub fn watchers(&self) -> usize {
         self.watchers.len()
     }
 
-    /// Whether so many replies are waiting that the caller should take some before it reads another
-    /// request: a client that sends requests without reading must not fill the memory.
+    /// Backpressure: whether so many replies are queued that the caller should take some before it
+    /// reads another request. A client that sends requests without reading must not exhaust the
+    /// memory.
     pub fn is_backlogged(&self) -> bool {
         self.replies.len() + self.rejections.len() + self.progress_requests.len()
             >= WATCH_STREAM_REPLIES
     }
 
-    /// Makes progress notifications due for all watchers that asked for them, are synced, and had
+    /// Schedules progress notifications for all watchers that requested them, are synced, and had
     /// no event since the last tick (WATCH-13).
     pub fn progress_tick(&mut self) {
         let current = self.hub.history.current_revision();
         for (&serial, watcher) in &mut self.watchers {
-            let known = watcher.synced && watcher.progress_floor <= current;
-            if watcher.progress_notify && watcher.quiet && known {
+            let is_eligible = watcher.synced && watcher.progress_floor <= current;
+            if watcher.progress_notify && watcher.is_idle && is_eligible {
                 self.progress_due.insert(serial);
             }
-            watcher.quiet = true;
+            watcher.is_idle = true;
         }
     }
 
     fn create(&mut self, request: WatchCreateRequest) {
-        // Read first, so that it is not above `current`.
+        // Read the compact revision first, so that it is not above `current`.
         let compacted = self.hub.history.compact_revision();
         let current = self.hub.history.current_revision();
         if request.start_revision < 0 {
-            return self.refuse(current, Error::Compacted.message());
+            return self.reject(current, Error::Compacted.message());
         }
         let Some(range) = watched_range(&request) else {
-            return self.refuse(current, "mvcc: watcher range is empty");
+            return self.reject(current, "mvcc: watcher range is empty");
         };
         let Some(id) = self.choose_id(request.watch_id) else {
-            return self.refuse(current, "mvcc: duplicate watch ID provided on the WatchStream");
+            return self.reject(current, "mvcc: duplicate watch ID provided on the WatchStream");
         };
         self.replies.push_back(WatchResponse { created: true, ..reply(current, id) });
         self.add(Watcher::new(id, range, &request, compacted, current));
@@ -175,16 +178,16 @@ impl WatchStream {
         // From now on, matching revisions are pending for the watcher. Revisions that were
         // published earlier, from the stream's cursor on, must still be processed for all its
         // watchers.
-        self.cursor = self.hub.join(&self.handle, &watcher.range);
+        self.cursor = self.hub.subscribe(&self.handle, &watcher.range);
         watcher.synced = watcher.next >= self.cursor;
         if !watcher.synced {
             self.catch_up.insert(watcher.next, serial);
             self.hub.count_slow(1, 0);
         }
-        *self.floors.entry(watcher.progress_floor).or_default() += 1;
+        *self.progress_floors.entry(watcher.progress_floor).or_default() += 1;
         self.serials.insert(watcher.id, serial);
         self.watchers.insert(serial, watcher);
-        self.note_unsent();
+        self.update_unsent();
     }
 
     /// The ID for a new watcher: the requested one or, if that is 0, the next free one. `None` if
@@ -204,7 +207,7 @@ impl WatchStream {
         self.serials.contains_key(&id) || self.compacted_ids.contains(&id)
     }
 
-    fn refuse(&mut self, current: i64, reason: &str) {
+    fn reject(&mut self, current: i64, reason: &str) {
         self.replies.push_back(WatchResponse {
             created: true,
             canceled: true,
@@ -229,11 +232,13 @@ impl WatchStream {
     fn remove(&mut self, serial: u64) {
         let Some(watcher) = self.watchers.remove(&serial) else { return };
         self.serials.remove(&watcher.id);
-        if let Some(others) = self.floors.remove(&watcher.progress_floor).filter(|all| *all > 1) {
-            self.floors.insert(watcher.progress_floor, others - 1);
+        if let Some(others) =
+            self.progress_floors.remove(&watcher.progress_floor).filter(|all| *all > 1)
+        {
+            self.progress_floors.insert(watcher.progress_floor, others - 1);
         }
         self.interests.remove(&watcher.range, &serial);
-        self.hub.leave(&self.handle, &watcher.range);
+        self.hub.unsubscribe(&self.handle, &watcher.range);
         self.progress_due.remove(&serial);
         if self.batch.next_serial() == Some(serial) {
             self.batch.skip();
@@ -244,18 +249,20 @@ impl WatchStream {
         }
     }
 
-    /// Answers once everything up to the current revision was sent. If not all watchers are synced
-    /// it does not answer, and the client asks again (WATCH-11).
+    /// Queues a progress request, which gets its response once everything up to the current
+    /// revision is sent. If any watcher is unsynced, the request is dropped and the client retries
+    /// (WATCH-11).
     fn request_progress(&mut self) {
         let current = self.hub.history.current_revision();
-        if self.catch_up.is_empty() && self.may_report(current) {
+        if self.catch_up.is_empty() && self.may_report_progress(current) {
             self.progress_requests.push_back(current);
         }
     }
 
-    /// Whether there are watchers, and none has a floor above `revision`.
-    fn may_report(&self, revision: i64) -> bool {
-        self.floors.last_key_value().is_some_and(|(highest, _)| *highest <= revision)
+    /// Whether progress may be reported at `revision`: there are watchers, and none has a progress
+    /// floor above it.
+    fn may_report_progress(&self, revision: i64) -> bool {
+        self.progress_floors.last_key_value().is_some_and(|(highest, _)| *highest <= revision)
     }
 }
 
@@ -269,11 +276,11 @@ impl WatchStream {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Lets the response to a large revision have only its first events, so that streams do not
-    /// each hold a copy of it. While [`WatchStream::unsent_bytes`] is not 0, the caller must take
-    /// [`WatchStream::next_piece`] instead of the next response.
-    pub fn respond_in_pieces(&mut self) {
-        self.in_pieces = true;
+    /// Enables chunked responses: the response for a large revision holds only its first events, so
+    /// that streams do not each hold a copy of it. While [`WatchStream::unsent_bytes`] is not 0,
+    /// the caller must take [`WatchStream::next_chunk`] instead of the next response.
+    pub fn respond_in_chunks(&mut self) {
+        self.in_chunks = true;
     }
 
     /// Whether the next response needs no further search for events.
@@ -281,13 +288,13 @@ impl WatchStream {
         !self.replies.is_empty() || self.batch.next_serial().is_some()
     }
 
-    /// Takes the next response if it differs from the last one with events only by its watcher, and
-    /// returns that watcher's ID. The caller then need not encode the events again.
-    pub fn next_alike(&mut self) -> Option<i64> {
+    /// Consumes the next response if it equals the last response with events except for the watch
+    /// ID, and returns that ID. The caller can then reuse the encoded events.
+    pub fn next_identical(&mut self) -> Option<i64> {
         let serial = self.batch.next_serial().filter(|_| self.replies.is_empty())?;
         let watcher = self.watchers.get_mut(&serial)?;
-        self.batch.repeat(watcher, &self.hub).then(|| {
-            watcher.quiet = false;
+        self.batch.reuse_response(watcher, &self.hub).then(|| {
+            watcher.is_idle = false;
             watcher.id
         })
     }
@@ -297,35 +304,38 @@ impl WatchStream {
         self.batch.unsent_bytes()
     }
 
-    /// The next of those bytes; none if a step has found none.
+    /// The next chunk of the last response's unsent bytes; empty if this step found none.
     ///
     /// # Errors
-    /// As [`WatchStream::next`], or if a compaction has removed them. The caller must then abort
-    /// the message and end the stream, and the client resumes after its last whole response.
-    pub fn next_piece(&mut self) -> Answer<Vec<u8>> {
-        let piece = self.batch.next_piece(&self.hub);
-        self.note_unsent();
-        piece
+    /// Fails like [`WatchStream::next`], or if a compaction has removed the remaining events. The
+    /// caller must then abort the message and end the stream, and the client resumes after its last
+    /// complete response.
+    pub fn next_chunk(&mut self) -> ApplyResult<Vec<u8>> {
+        let chunk = self.batch.next_chunk(&self.hub);
+        self.update_unsent();
+        chunk
     }
 
-    /// Records that the consumer is about to take a response or a piece. The hub keeps compacted
+    /// Records that the consumer is about to take a response or a chunk. The hub keeps compacted
     /// history only for a stream that keeps reading.
-    pub fn note_reading(&self, now: Duration) {
+    pub fn mark_reading(&self, now: Duration) {
         self.handle.set_read_at(Some(now));
     }
 
     /// Tells the hub the oldest revision that the watchers need, apart from the pending ones.
-    fn note_unsent(&self) {
-        self.handle.set_unsent(self.batch.oldest().into_iter().chain(self.catch_up.oldest()).min());
+    fn update_unsent(&self) {
+        self.handle.set_unsent(
+            self.batch.oldest_revision().into_iter().chain(self.catch_up.oldest_revision()).min(),
+        );
     }
 
-    /// As [`WatchStream::next`], for callers with a poll function of their own.
+    /// The poll-based form of [`WatchStream::next`].
     pub fn poll_next(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<WatchResponse, Fatal>>> {
         let polled = self.poll_passes(context);
-        self.note_unsent();
+        self.update_unsent();
         polled
     }
 
@@ -340,21 +350,21 @@ impl WatchStream {
             {
                 return Poll::Ready(Some(Ok(reply)));
             }
-            match self.next_of_batch() {
+            match self.next_batch_response() {
                 Ok(Poll::Ready(None)) => {}
                 Ok(Poll::Ready(Some(response))) => return Poll::Ready(Some(Ok(response))),
                 Ok(Poll::Pending) => break,
                 Err(fatal) => return Poll::Ready(Some(Err(fatal))),
             }
-            match self.pass() {
-                Ok(Pass::Worked) => {}
-                Ok(Pass::ReadHistory) if self.batch.next_serial().is_some() => {}
-                Ok(Pass::ReadHistory) => break,
-                Ok(Pass::Idle) => {
+            match self.run_pass() {
+                Ok(PassOutcome::Worked) => {}
+                Ok(PassOutcome::ReadHistory) if self.batch.next_serial().is_some() => {}
+                Ok(PassOutcome::ReadHistory) => break,
+                Ok(PassOutcome::Idle) => {
                     self.handle.set_read_at(None);
                     return Poll::Pending;
                 }
-                Ok(Pass::Closed) => return Poll::Ready(None),
+                Ok(PassOutcome::Closed) => return Poll::Ready(None),
                 Err(fatal) => return Poll::Ready(Some(Err(fatal))),
             }
         }
@@ -362,61 +372,61 @@ impl WatchStream {
         Poll::Pending
     }
 
-    fn next_of_batch(&mut self) -> Result<Poll<Option<WatchResponse>>, Fatal> {
+    fn next_batch_response(&mut self) -> Result<Poll<Option<WatchResponse>>, Fatal> {
         while let Some(serial) = self.batch.next_serial() {
             let Some(watcher) = self.watchers.get_mut(&serial) else {
                 self.batch.skip();
                 continue;
             };
-            let response = match self.batch.respond(watcher, &self.hub, self.in_pieces)? {
+            let response = match self.batch.respond(watcher, &self.hub, self.in_chunks)? {
                 Poll::Ready(Some(response)) => response,
                 Poll::Ready(None) => continue,
                 Poll::Pending => return Ok(Poll::Pending),
             };
-            watcher.quiet = false;
+            watcher.is_idle = false;
             if response.canceled {
-                self.end(serial);
+                self.cancel_by_server(serial);
             }
             return Ok(Poll::Ready(Some(response)));
         }
         Ok(Poll::Ready(None))
     }
 
-    /// Makes the next batch or reply. The last one must be used up.
-    fn pass(&mut self) -> Result<Pass, Fatal> {
+    /// Produces the next batch or reply. The previous batch must have been consumed.
+    fn run_pass(&mut self) -> Result<PassOutcome, Fatal> {
         let mut pending = false;
         match self.hub.position(&self.handle) {
-            Position::Closed => return Ok(Pass::Closed),
-            Position::CaughtUp(cursor) => self.cursor = cursor,
-            Position::Pending(cursor) => {
+            StreamPosition::Closed => return Ok(PassOutcome::Closed),
+            StreamPosition::CaughtUp(cursor) => self.cursor = cursor,
+            StreamPosition::Pending(cursor) => {
                 self.cursor = cursor;
                 pending = true;
             }
-            Position::Behind { from, cursor } => self.fall_behind(from, cursor),
+            StreamPosition::Behind { from, cursor } => self.mark_all_unsynced(from, cursor),
         }
         if !self.rejections.is_empty() {
             self.replies.append(&mut self.rejections);
-            return Ok(Pass::Worked);
+            return Ok(PassOutcome::Worked);
         }
         if self.report_progress() {
-            return Ok(Pass::Worked);
+            return Ok(PassOutcome::Worked);
         }
-        if pending && (self.ring_turn || self.catch_up.is_empty()) {
-            self.ring_turn = false;
-            self.follow_ring();
+        if pending && (self.is_ring_next || self.catch_up.is_empty()) {
+            self.is_ring_next = false;
+            self.batch_from_ring();
         } else if !self.catch_up.is_empty() {
-            self.ring_turn = true;
-            self.follow_history()?;
+            self.is_ring_next = true;
+            self.batch_from_history()?;
             if !self.catch_up.is_empty() {
-                return Ok(Pass::ReadHistory);
+                return Ok(PassOutcome::ReadHistory);
             }
         } else {
             let awaited = self.progress_requests.front();
             if awaited.is_none_or(|&revision| !self.hub.await_revision(&self.handle, revision)) {
-                return Ok(Pass::Idle);
+                return Ok(PassOutcome::Idle);
             }
         }
-        Ok(Pass::Worked)
+        Ok(PassOutcome::Worked)
     }
 
     /// Queues the progress notifications that are due. Every synced watcher has everything before
@@ -426,14 +436,14 @@ impl WatchStream {
         let before = self.replies.len();
         while let Some(serial) = self.progress_due.pop_first() {
             let Some(watcher) = self.watchers.get(&serial) else { continue };
-            if watcher.synced && watcher.quiet && watcher.progress_floor <= revision {
+            if watcher.synced && watcher.is_idle && watcher.progress_floor <= revision {
                 self.replies.push_back(reply(revision, watcher.id));
             }
         }
         let due = self.progress_requests.front().is_some_and(|&reached| reached <= revision);
         if due && self.catch_up.is_empty() {
             self.progress_requests.pop_front();
-            if self.may_report(revision) {
+            if self.may_report_progress(revision) {
                 self.replies.push_back(reply(revision, NO_WATCHER));
             }
             return true;
@@ -443,7 +453,7 @@ impl WatchStream {
 
     /// Makes all synced watchers unsynced. They need the revisions between `from` and `cursor`,
     /// which the ring no longer has.
-    fn fall_behind(&mut self, from: i64, cursor: i64) {
+    fn mark_all_unsynced(&mut self, from: i64, cursor: i64) {
         let mut count = 0;
         for (&serial, watcher) in &mut self.watchers {
             if watcher.synced && watcher.next < cursor {
@@ -459,14 +469,14 @@ impl WatchStream {
 
     /// Makes a batch for the synced watchers from the ring. As in etcd, a stream that keeps up gets
     /// one response per revision, and one that lags gets several revisions in one response.
-    fn follow_ring(&mut self) {
+    fn batch_from_ring(&mut self) {
         let max_revisions = WATCH_BATCH_REVISIONS;
         let max_bytes = WATCH_BATCH_BYTES.min(self.hub.options.batch_bytes);
         let slice = self.hub.take_pending(&self.handle, max_revisions, max_bytes);
         let lags = slice.backlog > WATCH_STREAM_LAG;
         let mut batch = Batch::new(slice.entries.clone());
         let mut found: BTreeMap<u64, VecDeque<_>> = BTreeMap::new();
-        let (mut total, most) = (0, self.hub.options.step_keys * MATCHES_PER_KEY);
+        let (mut total, max_matches) = (0, self.hub.options.step_keys * MATCHES_PER_KEY);
         for (index, entry) in slice.entries.iter().enumerate() {
             if total > WATCH_BATCH_EVENTS {
                 self.hub.return_pending(&self.handle, entry.revision);
@@ -474,18 +484,20 @@ impl WatchStream {
             }
             let needs = |watcher: &Watcher| watcher.synced && watcher.next <= entry.revision;
             let mut events = entry.events.iter().enumerate();
-            while let Some((place, event)) = (total <= most).then(|| events.next()).flatten() {
+            while let Some((event_index, event)) =
+                (total <= max_matches).then(|| events.next()).flatten()
+            {
                 let Some(kv) = &event.kv else { continue };
                 self.interests.visit(&kv.key, &mut |serial| {
                     let Some(watcher) = self.watchers.get(serial) else { return };
-                    if needs(watcher) && watcher.passes(event) {
-                        let places = found.entry(*serial).or_default();
-                        places.push_back(Place::new(index, place));
+                    if needs(watcher) && watcher.passes_filters(event) {
+                        let locations = found.entry(*serial).or_default();
+                        locations.push_back(EventLocation::new(index, event_index));
                         total += 1;
                     }
                 });
             }
-            if entry.unlisted.is_some() || events.len() > 0 {
+            if entry.oversized.is_some() || events.len() > 0 {
                 let watchers = self.watchers.iter().filter(|(_, watcher)| needs(watcher));
                 batch.deliver_unmatched(std::mem::take(&mut found), index, watchers);
                 total = usize::MAX;
@@ -499,9 +511,9 @@ impl WatchStream {
         self.batch = batch;
     }
 
-    /// Makes a batch for one group of unsynced watchers, and moves the group on.
-    fn follow_history(&mut self) -> Result<(), Fatal> {
-        let Some((from, until, group)) = self.catch_up.take_turn(self.cursor) else {
+    /// Builds a batch for one group of unsynced watchers, and advances the group.
+    fn batch_from_history(&mut self) -> Result<(), Fatal> {
+        let Some((from, until, group)) = self.catch_up.pop_next_group(self.cursor) else {
             return Ok(());
         };
         let fragment = |serial: &u64| self.watchers.get(serial).is_some_and(|w| w.fragment);
@@ -513,12 +525,14 @@ impl WatchStream {
         let watchers = group.iter().filter_map(|serial| self.watchers.get(serial));
         let ranges: Vec<_> = watchers.map(|watcher| watcher.range.borrowed()).collect();
         let max_bytes = max_bytes.min(self.hub.options.batch_bytes);
-        match read_past(&self.hub, (from, until), (&ranges, self.is_past_dense), max_bytes)? {
-            Past::Compacted(compact_revision) => self.cancel_compacted(group, compact_revision),
-            Past::Slice { entries, next } => {
-                let next = self.match_past(from, next, &group, entries);
-                self.move_on(group, next);
-                self.catch_up.end_turn(next);
+        match read_missed(&self.hub, (from, until), (&ranges, self.is_history_dense), max_bytes)? {
+            CatchUpRead::Compacted(compact_revision) => {
+                self.cancel_compacted(group, compact_revision)
+            }
+            CatchUpRead::Slice { entries, next } => {
+                let next = self.match_missed_events(from, next, &group, entries);
+                self.advance_group(group, next);
+                self.catch_up.mark_served(next);
             }
         }
         Ok(())
@@ -526,7 +540,7 @@ impl WatchStream {
 
     /// Makes a batch for `group`, whose position is `from`, from `entries`, which cover the
     /// revisions up to before `next`. Returns the group's new position.
-    fn match_past(
+    fn match_missed_events(
         &mut self,
         from: i64,
         next: i64,
@@ -534,7 +548,7 @@ impl WatchStream {
         entries: Vec<Arc<super::RevisionEvents>>,
     ) -> i64 {
         let mut found: BTreeMap<u64, VecDeque<_>> = BTreeMap::new();
-        let (mut total, most) = (0, self.hub.options.step_keys * MATCHES_PER_KEY);
+        let (mut total, max_matches) = (0, self.hub.options.step_keys * MATCHES_PER_KEY);
         let mut reached = next;
         let mut batch = Batch::new(entries.clone());
         for (index, entry) in entries.iter().enumerate() {
@@ -543,11 +557,16 @@ impl WatchStream {
                 break;
             }
             let mut events = entry.events.iter().enumerate();
-            while let Some((place, event)) = (total <= most).then(|| events.next()).flatten() {
+            while let Some((event_index, event)) =
+                (total <= max_matches).then(|| events.next()).flatten()
+            {
                 let Some(kv) = &event.kv else { continue };
                 let mut add = |serial: &u64, watcher: &Watcher| {
-                    if watcher.passes(event) {
-                        found.entry(*serial).or_default().push_back(Place::new(index, place));
+                    if watcher.passes_filters(event) {
+                        found
+                            .entry(*serial)
+                            .or_default()
+                            .push_back(EventLocation::new(index, event_index));
                         total += 1;
                     }
                 };
@@ -565,21 +584,21 @@ impl WatchStream {
                     });
                 }
             }
-            if entry.unlisted.is_some() || events.len() > 0 {
+            if entry.oversized.is_some() || events.len() > 0 {
                 let watchers = group.iter().filter_map(|it| self.watchers.get_key_value(it));
                 batch.deliver_unmatched(std::mem::take(&mut found), index, watchers);
                 total = usize::MAX;
             }
         }
         let read: usize = entries.iter().map(|entry| entry.events.len()).sum();
-        self.is_past_dense = total > read / 2 && entries.len() as i64 * 2 > next - from;
+        self.is_history_dense = total > read / 2 && entries.len() as i64 * 2 > next - from;
         batch.deliver(found, reached - 1);
         self.batch = batch;
         reached
     }
 
     /// Moves `group` to `next`. If that is the stream's cursor, its watchers become synced.
-    fn move_on(&mut self, group: BTreeSet<u64>, next: i64) {
+    fn advance_group(&mut self, group: BTreeSet<u64>, next: i64) {
         let synced = next >= self.cursor;
         let mut caught_up = 0;
         for serial in group {
@@ -595,8 +614,8 @@ impl WatchStream {
         self.hub.count_slow(0, caught_up);
     }
 
-    /// Removes a watcher that its client has not cancelled; returns its ID.
-    fn end(&mut self, serial: u64) -> Option<i64> {
+    /// Removes a watcher that the server cancels, and keeps its ID reserved. Returns the ID.
+    fn cancel_by_server(&mut self, serial: u64) -> Option<i64> {
         let id = self.watchers.get(&serial)?.id;
         self.remove(serial);
         self.compacted_ids.insert(id);
@@ -606,18 +625,18 @@ impl WatchStream {
     /// Cancels the watchers of `group`, whose next revision is compacted.
     fn cancel_compacted(&mut self, group: BTreeSet<u64>, compact_revision: i64) {
         for serial in group {
-            let Some(id) = self.end(serial) else { continue };
+            let Some(id) = self.cancel_by_server(serial) else { continue };
             self.replies.push_back(compacted(id, compact_revision));
         }
     }
 }
 
-/// The state of a stream that has sent everything.
+/// The serializable state of a stream that has sent all its responses.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SavedStream {
     #[prost(message, repeated, tag = "1")]
     watchers: Vec<WatchCreateRequest>,
-    /// The last revision that the watchers have.
+    /// The revision up to which the watchers have received all events.
     #[prost(int64, tag = "2")]
     revision: i64,
     #[prost(int64, repeated, tag = "3")]
@@ -627,13 +646,13 @@ pub struct SavedStream {
 }
 
 impl SavedStream {
-    /// Whether a watcher has asked for progress notifications.
-    pub fn notifies(&self) -> bool {
+    /// Whether any watcher has requested progress notifications.
+    pub fn wants_progress(&self) -> bool {
         self.watchers.iter().any(|watcher| watcher.progress_notify)
     }
 }
 
-/// For a host that stops the member while its clients stay connected.
+/// Saving and resuming a stream, for a host that stops the member while its clients stay connected.
 impl WatchStream {
     /// The stream's state. [`WatchStream::poll_next`] must have found nothing to do since the last
     /// write.
@@ -646,7 +665,7 @@ impl WatchStream {
         }
     }
 
-    /// Makes this new stream continue `saved`, without any reply.
+    /// Resumes `saved` on this new stream, without sending any reply.
     pub fn resume(&mut self, saved: SavedStream) {
         let compacted = self.hub.history.compact_revision();
         self.compacted_ids = saved.compacted_ids.into_iter().collect();

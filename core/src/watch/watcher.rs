@@ -11,20 +11,20 @@ use crate::key_range::KeyRange;
 /// A watcher of a stream. While it is synced, its position is the stream's cursor.
 #[derive(Clone)]
 pub(super) struct Watcher {
-    /// The ID that the client knows.
+    /// The client-visible watch ID.
     pub(super) id: i64,
     pub(super) range: KeyRange<Bytes>,
     /// The first revision for this watcher. While it is unsynced, the next one that it needs.
     pub(super) next: i64,
     /// Whether it gets its events from the stream's passes over the ring.
     pub(super) synced: bool,
-    /// The compact revision when it was created. Events up to it get no previous values.
+    /// The compact revision when the watcher was created. Events up to it get no previous values.
     pub(super) compacted: i64,
     /// No progress is reported below this revision (WATCH-03, etcd #20221).
     pub(super) progress_floor: i64,
     pub(super) progress_notify: bool,
     /// Whether no event was sent since the last tick of the progress timer.
-    pub(super) quiet: bool,
+    pub(super) is_idle: bool,
     pub(super) prev_kv: bool,
     pub(super) fragment: bool,
     no_put: bool,
@@ -32,7 +32,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// The watcher for a request at the store's revisions `compacted` and `current`.
+    /// Creates the watcher for a request, given the store's compact and current revisions.
     pub(super) fn new(
         id: i64,
         range: KeyRange<Bytes>,
@@ -50,7 +50,7 @@ impl Watcher {
             compacted,
             progress_floor: if start == 0 { current } else { start },
             progress_notify: request.progress_notify,
-            quiet: true,
+            is_idle: true,
             prev_kv: request.prev_kv,
             fragment: request.fragment,
             no_put: filtered(FilterType::Noput),
@@ -69,7 +69,8 @@ impl Watcher {
         WatchCreateRequest {
             key,
             range_end,
-            // Without a start of its own, the floor is the revision before the first one.
+            // Without an explicit start revision, the progress floor is just before the first
+            // revision.
             start_revision: if self.next > self.progress_floor { 0 } else { self.next },
             progress_notify: self.progress_notify,
             filters: filters.iter().filter(|it| it.0).map(|it| it.1 as i32).collect(),
@@ -79,12 +80,13 @@ impl Watcher {
         }
     }
 
-    pub(super) fn wants(&self, event: &Event) -> bool {
-        event.kv.as_ref().is_some_and(|kv| self.range.contains(&kv.key)) && self.passes(event)
+    pub(super) fn matches(&self, event: &Event) -> bool {
+        event.kv.as_ref().is_some_and(|kv| self.range.contains(&kv.key))
+            && self.passes_filters(event)
     }
 
     /// Whether `event` passes the filters. Its key is not checked.
-    pub(super) fn passes(&self, event: &Event) -> bool {
+    pub(super) fn passes_filters(&self, event: &Event) -> bool {
         match event.r#type() {
             EventType::Put => !self.no_put,
             EventType::Delete => !self.no_delete,

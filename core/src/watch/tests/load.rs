@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 
-use super::{Harness, from, on, short};
+use super::{Harness, from, summarize, watch_on};
 use crate::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::limits::{WATCH_RING_BYTES, WATCH_RING_REVISIONS, WATCH_STREAM_LAG};
 use crate::watch::WatchOptions;
@@ -13,7 +13,7 @@ use crate::watch::WatchOptions;
 fn watch_15_a_stream_that_is_not_read_neither_blocks_nor_grows() {
     let harness = Harness::new();
     let mut stuck = harness.stream();
-    stuck.watch(on("a"));
+    stuck.watch(watch_on("a"));
     for value in 0..20_000 {
         harness.put("a", &value.to_string());
     }
@@ -21,7 +21,7 @@ fn watch_15_a_stream_that_is_not_read_neither_blocks_nor_grows() {
     assert_eq!(revisions, WATCH_RING_REVISIONS);
     assert!(bytes <= WATCH_RING_BYTES);
     assert!(!stuck.stream.is_backlogged());
-    // It continues, and gets everything from the history and then from the ring.
+    // The stalled stream resumes, and gets everything from the history and then from the ring.
     let events: usize = stuck.drain().iter().map(|response| response.events.len()).sum();
     assert_eq!(events, 20_000);
 }
@@ -29,7 +29,7 @@ fn watch_15_a_stream_that_is_not_read_neither_blocks_nor_grows() {
 #[test]
 fn watch_15_the_ring_is_bounded_in_bytes_and_keeps_the_newest_revision() {
     let options = WatchOptions { ring_bytes: 10_000, ..WatchOptions::default() };
-    let harness = Harness::with(options);
+    let harness = Harness::with_options(options);
     for _ in 0..100 {
         harness.put("a", &"x".repeat(1_000));
         assert!(harness.hub.ring_size().1 <= 10_000);
@@ -46,11 +46,11 @@ fn watch_15_a_long_backlog_does_not_keep_the_other_watchers_waiting() {
         harness.put("a", &value.to_string());
     }
     let mut client = harness.stream();
-    client.watch(from(2, on("a")));
-    client.watch(from(49_000, on("b")));
-    client.watch(on("b"));
+    client.watch(from(2, watch_on("a")));
+    client.watch(from(49_000, watch_on("b")));
+    client.watch(watch_on("b"));
     harness.put("b", "now");
-    let responses: Vec<_> = client.drain().iter().map(short).collect();
+    let responses: Vec<_> = client.drain().iter().map(summarize).collect();
     let first = |watcher: &str| responses.iter().position(|r| r.starts_with(watcher)).unwrap();
     assert!(first("w2@50001 PUT b=now") <= 1);
     assert!(first("w1@50001 PUT b=now") <= 3);
@@ -66,7 +66,7 @@ fn watch_15_watchers_at_the_same_revision_share_one_read() {
     let reads = |watchers: i64| {
         let mut client = harness.stream();
         for watcher in 0..watchers {
-            client.watch(from(2 + watcher % 7, on("a")));
+            client.watch(from(2 + watcher % 7, watch_on("a")));
         }
         let before = harness.store.reads.load(Ordering::Relaxed);
         let events: usize = client.drain().iter().map(|response| response.events.len()).sum();
@@ -75,8 +75,8 @@ fn watch_15_watchers_at_the_same_revision_share_one_read() {
     };
     let alone = reads(1);
     let together = reads(40);
-    // There are more turns, because a batch has a limited number of events, but far fewer than one
-    // read per watcher.
+    // Many watchers need more reads, because a batch has a limited number of events, but far fewer
+    // than one read per watcher.
     assert!(together < 6 * alone, "{alone} reads for one watcher, {together} for 40");
 }
 
@@ -84,7 +84,7 @@ fn watch_15_watchers_at_the_same_revision_share_one_read() {
 fn watch_15_a_stream_that_lags_gets_several_revisions_in_one_response() {
     let harness = Harness::new();
     let mut client = harness.stream();
-    client.watch(on("a"));
+    client.watch(watch_on("a"));
     for _ in 0..WATCH_STREAM_LAG {
         harness.put("a", "1");
     }
@@ -98,15 +98,15 @@ fn watch_15_a_stream_that_lags_gets_several_revisions_in_one_response() {
 }
 
 #[test]
-fn watch_15_a_client_that_sends_without_reading_is_stopped() {
+fn watch_15_a_client_that_sends_without_reading_gets_backpressure() {
     let harness = Harness::new();
     let mut client = harness.stream();
-    client.watch(on("a"));
-    let asked = (0..).take_while(|_| {
+    client.watch(watch_on("a"));
+    let requests = (0..).take_while(|_| {
         client.request_progress();
         !client.stream.is_backlogged()
     });
-    assert!(asked.count() < 1_000);
+    assert!(requests.count() < 1_000);
     client.drain();
     assert!(!client.stream.is_backlogged());
 }
@@ -117,9 +117,9 @@ fn watch_15_ten_thousand_watchers_on_one_stream_see_an_event_each() {
     let mut client = harness.stream();
     for watcher in 0..10_000 {
         client.watch(match watcher % 3 {
-            0 => on("a"),
-            1 => on("a*"),
-            _ => on(&format!("b{watcher}*")),
+            0 => watch_on("a"),
+            1 => watch_on("a*"),
+            _ => watch_on(&format!("b{watcher}*")),
         });
     }
     harness.put("a", "1");
@@ -132,7 +132,7 @@ fn streams_share_one_read_of_a_previous_value_until_it_is_compacted() {
     harness.put("a", "old");
     let mut clients = [(); 4].map(|()| harness.stream());
     for client in &mut clients {
-        client.watch(WatchCreateRequest { prev_kv: true, ..on("a") });
+        client.watch(WatchCreateRequest { prev_kv: true, ..watch_on("a") });
     }
     let revision = harness.put("a", "new");
     let mut previous = clients.iter_mut().map(|it| it.drain().remove(0).events.remove(0).prev_kv);
@@ -143,12 +143,20 @@ fn streams_share_one_read_of_a_previous_value_until_it_is_compacted() {
 }
 
 #[test]
-fn responses_that_are_taken_as_alike_are_those_that_would_be_made() {
+fn reused_responses_equal_freshly_built_ones() {
     let harness = Harness::new();
     harness.put("a", "old");
     let [mut plain, mut repeating] = [(); 2].map(|()| harness.stream());
-    let previous = WatchCreateRequest { prev_kv: true, ..on("a") };
-    for request in [on("a"), on("a"), on("a"), previous.clone(), previous, on("b"), on("a")] {
+    let previous = WatchCreateRequest { prev_kv: true, ..watch_on("a") };
+    for request in [
+        watch_on("a"),
+        watch_on("a"),
+        watch_on("a"),
+        previous.clone(),
+        previous,
+        watch_on("b"),
+        watch_on("a"),
+    ] {
         plain.watch(request.clone());
         repeating.watch(request);
     }
@@ -160,7 +168,7 @@ fn responses_that_are_taken_as_alike_are_those_that_would_be_made() {
         let response = response.unwrap().unwrap();
         made += 1;
         responses.push(response.clone());
-        while let Some(watch_id) = repeating.stream.next_alike() {
+        while let Some(watch_id) = repeating.stream.next_identical() {
             responses.push(WatchResponse { watch_id, ..response.clone() });
         }
     }
@@ -173,12 +181,13 @@ fn watch_15_many_watchers_of_a_revision_with_many_events_get_them_once_and_in_or
     let keys = Vec::from_iter((0..10).map(|number| format!("k{number}")));
     let changes = Vec::from_iter(keys.iter().map(|key| (key.as_str(), Some("1"))));
     for start in [0, 2] {
-        let harness = Harness::with(WatchOptions { step_keys: 10, ..WatchOptions::default() });
+        let harness =
+            Harness::with_options(WatchOptions { step_keys: 10, ..WatchOptions::default() });
         let write = || [harness.put("k9", "0"), harness.apply(&changes), harness.put("k9", "2")];
         let mut client = harness.stream();
         (start > 0).then(write);
         for number in 0..200 {
-            client.create(from(start, on(["k*", "k9", "other"][number % 3])));
+            client.create(from(start, watch_on(["k*", "k9", "other"][number % 3])));
         }
         (start == 0).then(write);
         let mut values = vec![String::new(); 200];

@@ -18,20 +18,21 @@ use crate::api::etcdserverpb::{
 };
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
-use crate::error::{Answer, Error, Fatal};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::WATCH_BATCH_BYTES;
 use crate::mvcc::{ChangeSearch, NumberedEvent};
 use crate::sync::Mutex;
 
-/// A store that keeps everything, but refuses compacted revisions. Revision 1 is empty.
+/// A fake store that keeps all history, but rejects reads of compacted revisions. Revision 1 is
+/// empty.
 pub(super) struct TestStore {
     state: Mutex<StoreState>,
-    /// A revision with more events is unlisted.
+    /// A revision with more events than this is oversized.
     step_keys: usize,
     /// The number of calls to [`History::events`].
     pub(super) reads: AtomicUsize,
-    /// The same for [`History::value_at`].
+    /// The number of calls to [`History::value_at`].
     pub(super) lookups: AtomicUsize,
 }
 
@@ -44,7 +45,7 @@ impl TestStore {
     /// The revisions from `first` to `last`, even if they are compacted.
     pub(super) fn between(&self, first: i64, last: i64) -> Vec<RevisionEvents> {
         let state = self.state.lock();
-        let revisions = state.log.iter().skip(place(first));
+        let revisions = state.log.iter().skip(log_index(first));
         revisions.take_while(|entry| entry.revision <= last).cloned().collect()
     }
 
@@ -79,22 +80,22 @@ impl TestStore {
                 },
             }
         });
-        let entry = RevisionEvents::listed(revision, events.collect());
+        let entry = RevisionEvents::inline(revision, events.collect());
         self.state.lock().log.push(entry.clone());
-        self.as_read(&entry)
+        self.as_published(&entry)
     }
 
-    fn as_read(&self, entry: &RevisionEvents) -> RevisionEvents {
+    fn as_published(&self, entry: &RevisionEvents) -> RevisionEvents {
         let keys = || entry.events.iter().map(|event| &event.kv.as_ref().unwrap().key);
         if entry.events.len() <= self.step_keys {
             return entry.clone();
         }
         let end = [keys().max().unwrap(), &b"\0"[..]].concat().into();
-        RevisionEvents::unlisted(entry.revision, (keys().min().unwrap().clone(), Some(end)))
+        RevisionEvents::oversized(entry.revision, (keys().min().unwrap().clone(), Some(end)))
     }
 
     /// The events of `revision`, unless it is compacted.
-    fn numbered(&self, revision: i64) -> Result<Vec<NumberedEvent>, Error> {
+    fn numbered_events(&self, revision: i64) -> Result<Vec<NumberedEvent>, Error> {
         let events = self.between(revision, revision).remove(0).events;
         let events = (0..).zip(events).map(|(sub, event)| NumberedEvent { sub, event });
         (revision >= self.compact_revision()).then(|| events.collect()).ok_or(Error::Compacted)
@@ -103,7 +104,7 @@ impl TestStore {
     /// The key-value of `key` before `revision`, even if it is compacted.
     pub(super) fn value_before(&self, key: &[u8], revision: i64) -> Option<KeyValue> {
         let state = self.state.lock();
-        let older = state.log[..place(revision).min(state.log.len())].iter().rev();
+        let older = state.log[..log_index(revision).min(state.log.len())].iter().rev();
         let mut events = older.flat_map(|entry| entry.events.iter().rev());
         let last = events.find(|event| event.kv.as_ref().unwrap().key == key)?;
         (last.r#type() == EventType::Put).then(|| last.kv.clone().unwrap())
@@ -130,12 +131,12 @@ impl History for TestStore {
             return Ok(Err(Error::Compacted));
         }
         let (mut read, mut bytes): (Vec<RevisionEvents>, _) = (Vec::new(), 0);
-        for entry in state.log.iter().skip(place(from)).take(max_revisions) {
+        for entry in state.log.iter().skip(log_index(from)).take(max_revisions) {
             if bytes >= WATCH_BATCH_BYTES {
                 break;
             }
             bytes += revision_bytes(entry);
-            read.push(self.as_read(entry));
+            read.push(self.as_published(entry));
         }
         Ok(Ok(read))
     }
@@ -146,15 +147,15 @@ impl History for TestStore {
         revision: i64,
         search: &mut ChangeSearch,
     ) -> Result<usize, Error> {
-        let mut events = self.numbered(revision)?;
+        let mut events = self.numbered_events(revision)?;
         events.retain(|it| range.contains(&it.event.kv.as_ref().unwrap().key));
-        events.iter().for_each(|it| search.found(it.sub));
+        events.iter().for_each(|it| search.record(it.sub));
         search.is_complete = true;
         Ok(events.len())
     }
 
-    fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
-        let events = self.numbered(revision).map(|events| {
+    fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>> {
+        let events = self.numbered_events(revision).map(|events| {
             events.into_iter().filter(|it| subs.contains(&it.sub)).take(self.step_keys).collect()
         });
         Ok(events)
@@ -168,7 +169,7 @@ impl History for TestStore {
 }
 
 /// The index of `revision` in the log, which begins with revision 2.
-fn place(revision: i64) -> usize {
+fn log_index(revision: i64) -> usize {
     usize::try_from(revision - 2).unwrap_or(0)
 }
 
@@ -180,10 +181,10 @@ pub(super) struct Harness {
 
 impl Harness {
     pub(super) fn new() -> Harness {
-        Harness::with(WatchOptions::default())
+        Harness::with_options(WatchOptions::default())
     }
 
-    pub(super) fn with(options: WatchOptions) -> Harness {
+    pub(super) fn with_options(options: WatchOptions) -> Harness {
         let store = Arc::new(TestStore {
             state: Mutex::new(StoreState { log: Vec::new(), compacted: -1 }),
             step_keys: options.step_keys,
@@ -194,9 +195,9 @@ impl Harness {
         Harness { store, hub }
     }
 
-    /// With such a small ring that history is needed soon.
+    /// A harness whose ring is so small that watchers soon need the history.
     pub(super) fn with_ring(ring_revisions: usize) -> Harness {
-        Harness::with(WatchOptions { ring_revisions, ..WatchOptions::default() })
+        Harness::with_options(WatchOptions { ring_revisions, ..WatchOptions::default() })
     }
 
     pub(super) fn apply(&self, changes: &[(&str, Option<&str>)]) -> i64 {
@@ -215,19 +216,19 @@ impl Harness {
     }
 
     pub(super) fn stream(&self) -> Client {
-        Client { stream: self.hub.stream(), woken: Arc::new(Woken(AtomicBool::new(true))) }
+        Client { stream: self.hub.stream(), woken: Arc::new(WakeFlag(AtomicBool::new(true))) }
     }
 }
 
 /// The consumer of a stream.
 pub(super) struct Client {
     pub(super) stream: WatchStream,
-    woken: Arc<Woken>,
+    woken: Arc<WakeFlag>,
 }
 
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -281,9 +282,9 @@ impl Client {
         std::iter::from_fn(|| self.pull()).collect()
     }
 
-    /// All available responses in their short form; see [`short`].
-    pub(super) fn shorts(&mut self) -> Vec<String> {
-        self.drain().iter().map(short).collect()
+    /// Drains all available responses, each formatted by [`summarize`].
+    pub(super) fn summaries(&mut self) -> Vec<String> {
+        self.drain().iter().map(summarize).collect()
     }
 
     /// Creates a watcher and takes its reply.
@@ -296,7 +297,7 @@ impl Client {
 }
 
 /// A request for one key or, with a star at the end, a prefix.
-pub(super) fn on(key: &str) -> WatchCreateRequest {
+pub(super) fn watch_on(key: &str) -> WatchCreateRequest {
     let (key, range_end) = match key.strip_suffix('*') {
         None => (key, Bytes::new()),
         Some("") => ("", Bytes::from_static(b"\0")),
@@ -315,7 +316,7 @@ pub(super) fn from(start_revision: i64, request: WatchCreateRequest) -> WatchCre
 }
 
 /// A response in one line: `w0@5 created`, `w0@6 PUT a=1 DELETE b`, `w-1@6`.
-pub(super) fn short(response: &WatchResponse) -> String {
+pub(super) fn summarize(response: &WatchResponse) -> String {
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let mut words =
         vec![format!("w{}@{}", response.watch_id, response.header.as_ref().unwrap().revision)];

@@ -11,7 +11,7 @@ use crate::api::mvccpb::Event;
 use crate::api::mvccpb::event::EventType;
 use crate::watch::{History, RevisionEvents, WatchOptions};
 
-/// A generator of random numbers (Knuth's MMIX constants); a seed repeats a run.
+/// A seeded random number generator (Knuth's MMIX constants), so that runs are reproducible.
 struct Random(u64);
 
 impl Random {
@@ -30,7 +30,7 @@ impl Random {
 }
 
 /// The model's view of one watcher.
-struct Expected {
+struct WatcherModel {
     request: WatchCreateRequest,
     /// The first revision for the watcher.
     start: i64,
@@ -40,8 +40,8 @@ struct Expected {
     partial: Vec<Event>,
 }
 
-impl Expected {
-    fn wants(&self, event: &Event) -> bool {
+impl WatcherModel {
+    fn matches(&self, event: &Event) -> bool {
         let key = &event.kv.as_ref().unwrap().key;
         let (start, end) = (&self.request.key, &self.request.range_end);
         let in_range = match end.as_ref() {
@@ -61,7 +61,7 @@ impl Expected {
         let revisions = store.between(self.next, last);
         let events = revisions.into_iter().flat_map(|entry| entry.events);
         events
-            .filter(|event| self.wants(event))
+            .filter(|event| self.matches(event))
             .map(|event| {
                 let kv = event.kv.as_ref().unwrap();
                 let created = kv.create_revision == kv.mod_revision;
@@ -74,21 +74,21 @@ impl Expected {
     }
 }
 
-/// A client with the model's view of it.
-struct Checked {
+/// A client together with the model's expectations for its watchers.
+struct CheckedClient {
     client: Client,
-    live: BTreeMap<i64, Expected>,
-    /// Requests without a reply so far, in order.
+    live: BTreeMap<i64, WatcherModel>,
+    /// Create requests that have no reply yet, in order.
     creating: Vec<WatchCreateRequest>,
-    /// The watcher whose next fragment must follow at once.
+    /// The watcher whose next fragment must be the next response.
     fragmented: Option<i64>,
     canceling: BTreeSet<i64>,
-    seen: Seen,
+    coverage: Coverage,
 }
 
 /// How many times rare cases occurred, to check that the test covers them.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct Coverage {
     progress: usize,
     fragments: usize,
     canceled: usize,
@@ -97,7 +97,7 @@ struct Seen {
     slow: usize,
 }
 
-impl Checked {
+impl CheckedClient {
     fn check(&mut self, response: WatchResponse, store: &TestStore) {
         let revision = response.header.as_ref().unwrap().revision;
         let id = response.watch_id;
@@ -112,7 +112,7 @@ impl Checked {
                 0 => revision + 1,
                 start => start,
             };
-            let expected = Expected { request, start, next: start, partial: Vec::new() };
+            let expected = WatcherModel { request, start, next: start, partial: Vec::new() };
             assert!(self.live.insert(id, expected).is_none(), "{response:?}");
         } else if response.canceled {
             let Some(expected) = self.live.remove(&id) else {
@@ -122,12 +122,12 @@ impl Checked {
             };
             // After a cancellation by a compaction, the client's own cancellation still gets a
             // reply.
-            let asked = response.compact_revision == 0 && self.canceling.remove(&id);
-            assert!(asked || response.compact_revision != 0);
-            self.seen.canceled += 1;
+            let is_requested = response.compact_revision == 0 && self.canceling.remove(&id);
+            assert!(is_requested || response.compact_revision != 0);
+            self.coverage.canceled += 1;
             if response.compact_revision != 0 {
-                self.seen.compacted += 1;
-                // Only an unlisted revision can be compacted between its fragments.
+                self.coverage.compacted += 1;
+                // Only an oversized revision can be compacted between its fragments.
                 let begun = expected.partial.first().map(mod_revision);
                 let begun = begun.map(|revision| store.between(revision, revision).remove(0));
                 assert!(begun.is_none_or(|entry| entry.events.len() > store.step_keys));
@@ -135,10 +135,10 @@ impl Checked {
                 assert!(expected.next < response.compact_revision);
             }
         } else if id == -1 {
-            self.seen.progress += 1;
+            self.coverage.progress += 1;
             self.live.values_mut().for_each(|e| check_progress(e, revision, store));
         } else if response.events.is_empty() {
-            self.seen.progress += 1;
+            self.coverage.progress += 1;
             check_progress(self.live.get_mut(&id).unwrap(), revision, store);
         } else {
             self.check_events(id, revision, response, store);
@@ -150,7 +150,7 @@ impl Checked {
         expected.partial.extend(response.events);
         if response.fragment {
             assert!(expected.request.fragment);
-            self.seen.fragments += 1;
+            self.coverage.fragments += 1;
             return;
         }
         // The header has the last revision that is covered, so no event up to it may be missing.
@@ -161,7 +161,7 @@ impl Checked {
             }
         }
         let revisions: BTreeSet<_> = wanted.iter().map(mod_revision).collect();
-        self.seen.several_revisions += usize::from(revisions.len() > 1);
+        self.coverage.several_revisions += usize::from(revisions.len() > 1);
         let (got, next) = (summary(&expected.partial), expected.next);
         let wanted = summary(&wanted);
         assert_eq!(got, wanted, "watcher {id} from revision {next} up to {revision}");
@@ -221,7 +221,7 @@ fn summary(events: &[Event]) -> Vec<(i64, Bytes, i32, usize, Option<i64>)> {
     events.iter().map(summary).collect()
 }
 
-fn check_progress(expected: &mut Expected, revision: i64, store: &TestStore) {
+fn check_progress(expected: &mut WatcherModel, revision: i64, store: &TestStore) {
     // Progress means that there are no more events up to this revision.
     assert_eq!(summary(&expected.events(revision, store)), []);
     assert!(revision >= expected.request.start_revision, "no progress before the start");
@@ -240,9 +240,9 @@ fn commit(harness: &Harness, random: &mut Random) -> RevisionEvents {
     harness.store.commit(&changes)
 }
 
-fn run(seed: u64, step_keys: usize, seen: &mut Seen) {
+fn run(seed: u64, step_keys: usize, coverage: &mut Coverage) {
     let random = &mut Random(seed);
-    let harness = Harness::with(WatchOptions {
+    let harness = Harness::with_options(WatchOptions {
         max_request_bytes: 1,
         ring_revisions: usize::try_from(1 + random.below(12)).unwrap(),
         ring_bytes: 1_000_000,
@@ -250,20 +250,20 @@ fn run(seed: u64, step_keys: usize, seen: &mut Seen) {
         ..WatchOptions::default()
     });
     let mut unpublished = Vec::new();
-    let mut clients: Vec<Checked> = Vec::new();
+    let mut clients: Vec<CheckedClient> = Vec::new();
     for _ in 0..1_500 {
         let current = harness.store.current_revision();
         let chosen = usize::try_from(random.below(clients.len().max(1) as u64)).unwrap();
         match random.below(100) {
             0..30 => unpublished.push(commit(&harness, random)),
             30..55 => unpublished.drain(..).for_each(|entry| harness.hub.publish(entry)),
-            55..57 if clients.len() < 6 => clients.push(Checked {
+            55..57 if clients.len() < 6 => clients.push(CheckedClient {
                 client: harness.stream(),
                 live: BTreeMap::new(),
                 creating: Vec::new(),
                 fragmented: None,
                 canceling: BTreeSet::new(),
-                seen: Seen::default(),
+                coverage: Coverage::default(),
             }),
             57 => harness.store.compact((current - 15).max(1)),
             58 if random.one_in(4) => {
@@ -274,7 +274,7 @@ fn run(seed: u64, step_keys: usize, seen: &mut Seen) {
             59 if clients.len() > 1 && random.one_in(8) => drop(clients.remove(chosen)),
             _ => {}
         }
-        seen.slow = seen.slow.max(harness.hub.stats().slow_watchers);
+        coverage.slow = coverage.slow.max(harness.hub.stats().slow_watchers);
         let Some(client) = clients.get_mut(chosen) else { continue };
         match random.below(100) {
             0..6 => client.create(random, current),
@@ -298,11 +298,11 @@ fn run(seed: u64, step_keys: usize, seen: &mut Seen) {
     for client in &mut clients {
         while client.pull(&harness.store) {}
         assert!(client.creating.is_empty());
-        seen.progress += client.seen.progress;
-        seen.fragments += client.seen.fragments;
-        seen.canceled += client.seen.canceled;
-        seen.compacted += client.seen.compacted;
-        seen.several_revisions += client.seen.several_revisions;
+        coverage.progress += client.coverage.progress;
+        coverage.fragments += client.coverage.fragments;
+        coverage.canceled += client.coverage.canceled;
+        coverage.compacted += client.coverage.compacted;
+        coverage.several_revisions += client.coverage.several_revisions;
         for (id, expected) in &client.live {
             let missing = expected.events(current, &harness.store);
             assert_eq!(summary(&missing), [], "watcher {id} misses events");
@@ -319,17 +319,18 @@ fn watch_14_random_watchers_receive_exactly_the_events_of_the_model() {
 }
 
 #[test]
-fn watch_14_so_they_do_if_many_revisions_are_unlisted() {
+fn watch_14_random_watchers_match_the_model_with_oversized_revisions() {
     run_seeds(2);
 }
 
 fn run_seeds(step_keys: usize) {
-    let mut seen = Seen::default();
+    let mut coverage = Coverage::default();
     for seed in 0..40 {
         println!("seed {seed}");
-        run(seed, step_keys, &mut seen);
+        run(seed, step_keys, &mut coverage);
     }
-    let rarest = [seen.progress, seen.fragments, seen.canceled, seen.several_revisions];
-    assert!(rarest.into_iter().min() > Some(50) && seen.compacted > 10, "{seen:?}");
-    assert!(seen.slow > 5, "{seen:?}");
+    let rarest =
+        [coverage.progress, coverage.fragments, coverage.canceled, coverage.several_revisions];
+    assert!(rarest.into_iter().min() > Some(50) && coverage.compacted > 10, "{coverage:?}");
+    assert!(coverage.slow > 5, "{coverage:?}");
 }

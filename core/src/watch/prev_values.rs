@@ -1,9 +1,10 @@
-//! The previous values of events (WATCH-06), which several watchers may need.
+//! Reads and caches the previous values of events (`prev_kv`, WATCH-06), which several watchers may
+//! need.
 
 use std::collections::BTreeMap;
 
 use super::EVENT_OVERHEAD_BYTES;
-use super::batch::Place;
+use super::batch::EventLocation;
 use super::hub::Hub;
 use super::watcher::Watcher;
 use crate::api::mvccpb::event::EventType;
@@ -12,25 +13,26 @@ use crate::error::Fatal;
 use crate::limits::WATCH_BATCH_BYTES;
 use crate::sync::Mutex;
 
-/// [`Newest`] has this part of the memory of the hub's ring.
-const NEWEST_PART: usize = 16;
+/// [`RecentPrevValues`] may use the memory of the hub's ring divided by this.
+const CACHE_DIVISOR: usize = 16;
 
-/// The previous values that all streams share.
+/// The cache of previous values that all streams share.
 #[derive(Default)]
-pub(super) struct SharedPrevious {
-    newest: Mutex<Newest>,
+pub(super) struct SharedPrevCache {
+    recent: Mutex<RecentPrevValues>,
 }
 
-/// The previous values of the newest events for which a stream has read them. Streams that keep up
-/// need the same ones within moments.
+/// The previous values that streams have read for the newest events. Streams that keep up need the
+/// same values at almost the same time.
 #[derive(Default)]
-struct Newest {
-    /// By the event's revision; one for each, because most revisions have one event.
+struct RecentPrevValues {
+    /// The previous values by event revision. Only one per revision, because most revisions have
+    /// one event.
     values: BTreeMap<i64, KeyValue>,
     bytes: usize,
 }
 
-impl Newest {
+impl RecentPrevValues {
     fn insert(&mut self, revision: i64, value: &KeyValue, limit: usize) {
         let bytes = |kv: &KeyValue| EVENT_OVERHEAD_BYTES + kv.key.len() + kv.value.len();
         self.bytes += bytes(value);
@@ -43,54 +45,54 @@ impl Newest {
     }
 }
 
-impl SharedPrevious {
-    /// The value that `kv` has replaced, unless it is removed.
-    fn before(&self, kv: &KeyValue, hub: &Hub) -> Result<Option<KeyValue>, Fatal> {
+impl SharedPrevCache {
+    /// The value that `kv` replaced; `None` if a compaction has removed it.
+    fn prev_value(&self, kv: &KeyValue, hub: &Hub) -> Result<Option<KeyValue>, Fatal> {
         let revision = kv.mod_revision;
         if revision > hub.history.compact_revision()
-            && let Some(known) = self.newest.lock().values.get(&revision)
-            && known.key == kv.key
+            && let Some(cached) = self.recent.lock().values.get(&revision)
+            && cached.key == kv.key
         {
-            return Ok(Some(known.clone()));
+            return Ok(Some(cached.clone()));
         }
         let value = hub.history.value_at(&kv.key, revision - 1)?;
         if value.is_none() && revision <= hub.history.compact_revision() {
             return hub.history.unremoved_value_at(&kv.key, revision - 1);
         }
         if let Some(value) = &value {
-            self.newest.lock().insert(revision, value, hub.options.ring_bytes / NEWEST_PART);
+            self.recent.lock().insert(revision, value, hub.options.ring_bytes / CACHE_DIVISOR);
         }
         Ok(value)
     }
 
-    /// For a store whose content is replaced.
-    pub(super) fn forget(&self) {
-        *self.newest.lock() = Newest::default();
+    /// Clears the cache, after a raft snapshot has replaced the store's contents.
+    pub(super) fn clear(&self) {
+        *self.recent.lock() = RecentPrevValues::default();
     }
 }
 
 /// Where an event was read.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Source {
-    Batch(Place),
+pub(super) enum EventSource {
+    Batch(EventLocation),
     History,
 }
 
-/// The previous values for one batch of a stream.
+/// The cache of previous values for one batch of a stream.
 #[derive(Default)]
-pub(super) struct PreviousValues {
-    /// By the event's place in the batch. Their total size is limited.
-    values: BTreeMap<Place, Option<KeyValue>>,
+pub(super) struct BatchPrevCache {
+    /// The previous values by the event's location in the batch. Their total size is limited.
+    values: BTreeMap<EventLocation, Option<KeyValue>>,
     bytes: usize,
 }
 
-impl PreviousValues {
+impl BatchPrevCache {
     /// The previous key-value of `event`'s key; `None` if the key was created by the event, or if
     /// the value is removed, or was compacted before `watcher` was created.
     pub(super) fn read(
         &mut self,
         event: &Event,
-        source: Source,
+        source: EventSource,
         watcher: &Watcher,
         hub: &Hub,
     ) -> Result<Option<KeyValue>, Fatal> {
@@ -99,17 +101,17 @@ impl PreviousValues {
         if is_created || kv.mod_revision <= watcher.compacted {
             return Ok(None);
         }
-        let Source::Batch(place) = source else {
+        let EventSource::Batch(location) = source else {
             return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1);
         };
-        if let Some(known) = self.values.get(&place) {
-            return Ok(known.clone());
+        if let Some(cached) = self.values.get(&location) {
+            return Ok(cached.clone());
         }
-        let value = hub.previous.before(kv, hub)?;
+        let value = hub.previous.prev_value(kv, hub)?;
         let bytes = value.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
         if self.bytes + bytes <= WATCH_BATCH_BYTES {
             self.bytes += bytes;
-            self.values.insert(place, value.clone());
+            self.values.insert(location, value.clone());
         }
         Ok(value)
     }
