@@ -4,19 +4,19 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::api::coraclepb::Asker;
+use crate::api::coraclepb::Requester;
 use crate::audit::Auditor;
 
 /// The sender of a request, whose credentials have not been checked yet.
 #[derive(Clone, Debug)]
 pub enum Caller {
     /// The cluster itself or its host, for example for health checks and expired leases. It needs
-    /// no rights.
+    /// no permissions.
     Internal,
     Client(Credentials),
 }
 
-/// What a client sent to identify itself. The token must not reach a log.
+/// The credentials that a client sent. The token must never be logged.
 #[derive(Clone, Default)]
 pub struct Credentials {
     /// A token from `Authenticate`.
@@ -24,7 +24,7 @@ pub struct Credentials {
     /// The common name of the client's verified certificate. The host leaves it out if the
     /// certificate is not the client's own, as on a gateway's connection.
     pub common_name: Option<String>,
-    /// Is told about the commands that are proposed for this client.
+    /// Receives an audit record for each command that is proposed for this client.
     pub auditor: Option<Arc<dyn Auditor>>,
 }
 
@@ -61,7 +61,8 @@ impl fmt::Debug for Credentials {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
     Internal,
-    /// A client without credentials, or one that came while authentication was off.
+    /// A client without credentials, or one whose request arrived while authentication was
+    /// disabled.
     Anonymous,
     User {
         name: String,
@@ -71,22 +72,24 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// The form in the log and between members. It is empty for anonymous callers.
-    pub fn to_asker(&self) -> Option<Asker> {
+    /// Converts to the form used in the log and between members; `None` for anonymous callers.
+    pub fn to_requester(&self) -> Option<Requester> {
         match self {
-            Identity::Internal => Some(Asker { internal: true, ..Asker::default() }),
+            Identity::Internal => Some(Requester { internal: true, ..Requester::default() }),
             Identity::Anonymous => None,
             Identity::User { name, revision } => {
-                Some(Asker { user: name.clone(), auth_revision: *revision, internal: false })
+                Some(Requester { user: name.clone(), auth_revision: *revision, internal: false })
             }
         }
     }
 
-    pub fn from_asker(asker: Option<Asker>) -> Identity {
-        match asker {
+    pub fn from_requester(requester: Option<Requester>) -> Identity {
+        match requester {
             None => Identity::Anonymous,
-            Some(asker) if asker.internal => Identity::Internal,
-            Some(asker) => Identity::User { name: asker.user, revision: asker.auth_revision },
+            Some(requester) if requester.internal => Identity::Internal,
+            Some(requester) => {
+                Identity::User { name: requester.user, revision: requester.auth_revision }
+            }
         }
     }
 }

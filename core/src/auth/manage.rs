@@ -1,10 +1,10 @@
-//! Applies commands that change users, roles and permissions, and answers questions about them.
+//! Applies commands that change users, roles and permissions, and serves queries about them.
 //!
-//! [`crate::apply`] has checked before whether the caller may do this.
+//! [`crate::apply`] has already checked the caller's permissions.
 
 use bytes::Bytes;
 
-use super::rights::is_range;
+use super::permissions::is_valid_range;
 use super::store::check_has_password;
 use super::{AuthStore, ROOT_ROLE, ROOT_USER};
 use crate::api::authpb::permission::Type;
@@ -14,7 +14,7 @@ use crate::api::etcdserverpb as pb;
 use crate::error::Error;
 
 impl AuthStore {
-    /// AUTH-01.
+    /// Enables authentication, which requires a root user with the root role. AUTH-01.
     pub fn enable(&self) -> Result<(), Error> {
         let state = self.lock();
         if self.is_enabled() {
@@ -24,20 +24,21 @@ impl AuthStore {
         if !root.roles.iter().any(|role| role == ROOT_ROLE) {
             return Err(Error::RootRoleNotExist);
         }
-        self.store_enabled(true);
+        self.persist_enabled(true);
         Ok(())
     }
 
-    /// Also removes all tokens. Changes nothing if authentication is disabled already.
+    /// Disables authentication and removes all tokens. Does nothing if it is already disabled.
     pub fn disable(&self) {
         let mut state = self.lock();
         if self.is_enabled() {
-            self.store_enabled(false);
+            self.persist_enabled(false);
             self.commit_revision(&mut state);
         }
     }
 
-    /// Issues a token to a user whose password was checked; `index` is the entry's. AUTH-03.
+    /// Issues a token to a user whose password was verified. `index` is the entry's log index.
+    /// AUTH-03.
     pub fn authenticate(&self, index: u64, request: &Authenticate) -> Result<String, Error> {
         let state = self.lock();
         if !self.is_enabled() {
@@ -48,7 +49,7 @@ impl AuthStore {
         Ok(self.tokens.create(index, &request.letters, &request.name))
     }
 
-    /// The password comes hashed, or not at all.
+    /// Adds a user. The request's password, if any, is already hashed.
     pub fn user_add(&self, request: pb::AuthUserAddRequest) -> Result<(), Error> {
         let mut state = self.lock();
         if request.name.is_empty() {
@@ -83,8 +84,8 @@ impl AuthStore {
         Ok(())
     }
 
-    /// The password comes hashed. As in etcd, a user that was added without a password stays
-    /// without one.
+    /// Changes a user's password, which is already hashed. As in etcd, a user that was added
+    /// without a password stays without one.
     pub fn user_change_password(
         &self,
         request: pb::AuthUserChangePasswordRequest,
@@ -100,7 +101,7 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Granting a role twice changes nothing. AUTH-09.
+    /// Grants a role to a user. Idempotent. AUTH-09.
     pub fn user_grant_role(&self, request: pb::AuthUserGrantRoleRequest) -> Result<(), Error> {
         let mut state = self.lock();
         let mut user = state.users.get(&request.user).cloned().ok_or(Error::UserNotFound)?;
@@ -148,7 +149,7 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Also revokes the role from all users that have it.
+    /// Deletes a role, and revokes it from all users that have it.
     pub fn role_delete(&self, request: &pb::AuthRoleDeleteRequest) -> Result<(), Error> {
         let mut state = self.lock();
         if self.is_enabled() && request.role == ROOT_ROLE {
@@ -172,22 +173,24 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Replaces the type of an existing permission on the same range. AUTH-05.
+    /// Grants a permission to a role. An existing permission on the same range gets the new type.
+    /// AUTH-05.
     pub fn role_grant_permission(
         &self,
         request: pb::AuthRoleGrantPermissionRequest,
     ) -> Result<(), Error> {
         let mut state = self.lock();
         let granted = request.perm.ok_or(Error::PermissionNotGiven)?;
-        if !is_range(&granted.key, &granted.range_end) {
+        if !is_valid_range(&granted.key, &granted.range_end) {
             return Err(Error::InvalidAuthMgmt);
         }
         let mut role = state.roles.get(&request.name).cloned().ok_or(Error::RoleNotFound)?;
         let range =
             |permission: &Permission| (permission.key.clone(), permission.range_end.clone());
-        let same = role.key_permission.iter_mut().find(|known| range(known) == range(&granted));
+        let same =
+            role.key_permission.iter_mut().find(|existing| range(existing) == range(&granted));
         match same {
-            Some(known) => known.perm_type = granted.perm_type,
+            Some(existing) => existing.perm_type = granted.perm_type,
             None => {
                 role.key_permission.push(granted);
                 role.key_permission.sort_by(|one, other| one.key.cmp(&other.key));
@@ -205,8 +208,9 @@ impl AuthStore {
         let mut state = self.lock();
         let mut role = state.roles.get(&request.role).cloned().ok_or(Error::RoleNotFound)?;
         let before = role.key_permission.len();
-        role.key_permission
-            .retain(|known| known.key != request.key || known.range_end != request.range_end);
+        role.key_permission.retain(|existing| {
+            existing.key != request.key || existing.range_end != request.range_end
+        });
         if role.key_permission.len() == before {
             return Err(Error::PermissionNotGranted);
         }
@@ -216,7 +220,7 @@ impl AuthStore {
     }
 }
 
-/// Questions about users and roles.
+/// Queries about users and roles.
 impl AuthStore {
     /// The roles of a user, sorted.
     pub fn user_roles(&self, name: &str) -> Result<Vec<String>, Error> {

@@ -7,14 +7,14 @@ use std::sync::{Arc, MutexGuard};
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Identity, Rights, SimpleTokens};
+use super::{Identity, Permissions, SimpleTokens};
 use crate::api::authpb::{Role, User};
 use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Error, Fatal, hex};
 use crate::key_range::KeyRange;
 use crate::sync::Mutex;
 
-/// The keys in the bucket `auth`, and etcd's values for on and off.
+/// The keys in the `auth` bucket, and the values that etcd stores for enabled and disabled.
 pub(crate) const ENABLED_KEY: &[u8] = b"authEnabled";
 const REVISION_KEY: &[u8] = b"authRevision";
 const ON: &[u8] = &[1];
@@ -22,25 +22,27 @@ const OFF: &[u8] = &[0];
 /// The revision of a store that was never changed. AUTH-04.
 const FIRST_REVISION: u64 = 1;
 
-/// Users and roles, and the rights that follow from them. Only `apply` changes it.
+/// Users, roles, and the effective permissions derived from them. Only `apply` changes it.
 pub struct AuthStore {
     pub(super) backend: Arc<Backend>,
-    /// Separate from `state`, so that a request costs one load while authentication is disabled.
+    /// Kept outside `state`, so that a request costs one atomic load while authentication is
+    /// disabled.
     enabled: AtomicBool,
     revision: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<AuthState>,
     pub tokens: SimpleTokens,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct AuthState {
     pub(super) users: BTreeMap<String, User>,
     pub(super) roles: BTreeMap<String, Role>,
-    /// Rights of the users that have made requests since the last change.
-    rights: BTreeMap<String, Arc<Rights>>,
+    /// Cache of the effective permissions of the users that have made requests since the last
+    /// change.
+    permissions: BTreeMap<String, Arc<Permissions>>,
 }
 
-/// Everything that is stored, in etcd's messages, for export and import.
+/// The complete auth state in etcd's message types, for export and import.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredAuth {
     pub enabled: bool,
@@ -49,17 +51,17 @@ pub struct StoredAuth {
     pub roles: Vec<Role>,
 }
 
-/// A stored state that was read into memory.
+/// The auth state, loaded from a backend into memory.
 pub struct LoadedAuth {
-    state: State,
+    state: AuthState,
     enabled: bool,
     revision: u64,
 }
 
 impl LoadedAuth {
     /// Reads the users and roles in `contents`.
-    pub fn of(contents: &dyn Contents) -> Result<LoadedAuth, Fatal> {
-        let mut state = State::default();
+    pub fn load(contents: &dyn Contents) -> Result<LoadedAuth, Fatal> {
+        let mut state = AuthState::default();
         for (key, value) in contents.all(Bucket::AuthUsers)? {
             state.users.insert(name(&key)?, decode("user", value)?);
         }
@@ -82,7 +84,7 @@ impl LoadedAuth {
 
 impl AuthStore {
     pub fn open(backend: Arc<Backend>) -> Result<AuthStore, Fatal> {
-        let LoadedAuth { state, enabled, revision } = LoadedAuth::of(&*backend)?;
+        let LoadedAuth { state, enabled, revision } = LoadedAuth::load(&*backend)?;
         Ok(AuthStore {
             backend,
             enabled: AtomicBool::new(enabled),
@@ -92,11 +94,11 @@ impl AuthStore {
         })
     }
 
-    /// Replaces the state by `loaded`, which came with a raft snapshot.
+    /// Replaces the state with `loaded`, which came from a raft snapshot.
     pub fn replace(&self, loaded: LoadedAuth) {
         let mut state = self.lock();
-        // After any change, the users of these tokens may have other passwords, or may have been
-        // deleted and added again.
+        // If the auth state changed at all, drop all tokens: their users may have new passwords, or
+        // may have been deleted and added again.
         if loaded.revision != self.revision() || loaded.state.users != state.users {
             self.tokens.clear();
         }
@@ -106,8 +108,8 @@ impl AuthStore {
         self.set_enabled(loaded.enabled);
     }
 
-    /// Everything that is stored, for an export.
-    pub fn stored(&self) -> StoredAuth {
+    /// Returns the complete auth state, for an export.
+    pub fn export(&self) -> StoredAuth {
         let state = self.lock();
         StoredAuth {
             enabled: self.is_enabled(),
@@ -117,7 +119,7 @@ impl AuthStore {
         }
     }
 
-    /// Writes `stored`, from [`AuthStore::stored`] or from etcd's buckets, into the buckets of
+    /// Writes `export`, from [`AuthStore::export`] or from etcd's buckets, into the buckets of
     /// `backend`, which must be empty.
     pub fn import(backend: &Backend, stored: &StoredAuth) {
         let enabled = if stored.enabled { ON } else { OFF };
@@ -151,7 +153,7 @@ impl AuthStore {
         Ok((user.password.clone(), self.revision()))
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, AuthState> {
         self.state.lock()
     }
 
@@ -162,52 +164,52 @@ impl AuthStore {
         self.enabled.store(enabled, Ordering::Release);
     }
 
-    pub(super) fn store_enabled(&self, enabled: bool) {
+    pub(super) fn persist_enabled(&self, enabled: bool) {
         let value = Bytes::from_static(if enabled { ON } else { OFF });
         self.backend.put(Bucket::Auth, ENABLED_KEY.into(), value);
         self.set_enabled(enabled);
     }
 
-    pub(super) fn put_user(&self, state: &mut State, user: User) {
+    pub(super) fn put_user(&self, state: &mut AuthState, user: User) {
         let name = text(&user.name);
         self.backend.put(Bucket::AuthUsers, user.name.clone(), user.encode_to_vec().into());
         state.users.insert(name, user);
     }
 
-    pub(super) fn delete_user(&self, state: &mut State, name: &str) {
+    pub(super) fn delete_user(&self, state: &mut AuthState, name: &str) {
         self.backend.delete(Bucket::AuthUsers, Bytes::copy_from_slice(name.as_bytes()));
         state.users.remove(name);
     }
 
-    pub(super) fn put_role(&self, state: &mut State, role: Role) {
+    pub(super) fn put_role(&self, state: &mut AuthState, role: Role) {
         let name = text(&role.name);
         self.backend.put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec().into());
         state.roles.insert(name, role);
     }
 
-    pub(super) fn delete_role(&self, state: &mut State, name: &str) {
+    pub(super) fn delete_role(&self, state: &mut AuthState, name: &str) {
         self.backend.delete(Bucket::AuthRoles, Bytes::copy_from_slice(name.as_bytes()));
         state.roles.remove(name);
     }
 
-    /// Begins a new revision, and forgets the computed rights. AUTH-04.
-    pub(super) fn commit_revision(&self, state: &mut State) {
-        state.rights.clear();
+    /// Increments the auth revision, and invalidates the cached permissions. AUTH-04.
+    pub(super) fn commit_revision(&self, state: &mut AuthState) {
+        state.permissions.clear();
         let revision = self.revision() + 1;
         put_revision(&self.backend, revision);
         self.revision.store(revision, Ordering::Release);
     }
 }
 
-/// The checks. They all pass while authentication is disabled, and for the cluster itself.
+/// Permission checks. They all pass while authentication is disabled, and for internal callers.
 impl AuthStore {
     /// Rejects unauthenticated callers. AUTH-06.
     pub fn check_user(&self, who: &Identity) -> Result<(), Error> {
-        self.rights_of(who).map(|_| ())
+        self.permissions_of(who).map(|_| ())
     }
 
-    /// Rejects callers without the role root. As in etcd, an identity of an old revision passes: an
-    /// administrator's own changes make its token old.
+    /// Rejects callers without the root role. As in etcd, an identity with a stale auth revision
+    /// passes, because an administrator's own changes make its token stale.
     pub fn check_admin(&self, who: &Identity) -> Result<(), Error> {
         if let Identity::User { name, .. } = who
             && !name.is_empty()
@@ -216,47 +218,47 @@ impl AuthStore {
         {
             return Err(Error::UserNotFound);
         }
-        match self.rights_of(who)? {
-            Some(rights) if !rights.is_admin() => Err(Error::PermissionDenied),
+        match self.permissions_of(who)? {
+            Some(permissions) if !permissions.is_admin() => Err(Error::PermissionDenied),
             _ => Ok(()),
         }
     }
 
     pub fn check_read(&self, who: &Identity, range: &KeyRange<&[u8]>) -> Result<(), Error> {
-        match self.current_rights(who)? {
-            Some(rights) if !rights.may_read(range) => Err(Error::PermissionDenied),
+        match self.current_permissions(who)? {
+            Some(permissions) if !permissions.may_read(range) => Err(Error::PermissionDenied),
             _ => Ok(()),
         }
     }
 
-    /// The rights of `who` on keys; `None` if `who` may do everything.
-    pub fn current_rights(&self, who: &Identity) -> Result<Option<Arc<Rights>>, Error> {
-        match self.is_enabled() && self.is_old(who) {
+    /// The key permissions of `who`; `None` if no check is needed. Fails for a stale identity.
+    pub fn current_permissions(&self, who: &Identity) -> Result<Option<Arc<Permissions>>, Error> {
+        match self.is_enabled() && self.is_stale(who) {
             true => Err(Error::AuthOldRevision),
-            false => self.rights_of(who),
+            false => self.permissions_of(who),
         }
     }
 
     /// Whether users or roles have changed since `who` was identified.
-    pub fn is_old(&self, who: &Identity) -> bool {
+    pub fn is_stale(&self, who: &Identity) -> bool {
         matches!(who, Identity::User { revision, .. } if *revision < self.revision())
     }
 
-    /// Checks after a read that the rights by which it was permitted have not changed. AUTH-07.
+    /// Checks after a read that the permissions which authorized it have not changed. AUTH-07.
     pub fn check_unchanged(&self, who: &Identity) -> Result<(), Error> {
         match who {
             Identity::User { revision, .. } if *revision != self.revision() => {
                 Err(Error::AuthOldRevision)
             }
-            // Authentication may have been enabled meanwhile.
+            // Authentication may have been enabled during the read.
             Identity::Anonymous => self.check_user(who),
             _ => Ok(()),
         }
     }
 
-    /// The rights of `who` on keys, also for an identity of an old revision; `None` if `who` may do
-    /// everything.
-    pub fn rights_of(&self, who: &Identity) -> Result<Option<Arc<Rights>>, Error> {
+    /// The key permissions of `who`, even if its auth revision is stale; `None` if no check is
+    /// needed.
+    pub fn permissions_of(&self, who: &Identity) -> Result<Option<Arc<Permissions>>, Error> {
         if !self.is_enabled() {
             return Ok(None);
         }
@@ -267,13 +269,14 @@ impl AuthStore {
             Identity::User { name, .. } => name,
         };
         let mut state = self.lock();
-        if let Some(rights) = state.rights.get(name) {
-            return Ok(Some(rights.clone()));
+        if let Some(permissions) = state.permissions.get(name) {
+            return Ok(Some(permissions.clone()));
         }
         let user = state.users.get(name).ok_or(Error::PermissionDenied)?;
-        let rights = Arc::new(Rights::of_roles(&user.roles, |role| state.roles.get(role)));
-        state.rights.insert(name.clone(), rights.clone());
-        Ok(Some(rights))
+        let permissions =
+            Arc::new(Permissions::from_roles(&user.roles, |role| state.roles.get(role)));
+        state.permissions.insert(name.clone(), permissions.clone());
+        Ok(Some(permissions))
     }
 }
 
@@ -281,13 +284,13 @@ impl AuthStore {
 /// of its own.
 pub(super) fn check_has_password(user: &User) -> Result<(), Error> {
     match user.options.as_ref().is_some_and(|options| options.no_password) {
-        true => Err(password_not_possible()),
+        true => Err(no_password_user_error()),
         false => Ok(()),
     }
 }
 
-/// etcd's error for a password that a user cannot have.
-pub(crate) fn password_not_possible() -> Error {
+/// etcd's error for a password given for a user that was added without one.
+pub(crate) fn no_password_user_error() -> Error {
     let text = "auth: authentication failed, password was given for no password user";
     Error::Other(crate::error::Code::Unknown, text.to_owned())
 }
@@ -302,8 +305,8 @@ fn name(key: &Bytes) -> Result<String, Fatal> {
         .map_err(|_| Fatal::Backend(format!("the name {} of a user or role", hex(key))))
 }
 
-/// A stored name as text. It is valid UTF-8: it came from a request, or was checked when it was
-/// read.
+/// Converts a stored name to a string. The name is valid UTF-8, because it came from a request or
+/// was validated when it was loaded.
 fn text(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }

@@ -1,4 +1,4 @@
-//! Users, roles and rights behave as in etcd.
+//! Tests that users, roles and permissions behave as in etcd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ fn revoke_role(store: &AuthStore, name: &str, role: &str) -> Result<(), Error> {
 }
 
 /// A store with authentication enabled, where alice has one role for each of `permissions`.
-fn enabled(permissions: &[&[Permission]]) -> AuthStore {
+fn enabled_store(permissions: &[&[Permission]]) -> AuthStore {
     let store = store();
     add_user(&store, "root").unwrap();
     grant_role(&store, "root", "root").unwrap();
@@ -100,7 +100,7 @@ fn auth_01_enabling_needs_root_with_its_role() {
 }
 
 #[test]
-fn auth_04_every_change_is_a_revision() {
+fn auth_04_every_change_increments_the_auth_revision() {
     let store = store();
     assert_eq!(store.revision(), 1);
     let changes: [&dyn Fn(); 9] = [
@@ -122,21 +122,22 @@ fn auth_04_every_change_is_a_revision() {
     assert!(add_user(&store, "").is_err() && delete_user(&store, "nobody").is_err());
     store.disable();
     assert_eq!(store.revision(), revision, "nothing changed");
-    let store = enabled(&[]);
+    let store = enabled_store(&[]);
     let revision = store.revision();
     store.disable();
     assert_eq!(store.revision(), revision + 1, "switching off is a change");
 }
 
 #[test]
-fn auth_05_permissions_are_united_over_ranges_and_roles() {
+fn auth_05_permissions_are_merged_across_ranges_and_roles() {
     let read = |key, end| permission(Type::Read, key, end);
-    let store = enabled(&[
+    let store = enabled_store(&[
         &[read("a", "c"), read("c", "e"), permission(Type::Write, "a", "b"), read("p", "")],
         &[read("d", "h"), permission(Type::Readwrite, "x", "\0"), read("p\0", "q")],
     ]);
     let alice = user(&store, "alice");
-    let rights = store.current_rights(&alice).unwrap().expect("alice is no administrator");
+    let permissions =
+        store.current_permissions(&alice).unwrap().expect("alice is no administrator");
     for (key, end, may_read, may_write) in [
         ("a", "", true, true),
         ("b", "", true, false),
@@ -151,21 +152,20 @@ fn auth_05_permissions_are_united_over_ranges_and_roles() {
         ("xyz", "", true, true),
         ("y", "\0", true, true),
         ("w", "\0", false, false),
-        // A single key joins the range that begins at the next possible key.
+        // A single key merges with the range that starts at the next possible key.
         ("p", "q", true, false),
-        // Ranges that end before they begin contain no key, but still need a permission that covers
-        // their begin.
+        // Inverted ranges contain no key, but still need a permission that covers their start.
         ("c", "b", true, false),
         ("c", "a", false, false),
         ("z", "a", false, false),
     ] {
         let range = KeyRange::new(key.as_bytes(), end.as_bytes());
-        assert_eq!(rights.may_read(&range), may_read, "reading {key:?} to {end:?}");
-        assert_eq!(rights.may_write(&range), may_write, "writing {key:?} to {end:?}");
+        assert_eq!(permissions.may_read(&range), may_read, "reading {key:?} to {end:?}");
+        assert_eq!(permissions.may_write(&range), may_write, "writing {key:?} to {end:?}");
     }
     for (key, end) in [("", ""), ("", "b"), ("b", "a"), ("b", "b")] {
-        let refused = grant(&store, "role0", permission(Type::Read, key, end));
-        assert_eq!(refused, Err(Error::InvalidAuthMgmt), "{key:?} to {end:?}");
+        let rejected = grant(&store, "role0", permission(Type::Read, key, end));
+        assert_eq!(rejected, Err(Error::InvalidAuthMgmt), "{key:?} to {end:?}");
     }
     let nothing = pb::AuthRoleGrantPermissionRequest { name: "role0".to_owned(), perm: None };
     assert_eq!(store.role_grant_permission(nothing), Err(Error::PermissionNotGiven));
@@ -173,21 +173,22 @@ fn auth_05_permissions_are_united_over_ranges_and_roles() {
 
 #[test]
 fn auth_05_granting_a_range_again_replaces_its_type() {
-    let store = enabled(&[&[
+    let store = enabled_store(&[&[
         permission(Type::Read, "a", "c"),
         permission(Type::Write, "a", "b"),
         permission(Type::Read, "a", ""),
     ]]);
     grant(&store, "role0", permission(Type::Readwrite, "a", "b")).unwrap();
-    let held = store.role_permissions("role0").unwrap();
-    let held = held.iter().map(|permission| (permission.range_end.clone(), permission.perm_type()));
+    let granted = store.role_permissions("role0").unwrap();
+    let granted =
+        granted.iter().map(|permission| (permission.range_end.clone(), permission.perm_type()));
     let expected = [("c", Type::Read), ("b", Type::Readwrite), ("", Type::Read)];
-    assert_eq!(held.collect::<Vec<_>>(), expected.map(|(end, kind)| (end.into(), kind)));
+    assert_eq!(granted.collect::<Vec<_>>(), expected.map(|(end, kind)| (end.into(), kind)));
 }
 
 #[test]
-fn auth_07_an_identity_of_an_earlier_revision_is_refused() {
-    let store = enabled(&[&[permission(Type::Read, "a", "")]]);
+fn auth_07_an_identity_with_a_stale_revision_is_rejected() {
+    let store = enabled_store(&[&[permission(Type::Read, "a", "")]]);
     let alice = user(&store, "alice");
     let a = KeyRange::new(b"a", b"");
     assert_eq!(store.check_read(&alice, &a), Ok(()));
@@ -203,8 +204,8 @@ fn auth_07_an_identity_of_an_earlier_revision_is_refused() {
 }
 
 #[test]
-fn auth_08_root_keeps_its_power_while_authentication_is_on() {
-    let store = enabled(&[]);
+fn auth_08_root_cannot_be_removed_while_auth_is_enabled() {
+    let store = enabled_store(&[]);
     add_role(&store, "root").unwrap();
     assert_eq!(delete_user(&store, "root"), Err(Error::InvalidAuthMgmt));
     assert_eq!(delete_role(&store, "root"), Err(Error::InvalidAuthMgmt));
@@ -253,15 +254,15 @@ fn auth_09_other_errors_and_order() {
 
 #[test]
 fn auth_02_which_users_can_log_in() {
-    let store = enabled(&[]);
+    let store = enabled_store(&[]);
     let options = Some(UserAddOptions { no_password: true });
     let name = "certificate".to_owned();
     store.user_add(pb::AuthUserAddRequest { name, options, ..Default::default() }).unwrap();
     assert_eq!(store.password_hash("nobody"), Err(Error::AuthFailed));
-    let refused = store.password_hash("certificate").expect_err("no password");
-    assert_eq!(refused.code(), Code::Unknown);
+    let rejected = store.password_hash("certificate").expect_err("no password");
+    assert_eq!(rejected.code(), Code::Unknown);
     assert_eq!(
-        refused.message(),
+        rejected.message(),
         "auth: authentication failed, password was given for no password user"
     );
     let (hash, revision) = store.password_hash("alice").unwrap();
@@ -271,38 +272,42 @@ fn auth_02_which_users_can_log_in() {
 }
 
 #[test]
-fn auth_03_simple_tokens_live_from_their_last_use() {
+fn auth_03_simple_tokens_expire_one_ttl_after_their_last_use() {
     let ttl = Duration::from_secs(300);
     let at = Duration::from_secs;
-    let store = enabled(&[]);
-    let letters = SimpleTokens::letters(|| 51);
+    let store = enabled_store(&[]);
+    let letters = SimpleTokens::random_letters(|| 51);
     assert_eq!(letters, "Z".repeat(TOKEN_LETTERS));
     let request = Authenticate { name: "alice".to_owned(), letters };
     let token = store.authenticate(7, &request).unwrap();
     assert_eq!(token, "ZZZZZZZZZZZZZZZZ.7");
-    let look = |token: &str, now| store.tokens.look_up(token, 9, now, ttl);
-    let alice = Lookup::User("alice".to_owned());
-    assert_eq!(look(&token, at(1000)), alice, "its time begins when the time is first told");
-    assert_eq!(look(&token, at(1299)), alice);
-    assert_eq!(look(&token, at(1598)), alice, "every use prolongs it");
+    let look_up = |token: &str, now| store.tokens.look_up(token, 9, now, ttl);
+    let alice = TokenLookup::User("alice".to_owned());
+    assert_eq!(look_up(&token, at(1000)), alice, "its time begins when the time is first told");
+    assert_eq!(look_up(&token, at(1299)), alice);
+    assert_eq!(look_up(&token, at(1598)), alice, "every use prolongs it");
     for wrong in ["ZZZZZZZZZZZZZZZz.7", "ZZZZ.7", "ZZZZZZZZZZZZZZZZ.8", "7", "", ".7", "Z.7.7"] {
-        assert_eq!(look(wrong, at(1598)), Lookup::Unknown, "{wrong:?}");
+        assert_eq!(look_up(wrong, at(1598)), TokenLookup::Unknown, "{wrong:?}");
     }
-    assert_eq!(look("ZZZZZZZZZZZZZZZZ.10", at(1598)), Lookup::Ahead, "not applied here yet");
-    assert_eq!(look(&token, at(1898)), Lookup::Unknown, "unused for its time to live");
+    assert_eq!(
+        look_up("ZZZZZZZZZZZZZZZZ.10", at(1598)),
+        TokenLookup::NotYetApplied,
+        "not applied here yet"
+    );
+    assert_eq!(look_up(&token, at(1898)), TokenLookup::Unknown, "unused for its time to live");
 
     let unused = store.authenticate(8, &request).unwrap();
     store.tokens.tick(at(2000), ttl);
     store.tokens.tick(at(2300), ttl);
-    assert_eq!(look(&unused, at(2300)), Lookup::Unknown);
+    assert_eq!(look_up(&unused, at(2300)), TokenLookup::Unknown);
 }
 
 #[test]
-fn auth_03_which_changes_end_tokens() {
+fn auth_03_which_changes_invalidate_tokens() {
     let ttl = Duration::from_secs(300);
     let name = || "alice".to_owned();
-    type End<'a> = &'a dyn Fn(&AuthStore);
-    let ends: [(End<'_>, bool); 4] = [
+    type Invalidation<'a> = &'a dyn Fn(&AuthStore);
+    let invalidations: [(Invalidation<'_>, bool); 4] = [
         (&|store| delete_user(store, "alice").unwrap(), true),
         (
             &|store| {
@@ -317,35 +322,40 @@ fn auth_03_which_changes_end_tokens() {
         // A raft snapshot with a later revision can include each of these changes.
         (
             &|store| {
-                let later = StoredAuth { revision: store.revision() + 2, ..store.stored() };
+                let later = StoredAuth { revision: store.revision() + 2, ..store.export() };
                 AuthStore::import(&store.backend, &later);
-                store.replace(LoadedAuth::of(&*store.backend).unwrap());
+                store.replace(LoadedAuth::load(&*store.backend).unwrap());
             },
             false,
         ),
     ];
-    for (number, (end, leaves_others)) in ends.into_iter().enumerate() {
-        let store = enabled(&[&[permission(Type::Read, "a", "")]]);
+    for (number, (end, keeps_other_tokens)) in invalidations.into_iter().enumerate() {
+        let store = enabled_store(&[&[permission(Type::Read, "a", "")]]);
         let request = Authenticate { name: name(), letters: "x".repeat(TOKEN_LETTERS) };
         let token = store.authenticate(3, &request).unwrap();
-        let of_root = Authenticate { name: "root".to_owned(), letters: "y".repeat(TOKEN_LETTERS) };
-        let of_root = store.authenticate(4, &of_root).unwrap();
+        let root_token =
+            Authenticate { name: "root".to_owned(), letters: "y".repeat(TOKEN_LETTERS) };
+        let root_token = store.authenticate(4, &root_token).unwrap();
         end(&store);
-        let look = |token: &str| store.tokens.look_up(token, 9, Duration::ZERO, ttl);
-        assert_eq!(look(&token), Lookup::Unknown, "end {number}");
-        let kept = if leaves_others { Lookup::User("root".into()) } else { Lookup::Unknown };
-        assert_eq!(look(&of_root), kept, "end {number}");
+        let look_up = |token: &str| store.tokens.look_up(token, 9, Duration::ZERO, ttl);
+        assert_eq!(look_up(&token), TokenLookup::Unknown, "end {number}");
+        let kept = if keeps_other_tokens {
+            TokenLookup::User("root".into())
+        } else {
+            TokenLookup::Unknown
+        };
+        assert_eq!(look_up(&root_token), kept, "end {number}");
     }
 }
 
 #[test]
 fn auth_03_a_raft_snapshot_with_the_same_users_keeps_tokens() {
-    let store = enabled(&[&[permission(Type::Read, "a", "")]]);
+    let store = enabled_store(&[&[permission(Type::Read, "a", "")]]);
     let request = Authenticate { name: "alice".to_owned(), letters: "x".repeat(TOKEN_LETTERS) };
     let token = store.authenticate(3, &request).unwrap();
-    store.replace(LoadedAuth::of(&*store.backend).unwrap());
+    store.replace(LoadedAuth::load(&*store.backend).unwrap());
     let found = store.tokens.look_up(&token, 9, Duration::ZERO, Duration::from_secs(300));
-    assert_eq!(found, Lookup::User("alice".into()));
+    assert_eq!(found, TokenLookup::User("alice".into()));
 }
 
 #[test]
@@ -357,19 +367,19 @@ fn users_and_roles_survive_a_restart_and_an_export() {
     add_role(&store, "r").unwrap();
     grant(&store, "r", permission(Type::Write, "k", "m")).unwrap();
     store.enable().unwrap();
-    let stored = store.stored();
+    let stored = store.export();
     assert_eq!((stored.enabled, stored.revision), (true, 5));
     let again = AuthStore::open(backend).unwrap();
-    assert_eq!(again.stored(), stored);
+    assert_eq!(again.export(), stored);
     assert!(again.is_enabled() && again.revision() == 5);
 
     let other = self::backend();
     AuthStore::import(&other, &stored);
-    assert_eq!(AuthStore::open(other).unwrap().stored(), stored);
+    assert_eq!(AuthStore::open(other).unwrap().export(), stored);
 }
 
 #[test]
-fn secrets_have_no_printed_form() {
+fn debug_output_hides_secrets() {
     let caller = Caller::with_token("abcdefgh.7");
     assert!(!format!("{caller:?}").contains("abcdefgh"));
     let reply = crate::apply::Reply::Token(crate::apply::Token("abcdefgh.7".to_owned()));
@@ -379,7 +389,7 @@ fn secrets_have_no_printed_form() {
 #[test]
 fn auth_05_an_unknown_type_of_permission_permits_nothing() {
     let unknown = Permission { perm_type: 7, ..permission(Type::Read, "a", "") };
-    let store = enabled(&[&[unknown, permission(Type::Read, "b", "")]]);
+    let store = enabled_store(&[&[unknown, permission(Type::Read, "b", "")]]);
     let alice = user(&store, "alice");
     let read = |key: &[u8]| store.check_read(&alice, &KeyRange::new(key, b""));
     assert_eq!((read(b"a"), read(b"b")), (Err(Error::PermissionDenied), Ok(())));

@@ -1,8 +1,8 @@
 //! Simple tokens: random letters, and the index of the log entry that issued the token (AUTH-03).
 //!
-//! Every member stores the token when it applies the entry, and forgets it some time after the
-//! token's last use on that member. Applying an entry must not read a clock, so a token's time
-//! begins at the next [`SimpleTokens::tick`].
+//! Every member stores the token when it applies the entry, and expires it one TTL after its last
+//! use on that member. Applying an entry must not read a clock, so a token's TTL starts at the next
+//! [`SimpleTokens::tick`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,20 +14,20 @@ use subtle::ConstantTimeEq;
 use crate::limits::MAX_SIMPLE_TOKENS;
 use crate::sync::Mutex;
 
-/// Random letters of a token.
+/// The number of random letters in a token.
 pub const TOKEN_LETTERS: usize = 16;
 const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// The tokens that this member knows, by index, which is not secret.
+/// This member's simple tokens, keyed by log index, which is not secret.
 #[derive(Default)]
 pub struct SimpleTokens {
     tokens: Mutex<BTreeMap<u64, Token>>,
-    /// How often tokens were created or dropped, and how often one was used.
+    /// Counters: `changes` for tokens created or dropped, and `uses` for token uses.
     changes: AtomicU64,
     uses: AtomicU64,
 }
 
-/// A token in the form in which a host stores it.
+/// A token in the form in which a host persists it.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub struct SavedToken {
@@ -37,7 +37,7 @@ pub struct SavedToken {
     letters: String,
     #[prost(string, tag = "3")]
     user: String,
-    /// In Unix milliseconds.
+    /// The expiry time, in Unix milliseconds.
     #[prost(uint64, tag = "4")]
     expires: u64,
 }
@@ -45,29 +45,29 @@ pub struct SavedToken {
 struct Token {
     letters: String,
     user: String,
-    /// `None` until the first tick or use.
+    /// The expiry time on the monotonic clock; `None` until the first tick or use.
     expires: Option<Duration>,
 }
 
 /// The result of looking a token up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lookup {
+pub enum TokenLookup {
     /// The token belongs to this user.
     User(String),
     /// This member does not know the token, or it has expired.
     Unknown,
-    /// The token names an entry that this member has not applied yet.
-    Ahead,
+    /// The token refers to a log entry that this member has not applied yet.
+    NotYetApplied,
 }
 
 impl SimpleTokens {
     /// The letters of a new token; `random` gives 64 random bits.
-    pub fn letters(mut random: impl FnMut() -> u64) -> String {
-        // The remainder of 64 bits is uneven by less than one part in 2^58.
+    pub fn random_letters(mut random: impl FnMut() -> u64) -> String {
+        // The modulo bias of 64 random bits is less than one part in 2^58.
         (0..TOKEN_LETTERS).map(|_| char::from(ALPHABET[(random() % 52) as usize])).collect()
     }
 
-    /// Stores a new token. If there are too many, the oldest one is removed.
+    /// Stores a new token. If there are too many, the oldest one is evicted.
     pub(super) fn create(&self, index: u64, letters: &str, user: &str) -> String {
         let mut tokens = self.tokens.lock();
         if tokens.len() >= MAX_SIMPLE_TOKENS {
@@ -79,25 +79,25 @@ impl SimpleTokens {
         format!("{letters}.{index}")
     }
 
-    /// The user of a token. Each use extends its life to `now + ttl`.
-    pub fn look_up(&self, token: &str, applied: u64, now: Duration, ttl: Duration) -> Lookup {
-        let Some((letters, index)) = token.split_once('.') else { return Lookup::Unknown };
-        let Ok(index) = index.parse() else { return Lookup::Unknown };
+    /// Looks up a token's user. Each use extends the token's expiry to `now + ttl`.
+    pub fn look_up(&self, token: &str, applied: u64, now: Duration, ttl: Duration) -> TokenLookup {
+        let Some((letters, index)) = token.split_once('.') else { return TokenLookup::Unknown };
+        let Ok(index) = index.parse() else { return TokenLookup::Unknown };
         let mut tokens = self.tokens.lock();
-        let Some(known) = tokens.get_mut(&index) else {
-            return if index > applied { Lookup::Ahead } else { Lookup::Unknown };
+        let Some(entry) = tokens.get_mut(&index) else {
+            return if index > applied { TokenLookup::NotYetApplied } else { TokenLookup::Unknown };
         };
-        let expired = known.expires.is_some_and(|expires| expires <= now);
-        let same: bool = known.letters.as_bytes().ct_eq(letters.as_bytes()).into();
+        let expired = entry.expires.is_some_and(|expires| expires <= now);
+        let same: bool = entry.letters.as_bytes().ct_eq(letters.as_bytes()).into();
         if expired || !same {
-            return Lookup::Unknown;
+            return TokenLookup::Unknown;
         }
-        known.expires = Some(now.saturating_add(ttl));
+        entry.expires = Some(now.saturating_add(ttl));
         self.uses.fetch_add(1, Ordering::Relaxed);
-        Lookup::User(known.user.clone())
+        TokenLookup::User(entry.user.clone())
     }
 
-    /// Removes expired tokens, and starts the time of new ones.
+    /// Removes expired tokens, and starts the TTL of new ones.
     pub fn tick(&self, now: Duration, ttl: Duration) {
         self.tokens
             .lock()
@@ -114,24 +114,24 @@ impl SimpleTokens {
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Two numbers that grow: when tokens are created or dropped, and when one is used.
-    pub fn versions(&self) -> (u64, u64) {
+    /// Returns two monotonic counters: of tokens created or dropped, and of token uses.
+    pub fn change_counters(&self) -> (u64, u64) {
         (self.changes.load(Ordering::Relaxed), self.uses.load(Ordering::Relaxed))
     }
 
-    /// All tokens. `epoch` is the Unix time at which the monotonic time began, and `fresh` the
-    /// expiry of a token whose time has not begun.
-    pub fn save(&self, epoch: Duration, fresh: Duration) -> Vec<SavedToken> {
+    /// Exports all tokens. `epoch` is the Unix time at which the monotonic clock started, and
+    /// `default_expiry` is used for tokens whose TTL has not started.
+    pub fn save(&self, epoch: Duration, default_expiry: Duration) -> Vec<SavedToken> {
         let saved = |(index, token): (&u64, &Token)| SavedToken {
             index: *index,
             letters: token.letters.clone(),
             user: token.user.clone(),
-            expires: (epoch + token.expires.unwrap_or(fresh)).as_millis() as u64,
+            expires: (epoch + token.expires.unwrap_or(default_expiry)).as_millis() as u64,
         };
         self.tokens.lock().iter().map(saved).collect()
     }
 
-    /// Replaces all tokens by those of [`SimpleTokens::save`].
+    /// Replaces all tokens with those returned by [`SimpleTokens::save`].
     pub fn restore(&self, epoch: Duration, saved: Vec<SavedToken>) {
         let token = |SavedToken { index, letters, user, expires }| {
             let expires = Some(Duration::from_millis(expires).saturating_sub(epoch));

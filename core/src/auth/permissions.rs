@@ -1,44 +1,47 @@
-//! The rights of one user: the union of the permissions of its roles.
+//! A user's effective permissions: the union of the permissions of its roles.
 
 use bytes::Bytes;
 
 use super::ROOT_ROLE;
 use crate::api::authpb::permission::Type;
 use crate::api::authpb::{Permission, Role};
-use crate::key_range::{FirstKeyFrom, Interval, KeyRange, KeySet, intersection};
+use crate::key_range::{Interval, KeyRange, KeySet, SeekFn, intersection};
 
-/// A user's rights. Adjacent and overlapping permissions count as one range (AUTH-05).
+/// A user's effective permissions. Adjacent and overlapping permissions count as one range
+/// (AUTH-05).
 #[derive(Debug, Default)]
-pub struct Rights {
+pub struct Permissions {
     /// Whether the user has the role root, which permits everything.
     admin: bool,
     read: KeySet<Bytes>,
     write: KeySet<Bytes>,
 }
 
-impl Rights {
-    /// The rights of a user who has the roles `names`; `find` looks up a role.
-    pub(super) fn of_roles<'r>(
+impl Permissions {
+    /// The permissions of a user who has the roles `names`; `find` looks up a role.
+    pub(super) fn from_roles<'r>(
         names: &[String],
         find: impl Fn(&str) -> Option<&'r Role>,
-    ) -> Rights {
-        let mut rights =
-            Rights { admin: names.iter().any(|name| name == ROOT_ROLE), ..Rights::default() };
+    ) -> Permissions {
+        let mut permissions = Permissions {
+            admin: names.iter().any(|name| name == ROOT_ROLE),
+            ..Permissions::default()
+        };
         // An administrator needs no ranges.
-        for role in names.iter().filter(|_| !rights.admin).filter_map(|name| find(name)) {
+        for role in names.iter().filter(|_| !permissions.admin).filter_map(|name| find(name)) {
             for permission in &role.key_permission {
                 // An unknown type permits nothing.
                 let Ok(kind) = Type::try_from(permission.perm_type) else { continue };
                 let (from, end) = interval(permission);
                 if matches!(kind, Type::Read | Type::Readwrite) {
-                    rights.read.insert_interval(from.clone(), end.clone());
+                    permissions.read.insert_interval(from.clone(), end.clone());
                 }
                 if matches!(kind, Type::Write | Type::Readwrite) {
-                    rights.write.insert_interval(from, end);
+                    permissions.write.insert_interval(from, end);
                 }
             }
         }
-        rights
+        permissions
     }
 
     pub fn is_admin(&self) -> bool {
@@ -50,7 +53,7 @@ impl Rights {
     }
 
     /// The parts of `within` that the user's permissions allow it to read, in order.
-    pub fn readable(&self, within: &Interval) -> Vec<Interval> {
+    pub fn readable_intervals(&self, within: &Interval) -> Vec<Interval> {
         let part = |(from, end): (&Bytes, Option<&Bytes>)| {
             intersection(&(from.clone(), end.cloned()), within)
         };
@@ -62,19 +65,18 @@ impl Rights {
     }
 
     /// Whether the user may read all keys of a collection; see [`KeySet::contains_all`].
-    pub fn may_read_all(&self, first_from: &FirstKeyFrom<'_>) -> bool {
+    pub fn may_read_all(&self, first_from: &SeekFn<'_>) -> bool {
         self.admin || self.read.contains_all(first_from)
     }
 
-    /// The same for writing.
-    pub fn may_write_all(&self, first_from: &FirstKeyFrom<'_>) -> bool {
+    /// Whether the user may write all keys of a collection; see [`KeySet::contains_all`].
+    pub fn may_write_all(&self, first_from: &SeekFn<'_>) -> bool {
         self.admin || self.write.contains_all(first_from)
     }
 }
 
-/// The keys of a permission: from the first key to before the second, or to the end if there is
-/// none. A single key is the interval up to the next possible key, so that it joins adjacent
-/// ranges.
+/// The half-open key interval of a permission. A single key becomes the interval up to the next
+/// possible key, so that it merges with adjacent ranges.
 fn interval(permission: &Permission) -> Interval {
     let key = permission.key.clone();
     match &permission.range_end[..] {
@@ -88,6 +90,6 @@ fn interval(permission: &Permission) -> Interval {
 }
 
 /// Whether a permission has a valid range: a key, and no end before it (AUTH-05).
-pub(super) fn is_range(key: &[u8], range_end: &[u8]) -> bool {
+pub(super) fn is_valid_range(key: &[u8], range_end: &[u8]) -> bool {
     !key.is_empty() && (matches!(range_end, [] | [0]) || key < range_end)
 }
