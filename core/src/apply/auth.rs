@@ -1,10 +1,11 @@
 //! Applies commands of the Auth service.
 
-use super::{Applier, Outcome, Reply};
+use super::{Outcome, ReplicatedState, Reply};
 use crate::api::coraclepb::auth_command::Request;
 
-impl Applier {
-    /// `index` is the entry's, and becomes part of a new token.
+impl ReplicatedState {
+    /// Applies an Auth command. `index` is the entry's log index, which becomes part of a new
+    /// token.
     pub(super) fn auth_command(&self, index: u64, request: Request) -> Outcome {
         let auth = &self.auth;
         match request {

@@ -1,5 +1,5 @@
-//! Rights are checked in the order of the log. `tests/auth.rs` has the whole table of which request
-//! needs which right, and runs it against members.
+//! Tests that permissions are checked in log order. `tests/auth.rs` has the full table of which
+//! request needs which permission, and runs it against real members.
 
 use std::sync::Arc;
 
@@ -14,33 +14,34 @@ use crate::quota::Quota;
 
 /// A member's state, and the index of the next entry.
 struct Member {
-    applier: Applier,
+    state: ReplicatedState,
     index: u64,
 }
 
 impl Member {
-    /// Authentication is enabled, with the users root and alice; alice may write `a`.
+    /// Creates a member with authentication enabled and the users root and alice; alice may write
+    /// `a`.
     fn new() -> Member {
         let disk = Arc::new(MemoryDisk::default());
         let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
         let members = Arc::new(Members::open(backend.clone()).unwrap());
-        let applier =
-            Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap();
-        let mut member = Member { applier, index: 0 };
+        let state = ReplicatedState::open(backend, members, Quota::new(0), WatchOptions::default())
+            .unwrap();
+        let mut member = Member { state, index: 0 };
         for name in ["root", "alice"] {
             let options = Some(UserAddOptions { no_password: true });
             let name = name.to_owned();
             let request = pb::AuthUserAddRequest { name, options, ..Default::default() };
-            member.change(AuthRequest::UserAdd(request));
+            member.apply_auth(AuthRequest::UserAdd(request));
         }
-        member.change(AuthRequest::RoleAdd(pb::AuthRoleAddRequest { name: "r".to_owned() }));
-        member.change(AuthRequest::RoleGrantPermission(permission()));
+        member.apply_auth(AuthRequest::RoleAdd(pb::AuthRoleAddRequest { name: "r".to_owned() }));
+        member.apply_auth(AuthRequest::RoleGrantPermission(permission()));
         for (user, role) in [("root", "root"), ("alice", "r")] {
             let (user, role) = (user.to_owned(), role.to_owned());
             let request = pb::AuthUserGrantRoleRequest { user, role };
-            member.change(AuthRequest::UserGrantRole(request));
+            member.apply_auth(AuthRequest::UserGrantRole(request));
         }
-        member.change(AuthRequest::Enable(pb::AuthEnableRequest {}));
+        member.apply_auth(AuthRequest::Enable(pb::AuthEnableRequest {}));
         member
     }
 
@@ -49,19 +50,19 @@ impl Member {
         let command = Command {
             id: self.index,
             request: Some(request),
-            asker: who.to_asker(),
+            asker: who.to_requester(),
             ..Command::default()
         };
-        self.applier.apply(self.index, Ok(command)).unwrap().2
+        self.state.apply(self.index, Ok(command)).unwrap().2
     }
 
-    fn change(&mut self, request: AuthRequest) {
+    fn apply_auth(&mut self, request: AuthRequest) {
         let changed = self.apply(&Identity::Internal, auth(request));
         assert_eq!(changed, Ok(Reply::AuthChanged));
     }
 
     fn user(&self, name: &str) -> Identity {
-        Identity::User { name: name.to_owned(), revision: self.applier.auth.revision() }
+        Identity::User { name: name.to_owned(), revision: self.state.auth.revision() }
     }
 }
 
@@ -92,7 +93,7 @@ fn auth_07_a_write_is_rejected_if_its_permission_was_revoked_before() {
         key: "a".into(),
         range_end: Bytes::new(),
     };
-    member.change(AuthRequest::RoleRevokePermission(revoke));
+    member.apply_auth(AuthRequest::RoleRevokePermission(revoke));
     assert_eq!(member.apply(&alice, put("a")), Err(Error::AuthOldRevision));
     let alice = member.user("alice");
     assert_eq!(member.apply(&alice, put("a")), Err(Error::PermissionDenied));
@@ -109,16 +110,16 @@ fn auth_07_the_keys_of_a_lease_that_are_returned_are_the_ones_checked() {
     let mut member = Member::new();
     let permission = Permission { perm_type: 2, key: "a".into(), range_end: Bytes::new() };
     let grant = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm: Some(permission) };
-    member.change(AuthRequest::RoleGrantPermission(grant));
+    member.apply_auth(AuthRequest::RoleGrantPermission(grant));
     let alice = member.user("alice");
-    let permit =
-        Permit { auth: &member.applier.auth, leases: &*member.applier.lessor, who: &alice };
-    // By now no lease has any keys.
-    assert_eq!(permit.tell_keys(&[Bytes::from("a")]), Ok(()));
-    let told = permit.tell_keys(&[Bytes::from("a"), Bytes::from("z")]);
-    assert_eq!(told, Err(Error::PermissionDenied));
-    let permit = Permit { who: &Identity::Anonymous, ..permit };
-    assert_eq!(permit.tell_keys(&[]), Err(Error::UserEmpty));
+    let authorizer =
+        Authorizer { auth: &member.state.auth, leases: &*member.state.lessor, who: &alice };
+    // The given keys are checked, even though no lease has any keys at this point.
+    assert_eq!(authorizer.check_read_keys(&[Bytes::from("a")]), Ok(()));
+    let checked = authorizer.check_read_keys(&[Bytes::from("a"), Bytes::from("z")]);
+    assert_eq!(checked, Err(Error::PermissionDenied));
+    let authorizer = Authorizer { who: &Identity::Anonymous, ..authorizer };
+    assert_eq!(authorizer.check_read_keys(&[]), Err(Error::UserEmpty));
 }
 
 #[test]
@@ -131,7 +132,7 @@ fn auth_12_internal_commands_need_no_permissions() {
     assert!(member.apply(&Identity::Internal, revoke()).is_ok(), "it expired");
 }
 
-/// With an alarm raised, etcd 3.5 does not check rights (etcd #22386).
+/// With an alarm raised, etcd 3.5 does not check permissions (etcd #22386).
 #[test]
 fn auth_06_an_alarm_does_not_stop_the_checks() {
     let mut member = Member::new();
@@ -162,7 +163,7 @@ fn auth_07_an_old_token_may_revoke_only_leases_without_keys() {
         assert!(member.apply(&Identity::Internal, Request::Put(put)).is_ok());
     }
     let (root, alice) = (member.user("root"), member.user("alice"));
-    member.change(AuthRequest::RoleAdd(pb::AuthRoleAddRequest { name: "other".to_owned() }));
+    member.apply_auth(AuthRequest::RoleAdd(pb::AuthRoleAddRequest { name: "other".to_owned() }));
     let revoke = |id| Request::LeaseRevoke(pb::LeaseRevokeRequest { id });
     assert!(member.apply(&alice, revoke(7)).is_ok(), "the lease has no keys");
     assert!(member.apply(&alice, revoke(8)).is_ok(), "its key went to the other lease");

@@ -5,8 +5,8 @@ use super::header;
 use crate::api::etcdserverpb::{CompactionRequest, CompactionResponse};
 use crate::error::Error;
 
-/// Applies a compaction. It takes effect at once; [`Store::compact_step`](crate::mvcc::Store) frees
-/// the space afterwards.
+/// Applies a compaction. It takes effect immediately; [`Store::compact_step`](crate::mvcc::Store)
+/// frees the space afterwards.
 pub fn compact(
     context: &ApplyContext<'_>,
     request: &CompactionRequest,

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::mvcc::Store;
 
 /// What `apply` needs of the lessor: which leases exist, and which keys are attached to them.
-pub trait LeaseKeeper {
+pub trait LeaseAttachments {
     /// Whether the lease was granted and not revoked.
     fn exists(&self, id: i64) -> bool;
 
@@ -15,15 +15,15 @@ pub trait LeaseKeeper {
     /// Detaches `key` from the lease.
     fn detach(&self, id: i64, key: &[u8]);
 
-    /// The lease's first key from `from` on. An unknown lease has no keys.
+    /// The lease's first key at or after `from`. An unknown lease has no keys.
     fn first_key_from(&self, id: i64, from: &[u8]) -> Option<Bytes>;
 }
 
 #[derive(Clone, Copy)]
 pub struct ApplyContext<'a> {
     pub store: &'a Store,
-    pub leases: &'a dyn LeaseKeeper,
-    /// False if no client of this member waits for the response, so that `prev_kv` reads nothing.
-    /// The metrics count the read all the same, as in etcd.
+    pub leases: &'a dyn LeaseAttachments,
+    /// Whether a client of this member is waiting for the response. If not, `prev_kv` reads are
+    /// skipped, although the metrics still count them, as in etcd.
     pub is_awaited: bool,
 }

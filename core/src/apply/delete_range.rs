@@ -3,15 +3,15 @@
 use super::context::ApplyContext;
 use super::header;
 use crate::api::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest};
-use crate::error::Answer;
+use crate::error::ApplyResult;
 use crate::key_range::KeyRange;
-use crate::mvcc::{Committed, WriteTxn};
+use crate::mvcc::{CommittedTxn, WriteTxn};
 
 /// Applies a validated delete. If the range has no keys, nothing changes.
 pub fn delete_range(
     context: &ApplyContext<'_>,
     request: &DeleteRangeRequest,
-) -> Answer<(DeleteRangeResponse, Committed)> {
+) -> ApplyResult<(DeleteRangeResponse, CommittedTxn)> {
     let mut txn = context.store.write();
     match delete_range_in(context, &mut txn, request)? {
         Ok(response) => Ok(Ok((response, txn.commit()))),
@@ -19,12 +19,12 @@ pub fn delete_range(
     }
 }
 
-/// Deletes within a transaction. All errors come before the first change.
+/// Deletes within a transaction. Any error is returned before the first change is made.
 pub(super) fn delete_range_in(
     context: &ApplyContext<'_>,
     txn: &mut WriteTxn<'_>,
     request: &DeleteRangeRequest,
-) -> Answer<DeleteRangeResponse> {
+) -> ApplyResult<DeleteRangeResponse> {
     let mut prev_kvs = Vec::new();
     if let Some(view) = request.prev_kv.then(|| txn.read()).filter(|_| context.is_awaited) {
         let victims = RangeRequest {

@@ -1,19 +1,19 @@
-//! Connects modules of the state that do not know each other: implements the traits of one for the
-//! types of another.
+//! Glue between state modules that do not depend on each other: implements one module's traits for
+//! another's types.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::LeaseKeeper;
+use super::LeaseAttachments;
 use crate::api::mvccpb::KeyValue;
-use crate::error::{Answer, Error, Fatal};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::lease::Lessor;
 use crate::mvcc::{ChangeSearch, NumberedEvent, Store};
 use crate::watch::{History, RevisionEvents};
 
-impl LeaseKeeper for Lessor {
+impl LeaseAttachments for Lessor {
     fn exists(&self, id: i64) -> bool {
         Lessor::exists(self, id)
     }
@@ -54,7 +54,7 @@ impl History for Store {
         revisions: Range<i64>,
         max_revisions: usize,
         max_bytes: usize,
-    ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
+    ) -> ApplyResult<Option<(Vec<RevisionEvents>, i64)>> {
         Store::events_in(self, ranges, revisions, max_revisions, max_bytes)
     }
 
@@ -67,7 +67,7 @@ impl History for Store {
         Store::search_changes(self, range, revision, search)
     }
 
-    fn events_of(&self, revision: i64, subs: Range<u32>) -> Answer<Vec<NumberedEvent>> {
+    fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>> {
         Store::events_of(self, revision, subs)
     }
 

@@ -19,10 +19,10 @@ use crate::mvcc::Store;
 use crate::platform::MemoryDisk;
 use crate::sync::Mutex;
 
-/// Leases 1 and 2, and the keys on them.
-struct Leases(Mutex<BTreeMap<i64, BTreeSet<Bytes>>>);
+/// A fake lessor with leases 1 and 2, and the keys attached to them.
+struct FakeLessor(Mutex<BTreeMap<i64, BTreeSet<Bytes>>>);
 
-impl LeaseKeeper for Leases {
+impl LeaseAttachments for FakeLessor {
     fn exists(&self, id: i64) -> bool {
         self.0.lock().contains_key(&id)
     }
@@ -42,18 +42,18 @@ impl LeaseKeeper for Leases {
     }
 }
 
-struct Lab {
+struct Fixture {
     store: Store,
-    leases: Leases,
+    leases: FakeLessor,
 }
 
-impl Lab {
-    fn new() -> Lab {
+impl Fixture {
+    fn new() -> Fixture {
         let disk = Arc::new(MemoryDisk::default());
         let backend = Backend::open(disk, BackendOptions::default()).unwrap();
         let (store, _) = Store::open(Arc::new(backend)).unwrap();
-        let leases = Leases(Mutex::new([(1, BTreeSet::new()), (2, BTreeSet::new())].into()));
-        Lab { store, leases }
+        let leases = FakeLessor(Mutex::new([(1, BTreeSet::new()), (2, BTreeSet::new())].into()));
+        Fixture { store, leases }
     }
 
     fn context(&self) -> ApplyContext<'_> {
@@ -131,127 +131,127 @@ fn compare(
 
 #[test]
 fn put_01_flags_on_a_missing_key() {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     for (ignore_value, ignore_lease) in [(true, false), (false, true)] {
         let request = PutRequest { key: "a".into(), ignore_value, ignore_lease, ..default() };
-        assert_eq!(lab.put(request), Err(Error::KeyNotFound));
+        assert_eq!(fixture.put(request), Err(Error::KeyNotFound));
     }
-    assert_eq!(lab.store.current_revision(), 1);
+    assert_eq!(fixture.store.current_revision(), 1);
 }
 
 #[test]
 fn put_02_a_key_has_one_lease_at_most() {
-    let lab = Lab::new();
-    let with = |lease| lab.put(PutRequest { key: "a".into(), lease, ..default() });
+    let fixture = Fixture::new();
+    let with = |lease| fixture.put(PutRequest { key: "a".into(), lease, ..default() });
     assert_eq!(with(3), Err(Error::LeaseNotFound));
     with(1).unwrap();
     with(1).unwrap();
-    assert_eq!(lab.attached(1), ["a"]);
+    assert_eq!(fixture.attached(1), ["a"]);
     with(2).unwrap();
-    assert_eq!((lab.attached(1), lab.attached(2)), (vec![], vec!["a".into()]));
+    assert_eq!((fixture.attached(1), fixture.attached(2)), (vec![], vec!["a".into()]));
     let keep = PutRequest { key: "a".into(), value: "v".into(), ignore_lease: true, ..default() };
-    lab.put(keep).unwrap();
-    assert_eq!((lab.get("a").unwrap().lease, lab.attached(2)), (2, vec!["a".into()]));
+    fixture.put(keep).unwrap();
+    assert_eq!((fixture.get("a").unwrap().lease, fixture.attached(2)), (2, vec!["a".into()]));
     with(0).unwrap();
-    assert_eq!((lab.get("a").unwrap().lease, lab.attached(2)), (0, vec![]));
+    assert_eq!((fixture.get("a").unwrap().lease, fixture.attached(2)), (0, vec![]));
     with(1).unwrap();
-    lab.delete("a", "");
-    assert_eq!(lab.attached(1), Vec::<Bytes>::new());
+    fixture.delete("a", "");
+    assert_eq!(fixture.attached(1), Vec::<Bytes>::new());
 }
 
 #[test]
 fn put_03_put_04_previous_and_empty_values() {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     let with = |value: &'static str| PutRequest {
         key: "a".into(),
         value: value.into(),
         prev_kv: true,
         ..default()
     };
-    assert_eq!(lab.put(with("1")).unwrap().prev_kv, None);
-    let first = lab.get("a");
-    assert_eq!(lab.put(with("")).unwrap().prev_kv, first);
-    assert_eq!(lab.get("a").unwrap().value, "");
-    lab.set("a", "2");
-    lab.put(PutRequest { key: "a".into(), ignore_value: true, ..default() }).unwrap();
-    let kv = lab.get("a").unwrap();
+    assert_eq!(fixture.put(with("1")).unwrap().prev_kv, None);
+    let first = fixture.get("a");
+    assert_eq!(fixture.put(with("")).unwrap().prev_kv, first);
+    assert_eq!(fixture.get("a").unwrap().value, "");
+    fixture.set("a", "2");
+    fixture.put(PutRequest { key: "a".into(), ignore_value: true, ..default() }).unwrap();
+    let kv = fixture.get("a").unwrap();
     assert_eq!((kv.value.as_ref(), kv.version, kv.mod_revision), (&b"2"[..], 4, 5));
 }
 
 #[test]
-fn del_01_counts_victims_and_moves_the_revision_only_then() {
-    let lab = Lab::new();
+fn del_01_counts_deleted_keys_and_bumps_the_revision_only_if_any() {
+    let fixture = Fixture::new();
     for key in ["a", "b", "c"] {
-        lab.set(key, "1");
+        fixture.set(key, "1");
     }
-    let response = lab.delete("a", "c");
+    let response = fixture.delete("a", "c");
     let keys: Vec<_> = response.prev_kvs.iter().map(|kv| kv.key.clone()).collect();
     assert_eq!((response.deleted, response.header.unwrap().revision), (2, 5));
     assert_eq!(keys, ["a", "b"]);
-    let response = lab.delete("a", "c");
+    let response = fixture.delete("a", "c");
     assert_eq!((response.deleted, response.header.unwrap().revision), (0, 5));
-    assert_eq!(lab.delete("\0", "\0").deleted, 1, "DEL-02");
+    assert_eq!(fixture.delete("\0", "\0").deleted, 1, "DEL-02");
 }
 
 #[test]
 fn txn_01_targets_and_results() {
     use CompareResult::{Equal, Greater, Less, NotEqual};
     use CompareTarget::{Create, Mod, Value, Version};
-    let lab = Lab::new();
-    lab.set("a", "1");
-    lab.set("a", "2");
+    let fixture = Fixture::new();
+    fixture.set("a", "1");
+    fixture.set("a", "2");
     for (target, union, expected) in [
         (Version, TargetUnion::Version(2), [true, false, false, false]),
         (Create, TargetUnion::CreateRevision(1), [false, true, false, true]),
         (Mod, TargetUnion::ModRevision(9), [false, false, true, true]),
         (Value, TargetUnion::Value("2".into()), [true, false, false, false]),
         (CompareTarget::Lease, TargetUnion::Lease(0), [true, false, false, false]),
-        // A value of another target counts as zero or empty.
+        // A compare value of the wrong type for the target counts as zero or empty.
         (Version, TargetUnion::Lease(2), [false, true, false, true]),
         (Value, TargetUnion::Version(2), [false, true, false, true]),
     ] {
         let holds = [Equal, Greater, Less, NotEqual]
-            .map(|result| lab.holds(vec![compare("a", target, result, union.clone())]));
+            .map(|result| fixture.holds(vec![compare("a", target, result, union.clone())]));
         assert_eq!(holds, expected, "{target:?} {union:?}");
     }
-    assert!(lab.holds(vec![]));
+    assert!(fixture.holds(vec![]));
     let yes = compare("a", Version, Equal, TargetUnion::Version(2));
     let no = compare("a", Version, Equal, TargetUnion::Version(1));
-    assert!(!lab.holds(vec![yes, no]));
+    assert!(!fixture.holds(vec![yes, no]));
 }
 
 #[test]
-fn txn_02_missing_keys_compare_as_zero_and_values_never() {
-    let lab = Lab::new();
+fn txn_02_missing_keys_compare_as_zero_and_fail_value_compares() {
+    let fixture = Fixture::new();
     let zero = compare("a", CompareTarget::Mod, CompareResult::Equal, TargetUnion::ModRevision(0));
-    assert!(lab.holds(vec![zero]));
+    assert!(fixture.holds(vec![zero]));
     for result in [CompareResult::Equal, CompareResult::NotEqual, CompareResult::Less] {
         let value = compare("a", CompareTarget::Value, result, TargetUnion::Value("".into()));
-        assert!(!lab.holds(vec![value]));
+        assert!(!fixture.holds(vec![value]));
     }
 }
 
 #[test]
 fn txn_03_a_compare_of_a_range_holds_for_every_key() {
-    let lab = Lab::new();
+    let fixture = Fixture::new();
     let empty = |result, union| Compare {
         range_end: "z".into(),
         ..compare("a", CompareTarget::Create, result, union)
     };
     let none = empty(CompareResult::Equal, TargetUnion::CreateRevision(0));
-    assert!(lab.holds(vec![none.clone()]));
-    lab.set("b", "1");
-    lab.set("c", "1");
-    assert!(!lab.holds(vec![none]));
+    assert!(fixture.holds(vec![none.clone()]));
+    fixture.set("b", "1");
+    fixture.set("c", "1");
+    assert!(!fixture.holds(vec![none]));
     let below = |revision| empty(CompareResult::Less, TargetUnion::CreateRevision(revision));
-    assert!(lab.holds(vec![below(4)]));
-    assert!(!lab.holds(vec![below(3)]));
+    assert!(fixture.holds(vec![below(4)]));
+    assert!(!fixture.holds(vec![below(3)]));
 }
 
 #[test]
-fn txn_06_operations_see_the_ones_before_but_nested_compares_do_not() {
-    let lab = Lab::new();
-    lab.set("a", "1");
+fn txn_06_operations_see_earlier_writes_but_nested_compares_do_not() {
+    let fixture = Fixture::new();
+    fixture.set("a", "1");
     let changed = TxnRequest {
         compare: vec![compare(
             "a",
@@ -262,7 +262,7 @@ fn txn_06_operations_see_the_ones_before_but_nested_compares_do_not() {
         failure: vec![put_op("saw", "old")],
         ..default()
     };
-    let response = lab.txn(TxnRequest {
+    let response = fixture.txn(TxnRequest {
         success: vec![
             range_op("a", 0),
             put_op("a", "2"),
@@ -284,73 +284,74 @@ fn txn_06_operations_see_the_ones_before_but_nested_compares_do_not() {
     let Some(Response::ResponseTxn(nested)) = &response.responses[3].response else { panic!() };
     assert!(!nested.succeeded);
     assert_eq!(nested.header, Some(default()), "HDR-01");
-    assert_eq!(lab.get("saw").unwrap().mod_revision, 3);
+    assert_eq!(fixture.get("saw").unwrap().mod_revision, 3);
 }
 
 #[test]
 fn txn_07_txn_08_a_rejected_transaction_changes_nothing() {
-    let lab = Lab::new();
-    lab.set("a", "1");
-    lab.set("a", "2");
-    let refused = |last: RequestOp| {
+    let fixture = Fixture::new();
+    fixture.set("a", "1");
+    fixture.set("a", "2");
+    let rejected = |last: RequestOp| {
         let nested = TxnRequest { success: vec![last], ..default() };
         let success = vec![put_op("x", "1"), op(Request::RequestTxn(nested))];
-        let answer = lab.txn(TxnRequest { success, ..default() });
-        assert_eq!((lab.store.current_revision(), lab.get("x")), (3, None));
-        answer.err()
+        let result = fixture.txn(TxnRequest { success, ..default() });
+        assert_eq!((fixture.store.current_revision(), fixture.get("x")), (3, None));
+        result.err()
     };
     let put = |put: PutRequest| op(Request::RequestPut(PutRequest { key: "b".into(), ..put }));
-    assert_eq!(refused(range_op("a", 4)), Some(Error::FutureRev));
-    assert_eq!(refused(put(PutRequest { lease: 9, ..default() })), Some(Error::LeaseNotFound));
-    let keeps = PutRequest { ignore_value: true, ..default() };
-    assert_eq!(refused(put(keeps)), Some(Error::KeyNotFound));
-    assert_eq!(refused(range_op("a", -2)), Some(Error::Compacted));
-    compact(&lab.context(), &CompactionRequest { revision: 3, physical: false }).unwrap();
-    assert_eq!(refused(range_op("a", 2)), Some(Error::Compacted));
-    assert_eq!(refused(range_op("a", -1)), Some(Error::Compacted));
+    assert_eq!(rejected(range_op("a", 4)), Some(Error::FutureRev));
+    assert_eq!(rejected(put(PutRequest { lease: 9, ..default() })), Some(Error::LeaseNotFound));
+    let put_ignoring_value = PutRequest { ignore_value: true, ..default() };
+    assert_eq!(rejected(put(put_ignoring_value)), Some(Error::KeyNotFound));
+    assert_eq!(rejected(range_op("a", -2)), Some(Error::Compacted));
+    compact(&fixture.context(), &CompactionRequest { revision: 3, physical: false }).unwrap();
+    assert_eq!(rejected(range_op("a", 2)), Some(Error::Compacted));
+    assert_eq!(rejected(range_op("a", -1)), Some(Error::Compacted));
 }
 
 #[test]
-fn txn_a_put_that_keeps_what_an_earlier_delete_removes_is_refused() {
-    // etcd 3.5 panics here: its check for duplicate keys does not consider "from this key on".
-    let lab = Lab::new();
-    lab.set("a", "1");
+fn txn_put_with_ignore_value_after_a_delete_is_rejected() {
+    // etcd 3.5 panics here: its duplicate key check ignores open-ended deletes.
+    let fixture = Fixture::new();
+    fixture.set("a", "1");
     let all = DeleteRangeRequest { key: "\0".into(), range_end: "\0".into(), prev_kv: false };
-    let keeps = PutRequest { key: "a".into(), ignore_value: true, ..default() };
-    let success = vec![op(Request::RequestDeleteRange(all)), op(Request::RequestPut(keeps))];
-    assert_eq!(lab.txn(TxnRequest { success, ..default() }), Err(Error::KeyNotFound));
-    assert_eq!(lab.get("a").unwrap().value, "1");
+    let put_ignoring_value = PutRequest { key: "a".into(), ignore_value: true, ..default() };
+    let success =
+        vec![op(Request::RequestDeleteRange(all)), op(Request::RequestPut(put_ignoring_value))];
+    assert_eq!(fixture.txn(TxnRequest { success, ..default() }), Err(Error::KeyNotFound));
+    assert_eq!(fixture.get("a").unwrap().value, "1");
 }
 
 #[test]
-fn txn_10_which_transactions_only_read() {
+fn txn_10_read_only_transactions_are_recognized() {
     let only = |success| TxnRequest { success, ..default() };
     assert!(is_read_only(&only(vec![])));
     assert!(is_read_only(&only(vec![range_op("a", 0)])));
     assert!(!is_read_only(&only(vec![range_op("a", 0), put_op("a", "1")])));
     assert!(!is_read_only(&only(vec![op(Request::RequestTxn(default()))])));
-    let lab = Lab::new();
-    lab.set("a", "1");
+    let fixture = Fixture::new();
+    fixture.set("a", "1");
     let reads = TxnRequest { failure: vec![put_op("a", "2")], ..only(vec![range_op("a", 0)]) };
     assert!(!is_read_only(&reads), "whichever way it goes");
-    let (request, view) = (only(vec![range_op("a", 0)]), lab.store.view());
-    let ranges = choose_reads(&lab.store, view, &request, 0).unwrap().unwrap();
+    let (request, view) = (only(vec![range_op("a", 0)]), fixture.store.view());
+    let ranges = read_only_ranges(&fixture.store, view, &request, 0).unwrap().unwrap();
     let range = view.range(ranges[0]).unwrap().unwrap();
     assert_eq!((range.count, range.header.unwrap().revision), (1, 2));
 }
 
 #[test]
 fn cmp_01_compaction_bounds() {
-    let lab = Lab::new();
-    lab.set("a", "1");
+    let fixture = Fixture::new();
+    fixture.set("a", "1");
     let at = |revision| {
-        let answer = compact(&lab.context(), &CompactionRequest { revision, physical: false });
-        answer.map(|response| response.header.unwrap().revision)
+        let result = compact(&fixture.context(), &CompactionRequest { revision, physical: false });
+        result.map(|response| response.header.unwrap().revision)
     };
     assert_eq!(at(-1), Err(Error::Compacted));
     assert_eq!(at(0), Ok(2), "once, on a store never compacted");
     assert_eq!(at(0), Err(Error::Compacted));
     assert_eq!(at(3), Err(Error::FutureRev));
     assert_eq!(at(2), Ok(2));
-    assert_eq!(lab.get("a").unwrap().value, "1", "KV-02: the compact revision is readable");
+    assert_eq!(fixture.get("a").unwrap().value, "1", "KV-02: the compact revision is readable");
 }

@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Applier, Outcome, Reply, Revocation};
+use super::{Outcome, ReplicatedState, Reply, Revocation};
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb as pb;
 use crate::backend::{Bucket, Contents};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
-use crate::mvcc::Committed;
+use crate::mvcc::CommittedTxn;
 
 /// Reads the stored leases.
 pub(super) fn load_records(contents: &dyn Contents) -> Result<Vec<LeaseRecord>, Fatal> {
@@ -21,7 +21,7 @@ pub(super) fn load_records(contents: &dyn Contents) -> Result<Vec<LeaseRecord>, 
     contents.all(Bucket::Lease)?.into_iter().map(decode).collect()
 }
 
-impl Applier {
+impl ReplicatedState {
     pub(super) fn lease_grant(&self, request: &pb::LeaseGrantRequest) -> Outcome {
         self.lessor.grant(request.id, request.ttl)?;
         self.store_lease(request.id);
@@ -37,7 +37,7 @@ impl Applier {
     pub(super) fn lease_revoke(
         &self,
         request: &pb::LeaseRevokeRequest,
-    ) -> Result<Result<(Revocation, Committed), Error>, Fatal> {
+    ) -> Result<Result<(Revocation, CommittedTxn), Error>, Fatal> {
         let keys = match self.lessor.revoke(request.id) {
             Ok(keys) => keys,
             Err(error) => return Ok(Err(error)),

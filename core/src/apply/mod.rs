@@ -2,13 +2,14 @@
 //! alone: it uses no clock, no randomness and no iteration over hash maps, so its result is the
 //! same on every member.
 //!
-//! [`Applier::apply`] decodes a command, changes the key space, the leases, the members or the
-//! alarms, and publishes the events of the new revision, if there is one. An [`Error`] is a reply;
-//! a [`Fatal`] stops the member.
+//! [`ReplicatedState::apply`] decodes a command, changes the key space, the leases, the members or
+//! the alarms, and publishes the events of the new revision, if there is one. An [`Error`] is a
+//! reply; a [`Fatal`] stops the member.
 
 mod auth;
 #[cfg(test)]
 mod auth_tests;
+mod authorizer;
 mod compact;
 mod context;
 mod cost;
@@ -17,20 +18,19 @@ mod glue;
 #[cfg(test)]
 mod key_tests;
 mod lease;
-mod permit;
 mod put;
 mod reads;
 #[cfg(test)]
 mod tests;
 mod txn;
 
+pub use authorizer::Authorizer;
 pub use compact::compact;
-pub use context::{ApplyContext, LeaseKeeper};
+pub use context::{ApplyContext, LeaseAttachments};
 pub use delete_range::delete_range;
-pub use permit::Permit;
 pub use put::put;
-pub(crate) use reads::{Access, reads_little};
-pub use txn::{Comparison, choose_reads, is_read_only, txn};
+pub(crate) use reads::{Access, reads_few_keys};
+pub use txn::{CompareEvaluator, is_read_only, read_only_ranges, txn};
 
 use std::fmt;
 use std::sync::Arc;
@@ -48,11 +48,11 @@ use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::auth::{AuthStore, Identity, LoadedAuth};
 use crate::backend::Backend;
-use crate::cluster::{Alarms, ClusterVersion, Members, NoVersion};
-use crate::error::{Answer, Code, Error, Fatal};
+use crate::cluster::{Alarms, ClusterVersion, Members, ParseVersionError};
+use crate::error::{ApplyResult, Code, Error, Fatal};
 use crate::lease::Lessor;
 use crate::lineage::Lineage;
-use crate::mvcc::{Changes, Committed, Loaded, Store};
+use crate::mvcc::{CommittedTxn, LoadedKeySpace, Store, TxnChanges};
 use crate::quota::Quota;
 use crate::timeline::{Timeline, is_backed_up};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
@@ -63,7 +63,7 @@ pub type Outcome = Result<Reply, Error>;
 /// The reply to a command, without the cluster, member and term of its header.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// For entries without a reply: blank ones, and changes of Raft's own membership.
+    /// For entries without a reply: no-op entries and Raft membership changes.
     Empty,
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
@@ -75,17 +75,17 @@ pub enum Reply {
     Alarm(pb::AlarmResponse),
     /// The member table after a membership command.
     Members(Vec<pb::Member>),
-    /// The change of a user, a role or authentication itself was made.
+    /// A user, a role or the authentication setting was changed.
     AuthChanged,
     Token(Token),
-    /// The cluster's version, its downgrade or its protocol is set.
+    /// The cluster's version, downgrade target or protocol was set.
     ClusterVersion,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Revocation {
     pub response: pb::LeaseRevokeResponse,
-    /// The number of the lease's keys. Without any, the revocation has created no revision.
+    /// The number of deleted keys. If it is 0, the revocation created no revision.
     pub deleted: u64,
 }
 
@@ -105,15 +105,15 @@ impl Reply {
     }
 }
 
-/// A command whose permissions are checked.
-pub(crate) struct Permitted {
+/// A command together with the result of its permission check.
+pub(crate) struct CheckedCommand {
     pub command: Result<Command, Error>,
-    refusal: Option<Error>,
+    rejection: Option<Error>,
     is_awaited: bool,
 }
 
-/// The replicated state of a member. Only the applier writes to it.
-pub struct Applier {
+/// The replicated state of a member. Only applying log entries modifies it.
+pub struct ReplicatedState {
     pub backend: Arc<Backend>,
     pub store: Arc<Store>,
     pub lessor: Arc<Lessor>,
@@ -127,25 +127,25 @@ pub struct Applier {
     pub lineage: Arc<Lineage>,
 }
 
-impl Applier {
+impl ReplicatedState {
     /// Opens the state that `backend` holds.
     pub fn open(
         backend: Arc<Backend>,
         members: Arc<Members>,
         quota: Quota,
         watch: WatchOptions,
-    ) -> Result<Applier, Fatal> {
-        Applier::with_keys(Loaded::of(&*backend)?, backend, members, quota, watch)
+    ) -> Result<ReplicatedState, Fatal> {
+        ReplicatedState::with_keys(LoadedKeySpace::load(&*backend)?, backend, members, quota, watch)
     }
 
-    /// As [`Applier::open`], with the key space of `backend` already loaded.
+    /// Like [`ReplicatedState::open`], with the key space of `backend` already loaded.
     pub fn with_keys(
-        keys: Loaded,
+        keys: LoadedKeySpace,
         backend: Arc<Backend>,
         members: Arc<Members>,
         quota: Quota,
         watch: WatchOptions,
-    ) -> Result<Applier, Fatal> {
+    ) -> Result<ReplicatedState, Fatal> {
         let attachments = keys.attachments();
         let mut store = Store::new(backend.clone(), keys);
         store.step_keys = watch.step_keys.max(1);
@@ -159,7 +159,7 @@ impl Applier {
         let quota = Arc::new(quota);
         let timeline = Timeline::open(backend.clone(), store.clone())?;
         let lineage = Arc::new(Lineage::open(backend.clone(), store.clone())?);
-        Ok(Applier {
+        Ok(ReplicatedState {
             backend,
             store,
             lessor,
@@ -174,18 +174,18 @@ impl Applier {
         })
     }
 
-    /// Switches to the state that a finished raft snapshot left beside the backend's. All of it is
-    /// read first; then keys, revisions and rights change in one step, so that no reader sees parts
-    /// of both states.
+    /// Switches to the state restored from a fully received raft snapshot. The whole state is
+    /// loaded first; then keys, revisions and permissions are swapped atomically, so that no reader
+    /// sees a mix of both states.
     pub fn replace_with_restored(&self) -> Result<(), Fatal> {
-        let restored = self.backend.restored()?;
+        let restored = self.backend.open_restored()?;
         let view = restored.view();
-        let (keys, rights) = (Loaded::of(&view)?, LoadedAuth::of(&view)?);
+        let (keys, permissions) = (LoadedKeySpace::load(&view)?, LoadedAuth::load(&view)?);
         let (leases, attachments) = (lease::load_records(&view)?, keys.attachments());
         drop(view);
         let replaced = self.store.replace(keys, || {
-            self.auth.replace(rights);
-            restored.adopt()
+            self.auth.replace(permissions);
+            restored.install()
         });
         replaced.remove()?;
         self.lessor.restore(leases, attachments);
@@ -198,34 +198,34 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies the command of entry `index`, as [`decode`] has returned it; returns its identifier,
-    /// its operation's name and its outcome.
+    /// Applies the command of entry `index`, given the result of [`decode`]. Returns the command's
+    /// ID, its operation name and its outcome.
     pub fn apply(
         &self,
         index: u64,
         decoded: Result<Command, Error>,
     ) -> Result<(u64, &'static str, Outcome), Fatal> {
-        self.apply_permitted(index, self.permitted(decoded, true))
+        self.apply_checked(index, self.check_permissions(decoded, true))
     }
 
-    /// Applies a command for whose reply no client waits; returns only whether it has succeeded.
-    pub fn apply_unawaited(&self, index: u64, command: Command) -> Answer<()> {
-        Ok(self.apply_permitted(index, self.permitted(Ok(command), false))?.2.map(drop))
+    /// Applies a command whose reply no client is waiting for. Returns only whether it succeeded.
+    pub fn apply_unawaited(&self, index: u64, command: Command) -> ApplyResult<()> {
+        Ok(self.apply_checked(index, self.check_permissions(Ok(command), false))?.2.map(drop))
     }
 
-    /// Checks the permissions of the next command. Unless `is_awaited`, the command is then changed
-    /// so that it reads nothing for its response.
-    pub(crate) fn permitted(
+    /// Checks the permissions of the next command. Unless `is_awaited`, also strips the reads that
+    /// only serve the command's response.
+    pub(crate) fn check_permissions(
         &self,
         mut command: Result<Command, Error>,
         is_awaited: bool,
-    ) -> Permitted {
-        let mut refusal = None;
+    ) -> CheckedCommand {
+        let mut rejection = None;
         if let Ok(Command { request: Some(request), asker, .. }) = &mut command {
-            let who = Identity::from_asker(asker.take());
-            let permit = Permit { auth: &self.auth, leases: &*self.lessor, who: &who };
-            refusal = permit.command(request).err();
-            if let (Request::Alarm(alarm), None) = (&*request, &refusal)
+            let who = Identity::from_requester(asker.take());
+            let authorizer = Authorizer { auth: &self.auth, leases: &*self.lessor, who: &who };
+            rejection = authorizer.check_command(request).err();
+            if let (Request::Alarm(alarm), None) = (&*request, &rejection)
                 && (alarm.action(), alarm.alarm()) == (AlarmAction::Activate, AlarmType::Nospace)
             {
                 self.quota.is_alarm_manual.store(who != Identity::Internal, Ordering::Relaxed);
@@ -234,43 +234,44 @@ impl Applier {
                 cost::omit_ranges(txn);
             }
         }
-        Permitted { command, refusal, is_awaited }
+        CheckedCommand { command, rejection, is_awaited }
     }
 
-    /// The second half of [`Applier::apply`].
-    pub(crate) fn apply_permitted(
+    /// The second half of [`ReplicatedState::apply`]: applies a command whose permissions have been
+    /// checked.
+    pub(crate) fn apply_checked(
         &self,
         index: u64,
-        Permitted { command, refusal, is_awaited }: Permitted,
+        CheckedCommand { command, rejection, is_awaited }: CheckedCommand,
     ) -> Result<(u64, &'static str, Outcome), Fatal> {
-        // Every member rejects the same bytes, and so does a member that replays them after a
-        // restart.
+        // An undecodable command is rejected deterministically: on every member, and on replay
+        // after a restart.
         let mut command = match command {
             Ok(command) => command,
-            Err(refused) => return Ok((0, UNDECODABLE, Err(refused))),
+            Err(rejected) => return Ok((0, UNDECODABLE, Err(rejected))),
         };
-        let advances = is_backed_up(&command);
+        let advances_timeline = is_backed_up(&command);
         let Some(request) = command.request.take() else {
-            return Err(unknown_kind());
+            return Err(unknown_command_error());
         };
-        let operation = name(&request);
-        let outcome = match refusal {
-            Some(refused) => Err(refused),
-            None => self.carry_out(index, request, is_awaited)?,
+        let operation = operation_name(&request);
+        let outcome = match rejection {
+            Some(rejected) => Err(rejected),
+            None => self.execute(index, request, is_awaited)?,
         };
-        if advances {
+        if advances_timeline {
             self.timeline.advance(index, &command);
         } else {
-            self.timeline.apply_mark(&command.backup_mark);
+            self.timeline.apply_backup_mark(&command.backup_mark);
         }
         Ok((command.id, operation, outcome))
     }
 
-    fn carry_out(&self, index: u64, request: Request, is_awaited: bool) -> Result<Outcome, Fatal> {
-        if let Err(refused) = self.check_alarms(&request) {
-            return Ok(Err(refused));
+    fn execute(&self, index: u64, request: Request, is_awaited: bool) -> Result<Outcome, Fatal> {
+        if let Err(rejected) = self.check_alarms(&request) {
+            return Ok(Err(rejected));
         }
-        self.quota.judge_applied(self.backend.size(), &request);
+        self.quota.check_applied(self.backend.size(), &request);
         let context = ApplyContext { store: &self.store, leases: &*self.lessor, is_awaited };
         Ok(match request {
             Request::Put(request) => self.publish(put(&context, &request)?).map(Reply::Put),
@@ -294,7 +295,7 @@ impl Applier {
             Request::MemberPromote(request) => self.members.promote(&request).map(Reply::Members),
             Request::MemberPublish(request) => Ok(Reply::Members(self.members.publish(request))),
             Request::Auth(command) => {
-                let Some(request) = command.request else { return Err(unknown_kind()) };
+                let Some(request) = command.request else { return Err(unknown_command_error()) };
                 self.auth_command(index, request)
             }
             Request::ProtocolSet(request) => {
@@ -302,7 +303,7 @@ impl Applier {
                 Ok(Reply::ClusterVersion)
             }
             Request::ClusterVersionSet(request) => {
-                let version = request.version.parse().map_err(|NoVersion| {
+                let version = request.version.parse().map_err(|ParseVersionError| {
                     let detail = format!("a committed cluster version '{}'", request.version);
                     Fatal::Invariant(detail)
                 })?;
@@ -317,26 +318,28 @@ impl Applier {
     }
 
     /// Passes the events of a new revision to the watchers.
-    fn publish<T>(&self, result: Result<(T, Committed), Error>) -> Result<T, Error> {
-        let (response, Committed { revision, changes }) = result?;
+    fn publish<T>(&self, result: Result<(T, CommittedTxn), Error>) -> Result<T, Error> {
+        let (response, CommittedTxn { revision, changes }) = result?;
         match changes {
-            Changes::Events(events) if events.is_empty() => {}
-            Changes::Events(events) => self.hub.publish(RevisionEvents::listed(revision, events)),
-            Changes::Unlisted { least, greatest, .. } => {
-                // A copy, because the ring must not keep the stored records in memory.
-                let least = Bytes::copy_from_slice(&least);
-                let end = [&greatest[..], &[0]].concat().into();
-                self.hub.publish(RevisionEvents::unlisted(revision, (least, Some(end))));
+            TxnChanges::Events(events) if events.is_empty() => {}
+            TxnChanges::Events(events) => {
+                self.hub.publish(RevisionEvents::inline(revision, events))
+            }
+            TxnChanges::Oversized { min_key, max_key, .. } => {
+                // Copy the key, so that the hub's ring does not keep the stored records in memory.
+                let min_key = Bytes::copy_from_slice(&min_key);
+                let end = [&max_key[..], &[0]].concat().into();
+                self.hub.publish(RevisionEvents::oversized(revision, (min_key, Some(end))));
             }
         }
         Ok(response)
     }
 
-    /// Rejects what a raised alarm forbids. It is checked here because all members see the same
-    /// alarms at the same entry. MNT-02, MNT-03.
+    /// Rejects requests that an active alarm forbids. This is checked at apply time because all
+    /// members see the same alarms at the same entry. MNT-02, MNT-03.
     fn check_alarms(&self, request: &Request) -> Result<(), Error> {
         if self.alarms.is_raised(AlarmType::Corrupt) {
-            let refused = matches!(
+            let rejected = matches!(
                 request,
                 Request::Put(_)
                     | Request::DeleteRange(_)
@@ -345,17 +348,17 @@ impl Applier {
                     | Request::LeaseGrant(_)
                     | Request::LeaseRevoke(_)
             );
-            if refused {
+            if rejected {
                 return Err(Error::Corrupt);
             }
         }
         if self.alarms.is_raised(AlarmType::Nospace) {
-            let refused = match request {
+            let rejected = match request {
                 Request::Put(_) | Request::LeaseGrant(_) => true,
-                Request::Txn(txn) => puts(txn),
+                Request::Txn(txn) => contains_put(txn),
                 _ => false,
             };
-            if refused {
+            if rejected {
                 return Err(Error::NoSpace);
             }
         }
@@ -363,7 +366,7 @@ impl Applier {
     }
 }
 
-/// What metrics call a command that cannot be decoded.
+/// The operation name in metrics for a command that cannot be decoded.
 const UNDECODABLE: &str = "Undecodable";
 
 /// Decodes a command. Bytes that fail here must not be proposed, since no member could apply them.
@@ -374,8 +377,8 @@ pub fn decode(encoded: Bytes) -> Result<Command, Error> {
     })
 }
 
-/// The operation of a command, as metrics name it.
-fn name(request: &Request) -> &'static str {
+/// The operation name of a command, for metrics.
+fn operation_name(request: &Request) -> &'static str {
     match request {
         Request::Put(_) => "Put",
         Request::DeleteRange(_) => "DeleteRange",
@@ -390,14 +393,14 @@ fn name(request: &Request) -> &'static str {
         Request::MemberUpdate(_) => "MemberUpdate",
         Request::MemberPromote(_) => "MemberPromote",
         Request::MemberPublish(_) => "ClusterMemberAttrSet",
-        Request::Auth(command) => auth_name(command),
+        Request::Auth(command) => auth_operation_name(command),
         Request::ProtocolSet(_) => "ProtocolSet",
         Request::ClusterVersionSet(_) => "ClusterVersionSet",
         Request::DowngradeInfoSet(_) => "DowngradeInfoSet",
     }
 }
 
-fn auth_name(command: &AuthCommand) -> &'static str {
+fn auth_operation_name(command: &AuthCommand) -> &'static str {
     match command.request {
         Some(AuthRequest::Enable(_)) => "AuthEnable",
         Some(AuthRequest::Disable(_)) => "AuthDisable",
@@ -415,24 +418,24 @@ fn auth_name(command: &AuthCommand) -> &'static str {
     }
 }
 
-/// Stops the member at a command from a newer release: if it skipped the command, its state would
-/// differ from the others'.
-fn unknown_kind() -> Fatal {
+/// The fatal error for a command from a newer release. If the member skipped the command, its state
+/// would diverge from its peers'.
+fn unknown_command_error() -> Fatal {
     let text =
         "the log holds a command that only newer releases of Coracle know: start one of them";
     Fatal::Invariant(text.to_owned())
 }
 
 /// Whether any branch of the transaction, nested ones included, puts a key.
-fn puts(txn: &pb::TxnRequest) -> bool {
+fn contains_put(txn: &pb::TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
         Some(OpRequest::RequestPut(_)) => true,
-        Some(OpRequest::RequestTxn(nested)) => puts(nested),
+        Some(OpRequest::RequestTxn(nested)) => contains_put(nested),
         _ => false,
     })
 }
 
-/// A header with only the revision; the member that answers fills in the rest.
+/// A response header with only the revision. The member that responds fills in the rest.
 fn header(revision: i64) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader { revision, ..Default::default() })
 }

@@ -1,4 +1,4 @@
-//! Put: one key, one new version (PUT-01 to PUT-04).
+//! Put: writes a new version of one key (PUT-01 to PUT-04).
 
 use std::mem::take;
 
@@ -7,11 +7,14 @@ use bytes::Bytes;
 use super::context::ApplyContext;
 use super::header;
 use crate::api::etcdserverpb::{PutRequest, PutResponse};
-use crate::error::{Answer, Error};
-use crate::mvcc::{Committed, WriteTxn};
+use crate::error::{ApplyResult, Error};
+use crate::mvcc::{CommittedTxn, WriteTxn};
 
 /// Applies a validated put.
-pub fn put(context: &ApplyContext<'_>, request: &PutRequest) -> Answer<(PutResponse, Committed)> {
+pub fn put(
+    context: &ApplyContext<'_>,
+    request: &PutRequest,
+) -> ApplyResult<(PutResponse, CommittedTxn)> {
     if request.lease != 0 && !context.leases.exists(request.lease) {
         return Ok(Err(Error::LeaseNotFound));
     }
@@ -22,12 +25,12 @@ pub fn put(context: &ApplyContext<'_>, request: &PutRequest) -> Answer<(PutRespo
     }
 }
 
-/// Puts within a transaction. All errors come before the first change.
+/// Puts within a transaction. Any error is returned before the first change is made.
 pub(super) fn put_in(
     context: &ApplyContext<'_>,
     txn: &mut WriteTxn<'_>,
     request: &PutRequest,
-) -> Answer<PutResponse> {
+) -> ApplyResult<PutResponse> {
     let needs_previous = request.ignore_value || request.ignore_lease;
     let mut previous = None;
     let view = (needs_previous || request.prev_kv).then(|| txn.read());
@@ -52,7 +55,8 @@ pub(super) fn put_in(
             context.leases.detach(old_lease, &request.key);
         }
         if lease != 0 {
-            // A copy, because a slice would keep the whole request in memory as long as the lease.
+            // Copy the key, because a slice would keep the whole request in memory as long as the
+            // lease.
             context.leases.attach(lease, Bytes::copy_from_slice(&request.key));
         }
     }

@@ -1,4 +1,5 @@
-//! Lists what applying a write reads. A short request can name much data, and can name it often.
+//! Enumerates the reads that applying a write performs. A small request can refer to a lot of data,
+//! and can do so many times.
 
 use bytes::Bytes;
 
@@ -6,7 +7,7 @@ use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb::compare::CompareTarget;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp};
-use crate::limits::UNMEASURED_READS;
+use crate::limits::MAX_UNMEASURED_READS;
 
 /// One access to the key space.
 #[derive(Clone, Copy)]
@@ -22,7 +23,7 @@ impl<'a> Access<'a> {
     /// branches of nested transactions count.
     pub(crate) fn visit(request: &'a Request, succeeds: bool, visit: &mut dyn FnMut(Access<'a>)) {
         match request {
-            // A single deletion is never refused for the number of its keys.
+            // A plain delete is never rejected for the number of keys in its range.
             Request::DeleteRange(delete) if delete.prev_kv && succeeds => {
                 visit(Access::Delete(delete))
             }
@@ -49,7 +50,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// The key and the end of the range.
+    /// The access's `key` and `range_end`.
     pub(crate) fn bounds(self) -> (&'a Bytes, &'a Bytes) {
         static NO_END: Bytes = Bytes::new();
         match self {
@@ -60,7 +61,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// Whether it may need more than the index.
+    /// Whether the access may read values from the backend, not just the key index.
     pub(crate) fn reads_values(self) -> bool {
         match self {
             Access::Compare(compare) => compare.target == CompareTarget::Value as i32,
@@ -70,7 +71,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// Whether it reads values on members that give no answer too.
+    /// Whether the access reads values on every member, including those that send no response.
     pub(crate) fn reads_values_everywhere(self) -> bool {
         match self {
             Access::Compare(_) => self.reads_values(),
@@ -79,32 +80,33 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// A range request that takes as much work and memory; `None` for one lookup in the index.
+    /// A range request with the same cost in work and memory as this access; `None` for a single
+    /// index lookup.
     pub(crate) fn as_range(self) -> Option<RangeRequest> {
         let (key, range_end) = self.bounds();
-        let whole = || RangeRequest {
+        let full_range = || RangeRequest {
             key: key.clone(),
             range_end: range_end.clone(),
             ..Default::default()
         };
         match self {
             Access::Range(range) => Some(range.clone()),
-            _ if self.reads_values() => Some(whole()),
+            _ if self.reads_values() => Some(full_range()),
             _ if range_end.is_empty() => None,
             // No key passes this filter, so only the index is visited.
-            _ => Some(RangeRequest { min_mod_revision: i64::MAX, ..whole() }),
+            _ => Some(RangeRequest { min_mod_revision: i64::MAX, ..full_range() }),
         }
     }
 }
 
 /// Whether `request` reads only a few single keys, as nearly all writes do.
-pub(crate) fn reads_little(request: &Request) -> bool {
+pub(crate) fn reads_few_keys(request: &Request) -> bool {
     [true, false].into_iter().all(|succeeds| {
         let (mut values, mut has_range) = (0, false);
         Access::visit(request, succeeds, &mut |access| {
             values += usize::from(access.reads_values());
             has_range |= !access.bounds().1.is_empty();
         });
-        values <= UNMEASURED_READS && !has_range
+        values <= MAX_UNMEASURED_READS && !has_range
     })
 }

@@ -12,20 +12,21 @@ use crate::platform::{Disk, File, MemoryDisk};
 use crate::quota::Quota;
 use crate::sync::Mutex;
 
-fn applier() -> Applier {
-    applier_on(Arc::new(MemoryDisk::default()))
+fn state() -> ReplicatedState {
+    state_on_disk(Arc::new(MemoryDisk::default()))
 }
 
-fn applier_on(disk: Arc<dyn Disk>) -> Applier {
-    // Caches too small to matter: reads go to the disk.
-    let options = BackendOptions { cache_bytes: 64 << 10, recent_bytes: 0, ..Default::default() };
+fn state_on_disk(disk: Arc<dyn Disk>) -> ReplicatedState {
+    // Use tiny caches, so that reads go to the disk.
+    let options =
+        BackendOptions { cache_bytes: 64 << 10, write_cache_bytes: 0, ..Default::default() };
     let backend = Arc::new(Backend::open(disk, options).unwrap());
     let members = Arc::new(Members::open(backend.clone()).unwrap());
-    Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap()
+    ReplicatedState::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap()
 }
 
 /// A command that passes gRPC's decoder as a request, but cannot be decoded as an entry of the log.
-fn too_deep() -> Bytes {
+fn too_deeply_nested_command() -> Bytes {
     let innermost = pb::TxnRequest::default();
     let txn = (0..50).fold(innermost, |inner, _| pb::TxnRequest {
         success: vec![pb::RequestOp { request: Some(OpRequest::RequestTxn(inner)) }],
@@ -37,15 +38,15 @@ fn too_deep() -> Bytes {
 
 #[test]
 fn txn_04_every_member_rejects_a_committed_command_that_cannot_be_decoded() {
-    for encoded in [too_deep(), Bytes::from_static(b"\xffgarbage")] {
-        let outcomes = [applier(), applier()].map(|applier| {
+    for encoded in [too_deeply_nested_command(), Bytes::from_static(b"\xffgarbage")] {
+        let outcomes = [state(), state()].map(|applier| {
             let applied =
                 applier.apply(1, decode(encoded.clone())).expect("it does not stop the member");
             assert_eq!(applier.store.current_revision(), 1);
             applied.2
         });
-        let refused = outcomes[0].clone().expect_err("nothing to carry out");
-        assert_eq!(refused.code(), Code::InvalidArgument);
+        let rejected = outcomes[0].clone().expect_err("nothing to carry out");
+        assert_eq!(rejected.code(), Code::InvalidArgument);
         assert_eq!(outcomes[0], outcomes[1]);
     }
 }
@@ -84,7 +85,7 @@ impl Disk for ProbedDisk {
 
 impl File for ProbedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        // Taken out during the call, so that the probe's own reads are not probed.
+        // Take the probe out during the call, so that its own reads do not trigger it.
         let probe = self.probe.lock().take();
         if let Some(probe) = probe {
             probe();
@@ -110,18 +111,18 @@ impl File for ProbedFile {
     }
 }
 
-/// Puts each of 400 keys once, with values long enough for a file of some size.
-fn put_all(applier: &Applier, from: u64, value: &str) {
+/// Puts each of 400 keys once, with values long enough to make the file span many pages.
+fn put_all(state: &ReplicatedState, from: u64, value: &str) {
     for n in 0..400_u64 {
         let (key, value) = (format!("k{n:03}"), value.repeat(1_000));
         let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
         let command = Command { id: n, request: Some(Request::Put(request)), ..Command::default() };
-        applier.apply(from + n, Ok(command)).unwrap().2.unwrap();
+        state.apply(from + n, Ok(command)).unwrap().2.unwrap();
     }
 }
 
-fn receive(applier: &Applier, view: &BackendView) {
-    let mut restorer = applier.backend.restorer().unwrap();
+fn receive_snapshot(state: &ReplicatedState, view: &BackendView) {
+    let mut restorer = state.backend.restorer().unwrap();
     for chunk in view.chunks() {
         restorer.write_chunk(&chunk.unwrap()).unwrap();
     }
@@ -130,32 +131,32 @@ fn receive(applier: &Applier, view: &BackendView) {
 
 #[test]
 fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
-    let leader = applier();
+    let leader = state();
     put_all(&leader, 1, "1");
     put_all(&leader, 401, "2");
     leader.store.compact(801).unwrap();
     while leader.store.compact_step(1_000).unwrap() {}
     let disk = ProbedDisk::default();
-    let follower = Arc::new(applier_on(Arc::new(disk.clone())));
+    let follower = Arc::new(state_on_disk(Arc::new(disk.clone())));
     put_all(&follower, 1, "1");
     follower.backend.flush().unwrap();
-    receive(&follower, &leader.backend.view().unwrap());
-    let looks = Arc::new(Mutex::new(0));
-    let (looking, count) = (follower.clone(), looks.clone());
+    receive_snapshot(&follower, &leader.backend.view().unwrap());
+    let probe_calls = Arc::new(Mutex::new(0));
+    let (probed, count) = (follower.clone(), probe_calls.clone());
     *disk.probe.lock() = Some(Arc::new(move || {
         let request = pb::RangeRequest { key: "k007".into(), ..Default::default() };
-        let read = looking.store.range(&request).expect("no reader stops the member");
+        let read = probed.store.range(&request).expect("no reader stops the member");
         assert!(read.expect("not compacted").kvs[0].value.starts_with(b"1"));
-        let past = looking.store.events(2, 10).expect("no watcher stops the member");
-        assert_eq!(past.expect("not compacted").len(), 10, "history without holes");
-        // The node's own thread asks this ten times a second; it must not wait until the file is
+        let events = probed.store.events(2, 10).expect("no watcher stops the member");
+        assert_eq!(events.expect("not compacted").len(), 10, "history without holes");
+        // The node's thread polls this ten times per second, so it must not block while the file is
         // read.
-        assert!(!looking.store.compaction_pending());
+        assert!(!probed.store.compaction_pending());
         *count.lock() += 1;
     }));
     follower.replace_with_restored().unwrap();
     *disk.probe.lock() = None;
-    assert!(*looks.lock() > 10, "the file is read from the disk");
+    assert!(*probe_calls.lock() > 10, "the file is read from the disk");
     let request = pb::RangeRequest { key: "k007".into(), ..Default::default() };
     let read = follower.store.range(&request).unwrap().unwrap();
     assert!(read.kvs[0].value.starts_with(b"2"));
@@ -164,7 +165,7 @@ fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
 
 #[test]
 fn a_member_stops_at_a_protocol_that_it_does_not_know() {
-    let applier = applier();
+    let applier = state();
     let set = |protocol| {
         let request = Some(Request::ProtocolSet(ProtocolSet { protocol }));
         let encoded = Command { id: 7, request, ..Command::default() }.encode_to_vec();
@@ -177,8 +178,8 @@ fn a_member_stops_at_a_protocol_that_it_does_not_know() {
 }
 
 #[test]
-fn mnt_06_a_hash_begins_again_after_a_snapshot_with_an_unfinished_compaction() {
-    let [leader, follower] = [applier(), applier()];
+fn mnt_06_a_hash_restarts_after_a_snapshot_with_an_unfinished_compaction() {
+    let [leader, follower] = [state(), state()];
     for member in [&leader, &follower] {
         // More changes than one step hashes, and then 400 that the compaction removes.
         let mut txn = member.store.write();
@@ -193,7 +194,7 @@ fn mnt_06_a_hash_begins_again_after_a_snapshot_with_an_unfinished_compaction() {
     let expected = follower.store.hash_kv(0).unwrap();
     let mut steps = crate::mvcc::HashKvSteps::new(0);
     assert_eq!(steps.step(&follower.store).unwrap(), None);
-    receive(&follower, &leader.backend.view().unwrap());
+    receive_snapshot(&follower, &leader.backend.view().unwrap());
     follower.replace_with_restored().unwrap();
     let found = std::iter::repeat_with(|| steps.step(&follower.store).unwrap()).flatten().next();
     assert_eq!(found, Some(expected));

@@ -1,9 +1,9 @@
 //! Txn: compares, then runs one of two lists of operations, all at one revision (TXN-01 to TXN-11).
 //!
-//! Three steps. First every compare is evaluated on the state before the transaction, also those of
-//! nested transactions that will run: this determines the *path*. Then everything that could make
-//! an operation on the path fail is checked, still on that state. So the third step, which runs the
-//! operations in order, cannot fail halfway.
+//! A transaction runs in three steps. First, every compare is evaluated against the state before
+//! the transaction, including those of nested transactions that will run: this determines the
+//! *path*. Then everything that could make an operation on the path fail is checked, still against
+//! that state. The third step, which runs the operations in order, therefore cannot fail halfway.
 
 use std::cmp::Ordering;
 
@@ -21,14 +21,17 @@ use crate::api::etcdserverpb::{
     TxnResponse,
 };
 use crate::api::mvccpb::KeyValue;
-use crate::error::{Answer, Error, Fatal};
+use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::{KeyRange, KeySet};
-use crate::mvcc::{Committed, Store, View, VisitCursor, WriteTxn};
+use crate::mvcc::{CommittedTxn, Store, View, VisitCursor, WriteTxn};
 
 /// Applies a validated transaction.
-pub fn txn(context: &ApplyContext<'_>, request: &TxnRequest) -> Answer<(TxnResponse, Committed)> {
+pub fn txn(
+    context: &ApplyContext<'_>,
+    request: &TxnRequest,
+) -> ApplyResult<(TxnResponse, CommittedTxn)> {
     let mut txn = context.store.write();
-    let path = match choose(&txn.view(), request)? {
+    let path = match choose_path(&txn.view(), request)? {
         Ok(path) => path,
         Err(error) => return Ok(Err(error)),
     };
@@ -38,25 +41,26 @@ pub fn txn(context: &ApplyContext<'_>, request: &TxnRequest) -> Answer<(TxnRespo
     }
     let responses = match execute(&path, &mut |op| write_op(context, &mut txn, op))? {
         Ok(responses) => responses,
-        // Checked before, so this is a bug, and a change may have been made already.
-        Err(error) => return Err(unchecked(error)),
+        // The operations were checked above, so this is a bug, and some changes may already be
+        // made.
+        Err(error) => return Err(failed_after_check(error)),
     };
     let header = header(txn.revision());
     let response = TxnResponse { header, succeeded: path.succeeded, responses };
     Ok(Ok((response, txn.commit())))
 }
 
-/// The ranges that a transaction which [`is_read_only`] reads at `view` (TXN-10), if the first
-/// `held` of its compares hold.
-pub fn choose_reads<'a>(
+/// Returns the ranges that a transaction which [`is_read_only`] reads at `view` (TXN-10). `passed`
+/// is the number of leading compares that are true.
+pub fn read_only_ranges<'a>(
     store: &Store,
     view: View<'_>,
     request: &'a TxnRequest,
-    held: usize,
-) -> Answer<Vec<&'a RangeRequest>> {
-    let succeeded = held == request.compare.len();
+    passed: usize,
+) -> ApplyResult<Vec<&'a RangeRequest>> {
+    let succeeded = passed == request.compare.len();
     let ops = if succeeded { &request.success } else { &request.failure };
-    store.count_ranges((held + usize::from(!succeeded) + ops.len()) as u64);
+    store.count_ranges((passed + usize::from(!succeeded) + ops.len()) as u64);
     let ranges = ops.iter().map(|op| match &op.request {
         Some(Request::RequestRange(range)) => Ok(range),
         _ => Err(Fatal::Invariant("a read-only transaction that writes".into())),
@@ -71,35 +75,35 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).all(reads)
 }
 
-fn unchecked(error: Error) -> Fatal {
+fn failed_after_check(error: Error) -> Fatal {
     Fatal::Invariant(format!("a checked transaction was rejected halfway: {error}"))
 }
 
 /// The branch that a transaction takes, and the paths of the transactions nested in it.
-struct Path<'a> {
+struct TxnPath<'a> {
     succeeded: bool,
     ops: &'a [RequestOp],
     /// The paths of the nested transactions among `ops`, in order.
-    nested: Vec<Path<'a>>,
-    /// Compares that were evaluated.
+    nested: Vec<TxnPath<'a>>,
+    /// The number of compares that were evaluated.
     compared: u64,
 }
 
-impl Path<'_> {
+impl TxnPath<'_> {
     /// How often the state before the transaction is read: once for each compare, and for each put
     /// that needs its key to exist.
     fn reads(&self) -> u64 {
-        let keeps = |op: &&RequestOp| match &op.request {
+        let needs_key = |op: &&RequestOp| match &op.request {
             Some(Request::RequestPut(put)) => put.ignore_value || put.ignore_lease,
             _ => false,
         };
-        let nested: u64 = self.nested.iter().map(Path::reads).sum();
-        self.compared + self.ops.iter().filter(keeps).count() as u64 + nested
+        let nested: u64 = self.nested.iter().map(TxnPath::reads).sum();
+        self.compared + self.ops.iter().filter(needs_key).count() as u64 + nested
     }
 }
 
 /// Evaluates the compares of `request`, and of the nested transactions that it would run.
-fn choose<'a>(view: &View<'_>, request: &'a TxnRequest) -> Answer<Path<'a>> {
+fn choose_path<'a>(view: &View<'_>, request: &'a TxnRequest) -> ApplyResult<TxnPath<'a>> {
     let mut succeeded = true;
     let mut compared = 0;
     for compare in &request.compare {
@@ -117,48 +121,49 @@ fn choose<'a>(view: &View<'_>, request: &'a TxnRequest) -> Answer<Path<'a>> {
     let mut nested = Vec::new();
     for op in ops {
         if let Some(Request::RequestTxn(request)) = &op.request {
-            match choose(view, request)? {
+            match choose_path(view, request)? {
                 Ok(path) => nested.push(path),
                 Err(error) => return Ok(Err(error)),
             }
         }
     }
-    Ok(Ok(Path { succeeded, ops, nested, compared }))
+    Ok(Ok(TxnPath { succeeded, ops, nested, compared }))
 }
 
-/// Finds out in steps whether a compare holds for every key in its range. A range without keys
+/// Incrementally evaluates whether a compare is true for every key in its range. An empty range
 /// counts as one key that does not exist (TXN-02, TXN-03).
 #[derive(Default)]
-pub struct Comparison {
+pub struct CompareEvaluator {
     cursor: VisitCursor,
-    /// The result for the last key.
+    /// The result for the last key visited.
     holds: Option<bool>,
 }
 
-impl Comparison {
-    /// Returns `None` if another step is needed, with the same arguments.
-    pub fn step(&mut self, view: &View<'_>, compare: &Compare) -> Answer<Option<bool>> {
+impl CompareEvaluator {
+    /// Evaluates the next batch of keys. Returns `None` if it must be called again, with the same
+    /// arguments.
+    pub fn step(&mut self, view: &View<'_>, compare: &Compare) -> ApplyResult<Option<bool>> {
         let range = KeyRange::new(&compare.key, &compare.range_end);
         let by_value = compare.target == CompareTarget::Value as i32;
-        let mut visit = |kv: &KeyValue| *self.holds.insert(compares(compare, kv));
-        let has_ended = view.visit_step(&mut self.cursor, &range, by_value, &mut visit)?;
-        let without_keys = || !by_value && compares(compare, &KeyValue::default());
-        Ok(has_ended.map(|has_ended| has_ended.then(|| self.holds.unwrap_or_else(without_keys))))
+        let mut visit = |kv: &KeyValue| *self.holds.insert(compare_kv(compare, kv));
+        let is_done = view.visit_step(&mut self.cursor, &range, by_value, &mut visit)?;
+        let without_keys = || !by_value && compare_kv(compare, &KeyValue::default());
+        Ok(is_done.map(|is_done| is_done.then(|| self.holds.unwrap_or_else(without_keys))))
     }
 }
 
-pub(super) fn holds(view: &View<'_>, compare: &Compare) -> Answer<bool> {
-    let mut comparison = Comparison::default();
+pub(super) fn holds(view: &View<'_>, compare: &Compare) -> ApplyResult<bool> {
+    let mut evaluator = CompareEvaluator::default();
     loop {
-        if let Some(holds) = comparison.step(view, compare)?.transpose() {
+        if let Some(holds) = evaluator.step(view, compare)?.transpose() {
             return Ok(holds);
         }
     }
 }
 
-/// Whether `compare` holds for `kv`. If the compare's value belongs to another target, it counts as
-/// zero or empty (TXN-01).
-fn compares(compare: &Compare, kv: &KeyValue) -> bool {
+/// Whether `compare` holds for `kv`. If the compare's value has the wrong type for its target, it
+/// counts as zero or empty (TXN-01).
+fn compare_kv(compare: &Compare, kv: &KeyValue) -> bool {
     let union = compare.target_union.as_ref();
     let number = |of: fn(&TargetUnion) -> Option<i64>| union.and_then(of).unwrap_or(0);
     let ordering = match CompareTarget::try_from(compare.target) {
@@ -196,7 +201,7 @@ fn compares(compare: &Compare, kv: &KeyValue) -> bool {
 
 /// Checks whatever could make an operation on the path fail: first puts, then ranges, as etcd 3.5
 /// does.
-fn check(context: &ApplyContext<'_>, view: &View<'_>, path: &Path<'_>) -> Answer<()> {
+fn check(context: &ApplyContext<'_>, view: &View<'_>, path: &TxnPath<'_>) -> ApplyResult<()> {
     if let Err(error) = check_puts(context, view, path, &mut KeySet::default())? {
         return Ok(Err(error));
     }
@@ -206,21 +211,21 @@ fn check(context: &ApplyContext<'_>, view: &View<'_>, path: &Path<'_>) -> Answer
 /// Checks the puts on the path. `deleted` collects the ranges that earlier operations on the path
 /// delete.
 ///
-/// A put that keeps its key's value or lease needs the key to exist, also after those deletions.
-/// Validation rejects most such requests, because no key may be both put and deleted, but not those
-/// that delete "from this key on"; etcd panics at them.
+/// A put with `ignore_value` or `ignore_lease` needs its key to exist, even after those deletions.
+/// Validation rejects most such requests, because no key may be both put and deleted, but it misses
+/// open-ended deletes, on which etcd panics.
 fn check_puts<'a>(
     context: &ApplyContext<'_>,
     view: &View<'_>,
-    path: &Path<'a>,
+    path: &TxnPath<'a>,
     deleted: &mut KeySet<&'a [u8]>,
-) -> Answer<()> {
+) -> ApplyResult<()> {
     let mut nested = path.nested.iter();
     for op in path.ops {
         let checked = match &op.request {
             Some(Request::RequestPut(put)) => {
-                let keeps = put.ignore_value || put.ignore_lease;
-                if keeps && deleted.contains(&put.key) {
+                let needs_key = put.ignore_value || put.ignore_lease;
+                if needs_key && deleted.contains(&put.key) {
                     Err(Error::KeyNotFound)
                 } else {
                     check_put(context, view, put)?
@@ -243,7 +248,7 @@ fn check_puts<'a>(
     Ok(Ok(()))
 }
 
-fn check_put(context: &ApplyContext<'_>, view: &View<'_>, put: &PutRequest) -> Answer<()> {
+fn check_put(context: &ApplyContext<'_>, view: &View<'_>, put: &PutRequest) -> ApplyResult<()> {
     if put.ignore_value || put.ignore_lease {
         let mut exists = false;
         let visited = view.visit(&KeyRange::new(&put.key, b""), false, |_| {
@@ -260,7 +265,7 @@ fn check_put(context: &ApplyContext<'_>, view: &View<'_>, put: &PutRequest) -> A
     Ok(Ok(()))
 }
 
-fn check_ranges(view: &View<'_>, path: &Path<'_>) -> Result<(), Error> {
+fn check_ranges(view: &View<'_>, path: &TxnPath<'_>) -> Result<(), Error> {
     let mut nested = path.nested.iter();
     for op in path.ops {
         match &op.request {
@@ -274,8 +279,9 @@ fn check_ranges(view: &View<'_>, path: &Path<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// A negative revision. Outside transactions it means "now"; here etcd treats it as older than the
-/// compact revision, unless the store was never compacted, which is compact revision -1 (TXN-07).
+/// Checks a range's revision. Outside transactions, a negative revision means the latest; here etcd
+/// treats it as older than the compact revision, unless the store was never compacted, which is
+/// compact revision -1 (TXN-07).
 fn check_range(view: &View<'_>, range: &RangeRequest) -> Result<(), Error> {
     match range.revision {
         0 => Ok(()),
@@ -287,9 +293,9 @@ fn check_range(view: &View<'_>, range: &RangeRequest) -> Result<(), Error> {
 
 /// Runs the operations on `path` in order.
 fn execute(
-    path: &Path<'_>,
-    run: &mut dyn FnMut(&Request) -> Answer<Response>,
-) -> Answer<Vec<ResponseOp>> {
+    path: &TxnPath<'_>,
+    run: &mut dyn FnMut(&Request) -> ApplyResult<Response>,
+) -> ApplyResult<Vec<ResponseOp>> {
     let mut responses = Vec::with_capacity(path.ops.len());
     let mut nested = path.nested.iter();
     for op in path.ops {
@@ -311,9 +317,9 @@ fn execute(
 
 /// Runs a nested transaction. As in etcd, its header is present but empty.
 fn nested_response(
-    path: &Path<'_>,
-    run: &mut dyn FnMut(&Request) -> Answer<Response>,
-) -> Answer<Response> {
+    path: &TxnPath<'_>,
+    run: &mut dyn FnMut(&Request) -> ApplyResult<Response>,
+) -> ApplyResult<Response> {
     let responses = execute(path, run)?;
     Ok(responses.map(|responses| {
         let header = Some(ResponseHeader::default());
@@ -325,7 +331,7 @@ fn write_op(
     context: &ApplyContext<'_>,
     txn: &mut WriteTxn<'_>,
     request: &Request,
-) -> Answer<Response> {
+) -> ApplyResult<Response> {
     Ok(match request {
         Request::RequestRange(range) => txn.read().range(range)?.map(Response::ResponseRange),
         Request::RequestPut(put) => put_in(context, txn, put)?.map(Response::ResponsePut),
