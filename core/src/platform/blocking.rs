@@ -9,7 +9,7 @@ use futures_channel::oneshot;
 use super::Worker;
 use crate::error::Fatal;
 
-/// Lets the other tasks of the caller's thread run, between two steps of long work.
+/// Yields to the other tasks on the caller's thread, between two steps of long-running work.
 pub async fn yield_now() {
     let mut has_yielded = false;
     poll_fn(|cx| {
@@ -22,8 +22,8 @@ pub async fn yield_now() {
     .await;
 }
 
-/// Runs `step` on the backend's worker until it returns a result. Each step is a job of its own, so
-/// that other jobs, flushes above all, can run in between.
+/// Runs `step` on the backend's worker until it returns a result. Each step is a separate job, so
+/// that other jobs, especially flushes, can run in between.
 pub async fn in_steps<T: Send + 'static>(
     worker: &Arc<dyn Worker>,
     mut step: impl FnMut() -> Result<Option<T>, Fatal> + Send + 'static,
@@ -48,7 +48,7 @@ pub async fn on_worker<T: Send + 'static>(
 ) -> Result<T, Fatal> {
     let (sender, receiver) = oneshot::channel();
     worker.submit(Box::new(move || {
-        // Fails only if the whole node is gone.
+        // Fails only if the whole node was dropped.
         let _ = sender.send(job());
     }));
     match receiver.await {

@@ -10,12 +10,12 @@ use super::Platform;
 pub struct Clock(Arc<dyn Fn() -> Duration + Send + Sync>);
 
 impl Clock {
-    pub fn of(platform: &Arc<dyn Platform>) -> Clock {
+    pub fn from_platform(platform: &Arc<dyn Platform>) -> Clock {
         let platform = platform.clone();
         Clock::new(move || platform.monotonic())
     }
 
-    /// A clock that always shows zero, for work on files without a node.
+    /// A clock that always returns zero, for offline work on a member's files.
     pub fn stopped() -> Clock {
         Clock::new(|| Duration::ZERO)
     }

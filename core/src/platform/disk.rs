@@ -4,15 +4,15 @@
 use std::io;
 use std::sync::Arc;
 
-/// The name of a file that a repair has replaced begins with this.
-pub const DAMAGED_PREFIX: &str = "damaged-";
+/// The name prefix of a corrupt file that a repair has replaced.
+pub const CORRUPT_FILE_PREFIX: &str = "damaged-";
 
-/// A folder of files, without subfolders. It belongs to one member.
+/// A flat directory of files that belongs to one member.
 pub trait Disk: Send + Sync + 'static {
     /// Opens `name` for reading and writing. If it is missing and `create` is set, creates it
     /// empty.
     ///
-    /// A created file survives a crash once this returns (natively, the folder is synced, too).
+    /// A created file survives a crash once this returns (natively, the directory is synced, too).
     /// Fails with [`io::ErrorKind::NotFound`] if the file is missing and not `create`.
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>>;
 
@@ -25,9 +25,9 @@ pub trait Disk: Send + Sync + 'static {
     /// Renames `from`, replacing `to`. After a crash both may exist, with `to` incomplete.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let (source, target) = (self.open(from, false)?, self.open(to, true)?);
-        let (mut piece, mut offset) = (vec![0; 1 << 16], 0);
-        while let count @ 1.. = source.read_at(offset, &mut piece)? {
-            target.write_at(offset, &piece[..count])?;
+        let (mut chunk, mut offset) = (vec![0; 1 << 16], 0);
+        while let count @ 1.. = source.read_at(offset, &mut chunk)? {
+            target.write_at(offset, &chunk[..count])?;
             offset += count as u64;
         }
         target.set_len(offset)?;
@@ -35,13 +35,13 @@ pub trait Disk: Send + Sync + 'static {
         self.remove(from)
     }
 
-    /// How many more bytes fit into the folder of the file `name`; `None` if that is not known.
+    /// The free space in the directory that holds the file `name`; `None` if unknown.
     fn free_bytes(&self, _name: &str) -> Option<u64> {
         None
     }
 
-    /// The folder of the file `name`, for messages to an operator.
-    fn folder_of(&self, _name: &str) -> String {
+    /// The directory that holds the file `name`, for messages to an operator.
+    fn directory_of(&self, _name: &str) -> String {
         "the member's directory".to_owned()
     }
 }
@@ -49,8 +49,8 @@ pub trait Disk: Send + Sync + 'static {
 /// An open file. Reads and writes are synchronous and at explicit offsets.
 ///
 /// A write is durable only after a [`File::sync`] that began after the write had returned `Ok`. A
-/// crash may leave any subset of the unsynced writes, each cut at any byte. If `sync` fails, the
-/// state of unsynced writes is unknown: the caller must stop, and not try again.
+/// crash may leave any subset of the unsynced writes, each torn at any byte. If `sync` fails, the
+/// state of unsynced writes is unknown: the caller must stop, and must not retry.
 pub trait File: Send + Sync + 'static {
     /// Reads from `offset` into `buffer`; returns the number of bytes, which is less than the
     /// buffer's length only at the end of the file. Bytes that the medium has lost cause
@@ -69,12 +69,12 @@ pub trait File: Send + Sync + 'static {
         Ok(self.len()? == 0)
     }
 
-    /// The bytes that the file takes on the disk, without its holes; `None` if that is not known.
+    /// The disk space allocated to the file, excluding holes; `None` if unknown.
     fn allocated(&self) -> Option<u64> {
         None
     }
 
-    /// Asks that the next read of this part comes from the medium, not from a cache.
+    /// Evicts this range from the cache, if possible, so that the next read comes from the medium.
     fn drop_cache(&self, _offset: u64, _length: u64) {}
 
     /// Makes all earlier writes and length changes durable (natively: `fdatasync`).

@@ -1,15 +1,15 @@
-//! A [`Disk`] in memory that fails like a real one, in the same way for the same seed.
+//! An in-memory [`Disk`] that fails like a real one, deterministically for a given seed.
 //!
-//! Every file exists twice: as its user sees it and as it is on the platter, with a list of the
-//! changes in between. A sync applies the list to the platter. A power loss ([`FaultyDisk::crash`])
-//! applies any subset of the list: each write completely, cut at any byte, or only in some of its
-//! sectors. Synced data stays. Creating and removing a file is durable at once, as [`Disk`]
-//! promises.
+//! Every file exists twice: as readers see it and as it is on the platter, with a list of the
+//! pending changes between the two. A sync applies the list to the platter. A power loss
+//! ([`FaultyDisk::crash`]) applies any subset of the list: each write completely, torn at any byte,
+//! or only in some of its sectors. Synced data stays. Creating and removing a file is durable at
+//! once, as [`Disk`] promises.
 //!
-//! After a failed sync the file behaves as on Linux: its pages count as clean and the user still
-//! reads them, but no later sync writes them to the platter; only a new write does.
+//! After a failed sync the file behaves as on Linux: its pages count as clean and reads still
+//! return them, but no later sync writes them to the platter; only a new write does.
 //!
-//! Not simulated: latency, and sectors that damage their neighbours.
+//! Not simulated: latency, and writes that corrupt neighbouring sectors.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,13 +42,13 @@ impl SplitMix64 {
         self.next_u64().checked_rem(bound).unwrap_or(0)
     }
 
-    /// True in `percent` of 100 cases.
+    /// Returns true with a probability of `percent` %.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
 
-/// What goes wrong at an operation.
+/// A fault to inject into a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A write fails and changes nothing.
@@ -62,15 +62,15 @@ pub enum Fault {
     PowerLoss,
 }
 
-/// A disk with faults. Clones share the same files.
+/// A disk with fault injection. Clones share the same files.
 #[derive(Clone, Default)]
 pub struct FaultyDisk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<DiskState>>,
 }
 
 #[derive(Default)]
-struct State {
-    files: BTreeMap<String, Arc<Mutex<Content>>>,
+struct DiskState {
+    files: BTreeMap<String, Arc<Mutex<FileContent>>>,
     /// The next fault, and how many operations of its kind come before it.
     fault: Option<(Fault, u64)>,
     /// The limit for the size of all files together.
@@ -80,46 +80,47 @@ struct State {
 }
 
 #[derive(Default)]
-struct Content {
-    /// The content that the user reads.
+struct FileContent {
+    /// The content that reads return.
     current: Vec<u8>,
     /// The content after a power loss that drops all pending changes.
     durable: Vec<u8>,
-    pending: Vec<Change>,
+    pending: Vec<PendingChange>,
 }
 
-enum Change {
+enum PendingChange {
     Write { offset: usize, data: Vec<u8> },
     SetLength(usize),
 }
 
 /// An open file. As on Unix, it stays readable after its removal.
 struct FaultyFile {
-    state: Arc<Mutex<State>>,
-    content: Arc<Mutex<Content>>,
+    state: Arc<Mutex<DiskState>>,
+    content: Arc<Mutex<FileContent>>,
 }
 
 impl FaultyDisk {
-    /// The disk after a power loss: synced bytes, and those of the other bytes that `seed` selects.
-    /// The old disk and its open files fail from now on.
+    /// Simulates a power loss. Returns a disk with the synced bytes, and the unsynced bytes that
+    /// `seed` selects. The old disk and its open files fail from now on.
     pub fn crash(&self, seed: u64) -> FaultyDisk {
         let mut random = SplitMix64(seed);
         let mut old = self.state.lock();
         old.powered_off = true;
-        let mut state = State { capacity: old.capacity, ..State::default() };
+        let mut state = DiskState { capacity: old.capacity, ..DiskState::default() };
         for (name, content) in &old.files {
             let content = content.lock();
             let mut bytes = content.durable.clone();
             for change in &content.pending {
-                change.survive(&mut bytes, &mut random);
+                change.apply_after_crash(&mut bytes, &mut random);
             }
-            let content = Content { current: bytes.clone(), durable: bytes, pending: Vec::new() };
+            let content =
+                FileContent { current: bytes.clone(), durable: bytes, pending: Vec::new() };
             state.files.insert(name.clone(), Arc::new(Mutex::new(content)));
         }
         FaultyDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Causes `fault` once, after `skip` further operations of its kind.
+    /// Injects `fault` once, after `skip` further operations of its kind.
     pub fn inject(&self, fault: Fault, skip: u64) {
         self.state.lock().fault = Some((fault, skip));
     }
@@ -149,9 +150,9 @@ impl FaultyDisk {
     }
 }
 
-impl State {
+impl DiskState {
     /// The size of all files together.
-    fn used(&self) -> u64 {
+    fn used_bytes(&self) -> u64 {
         self.files.values().map(|file| file.lock().current.len() as u64).sum()
     }
 
@@ -162,8 +163,9 @@ impl State {
         }
     }
 
-    /// Whether the next fault, if it is one of `kinds`, occurs at this operation.
-    fn strike(&mut self, kinds: &[Fault]) -> Option<Fault> {
+    /// Counts this operation against the injected fault, if that is one of `kinds`. Returns the
+    /// fault when it is due.
+    fn take_fault(&mut self, kinds: &[Fault]) -> Option<Fault> {
         let (fault, skip) = self.fault.as_mut()?;
         if !kinds.contains(fault) {
             return None;
@@ -175,17 +177,21 @@ impl State {
         self.fault.take().map(|(fault, _)| fault)
     }
 
-    /// Applies `change` for the user, and records it until a sync.
-    fn change(&mut self, content: &Mutex<Content>, change: Change) -> io::Result<()> {
+    /// Makes `apply_change` visible to reads, and keeps it pending until a sync.
+    fn apply_change(
+        &mut self,
+        content: &Mutex<FileContent>,
+        change: PendingChange,
+    ) -> io::Result<()> {
         self.check_power()?;
-        match self.strike(&[Fault::WriteError, Fault::DiskFull]) {
+        match self.take_fault(&[Fault::WriteError, Fault::DiskFull]) {
             Some(Fault::DiskFull) => return Err(io::ErrorKind::StorageFull.into()),
             Some(_) => return Err(io::Error::other("injected write error")),
             None => {}
         }
         if let Some(capacity) = self.capacity {
             let growth = change.end().saturating_sub(content.lock().current.len()) as u64;
-            if growth > 0 && self.used() + growth > capacity {
+            if growth > 0 && self.used_bytes() + growth > capacity {
                 return Err(io::ErrorKind::StorageFull.into());
             }
         }
@@ -195,10 +201,10 @@ impl State {
         Ok(())
     }
 
-    fn sync(&mut self, content: &Mutex<Content>) -> io::Result<()> {
+    fn sync(&mut self, content: &Mutex<FileContent>) -> io::Result<()> {
         self.check_power()?;
         self.syncs += 1;
-        let fault = self.strike(&[Fault::SyncError, Fault::PowerLoss]);
+        let fault = self.take_fault(&[Fault::SyncError, Fault::PowerLoss]);
         if fault == Some(Fault::PowerLoss) {
             self.powered_off = true;
             return Err(io::Error::other("the disk lost its power"));
@@ -218,38 +224,42 @@ impl State {
     }
 }
 
-impl Change {
+impl PendingChange {
     fn end(&self) -> usize {
         match self {
-            Change::Write { offset, data } => offset + data.len(),
-            Change::SetLength(length) => *length,
+            PendingChange::Write { offset, data } => offset + data.len(),
+            PendingChange::SetLength(length) => *length,
         }
     }
 
     fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
-            Change::Write { offset, data } => write_bytes(bytes, *offset, data),
-            Change::SetLength(length) => bytes.resize(*length, 0),
+            PendingChange::Write { offset, data } => write_bytes(bytes, *offset, data),
+            PendingChange::SetLength(length) => bytes.resize(*length, 0),
         }
     }
 
-    /// Applies to `bytes` what a power loss leaves of this change.
-    fn survive(&self, bytes: &mut Vec<u8>, random: &mut SplitMix64) {
+    /// Applies to `bytes` the part of this change that survives a power loss.
+    fn apply_after_crash(&self, bytes: &mut Vec<u8>, random: &mut SplitMix64) {
         match self {
-            Change::Write { offset, data } => {
-                for part in survivors(*offset, data.len(), random) {
+            PendingChange::Write { offset, data } => {
+                for part in surviving_ranges(*offset, data.len(), random) {
                     write_bytes(bytes, offset + part.start, &data[part]);
                 }
             }
-            Change::SetLength(_) if random.below(4) < 2 => self.apply(bytes),
-            Change::SetLength(_) => {}
+            PendingChange::SetLength(_) if random.below(4) < 2 => self.apply(bytes),
+            PendingChange::SetLength(_) => {}
         }
     }
 }
 
 /// The parts of an unsynced write of `length` bytes at `offset` that remain after a power loss:
 /// none, all, the beginning, or some sectors.
-pub fn survivors(offset: usize, length: usize, random: &mut SplitMix64) -> Vec<Range<usize>> {
+pub fn surviving_ranges(
+    offset: usize,
+    length: usize,
+    random: &mut SplitMix64,
+) -> Vec<Range<usize>> {
     match random.below(4) {
         0 => Vec::new(),
         1 => once(0..length).collect(),
@@ -300,7 +310,7 @@ impl Disk for FaultyDisk {
 
     fn free_bytes(&self, _name: &str) -> Option<u64> {
         let state = self.state.lock();
-        Some(state.capacity?.saturating_sub(state.used()))
+        Some(state.capacity?.saturating_sub(state.used_bytes()))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -325,12 +335,12 @@ impl File for FaultyFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let change = Change::Write { offset: to_usize(offset)?, data: data.to_vec() };
-        self.state.lock().change(&self.content, change)
+        let change = PendingChange::Write { offset: to_usize(offset)?, data: data.to_vec() };
+        self.state.lock().apply_change(&self.content, change)
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.state.lock().change(&self.content, Change::SetLength(to_usize(length)?))
+        self.state.lock().apply_change(&self.content, PendingChange::SetLength(to_usize(length)?))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -355,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_keeps_synced_bytes_and_any_part_of_the_others() {
+    fn a_crash_keeps_synced_bytes_and_any_subset_of_unsynced_ones() {
         let (mut kept, mut dropped, mut torn) = (0, 0, 0);
         for seed in 0..200 {
             let disk = FaultyDisk::default();

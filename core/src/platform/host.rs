@@ -16,7 +16,7 @@ use crate::trace::Trace;
 
 /// Everything that a host provides to a node, except the runtime.
 pub trait Platform: Any + Send + Sync {
-    /// The member's files.
+    /// The disk that holds the member's files.
     fn disk(&self) -> Arc<dyn Disk>;
 
     /// Sends requests to other members.
@@ -31,39 +31,40 @@ pub trait Platform: Any + Send + Sync {
     /// A random number, for lease and proposal IDs.
     fn random(&self) -> u64;
 
-    /// A worker that runs blocking jobs in order of submission, on a thread of its own if the host
-    /// has threads. The node asks for one for the WAL and one for the backend.
+    /// Creates a worker that runs blocking jobs in order of submission, on a dedicated thread if
+    /// the host has threads. The node requests one for the WAL and one for the backend.
     fn worker(&self, name: &str) -> Arc<dyn Worker>;
 
-    /// Hashes passwords. On a host without it, users have no passwords.
-    fn passwords(&self) -> Option<Arc<dyn Passwords>> {
+    /// The password hasher. On a host without one, users have no passwords.
+    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
         None
     }
 
-    /// Signs tokens that contain the user's name. Without it, tokens are simple ones, which members
-    /// store.
+    /// The signer of JWTs, which contain the user's name. Without one, members issue and store
+    /// simple tokens.
     fn token_signer(&self) -> Option<Arc<dyn TokenSigner>> {
         None
     }
 
-    /// A part of the last [index checkpoint](crate::node::Hibernation::index_checkpoint), if the
-    /// host stores these. It may be outdated.
+    /// Reads one part of the last [index checkpoint](crate::node::Hibernation::index_checkpoint),
+    /// if the host stores checkpoints. It may be stale.
     fn index_checkpoint(&self, _part: usize) -> Option<Vec<u8>> {
         None
     }
 
-    /// A host that [repairs](crate::node::Repair) its member returns the same journal at each
-    /// start.
+    /// The member's event journal. A host that [repairs](crate::node::Repair) its member returns
+    /// the same journal at each start.
     fn journal(&self) -> Arc<Journal> {
         Arc::default()
     }
 
-    /// Is told about the commands that the cluster proposes for itself, such as lease expiries.
+    /// The auditor that is notified of the commands that the cluster itself proposes, such as lease
+    /// expiries.
     fn auditor(&self) -> Option<Arc<dyn Auditor>> {
         None
     }
 
-    /// Receives events from inside the node; by default nothing does.
+    /// The sink for the node's trace events; by default they are discarded.
     fn trace(&self) -> Trace {
         Trace::default()
     }
@@ -75,14 +76,15 @@ pub trait Worker: Send + Sync + 'static {
     fn submit(&self, job: Box<dyn FnOnce() + Send>);
 }
 
-/// Hashes and compares passwords, which is slow on purpose. This runs few jobs at once, off the
-/// threads that serve clients, so that a flood of logins delays only logins. AUTH-10.
-pub trait Passwords: Send + Sync + 'static {
+/// Hashes and verifies passwords, which is deliberately slow. An implementation limits concurrency
+/// and stays off the threads that serve clients, so that a flood of logins delays only logins.
+/// AUTH-10.
+pub trait PasswordHasher: Send + Sync + 'static {
     /// Hashes a password for storage.
     fn hash(&self, password: String) -> BoxFuture<'static, Result<String, Error>>;
 
-    /// Whether the password matches the hash. Without a hash the result is false, after the same
-    /// time.
+    /// Whether the password matches the hash. Without a hash the result is false, and takes just as
+    /// long.
     fn verify(
         &self,
         password: String,
@@ -92,35 +94,35 @@ pub trait Passwords: Send + Sync + 'static {
 
 /// Signs and verifies tokens that carry a user's name and the auth revision (JWT). AUTH-03.
 pub trait TokenSigner: Send + Sync + 'static {
-    /// Fails if this member has only the key to verify.
+    /// Signs a token for `user`. Fails if this member only has the verification key.
     fn sign(&self, user: &str, revision: u64) -> Result<String, Error>;
 
-    /// The token's content; `None` if its signature is invalid or it has expired.
+    /// Returns the token's claims; `None` if its signature is invalid or it has expired.
     fn verify(&self, token: &str) -> Option<Claims>;
 }
 
-/// The content of a signed token.
+/// The claims of a signed token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
     pub user: String,
     pub revision: u64,
 }
 
-/// The receiver of a request to a peer.
+/// The peer to which a request is addressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTarget {
     /// The member's ID; 0 if the caller does not know it yet (before joining).
     pub id: u64,
     /// The member's peer URLs, tried in order.
     pub urls: Vec<String>,
-    /// The cluster's protocol, which the peer must know. See [`crate::protocol`].
+    /// The cluster's protocol, which the peer must support. See [`crate::protocol`].
     pub protocol: u32,
 }
 
 /// Sends requests to other members. The order of calls is not guaranteed, and a call may fail after
-/// the peer has carried it out.
+/// the peer has executed it.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends `request` and waits at most `timeout` for the answer.
+    /// Sends `request` and waits at most `timeout` for the response.
     fn call(
         &self,
         target: PeerTarget,
@@ -128,45 +130,46 @@ pub trait Transport: Send + Sync + 'static {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>>;
 
-    /// Whether two lists of peer URLs with different texts name the same addresses. A host with DNS
-    /// may wait some time for a name to appear.
+    /// Whether two textually different lists of peer URLs resolve to the same addresses. A host
+    /// with DNS may wait some time for a name to resolve.
     fn are_same_urls<'a>(&self, _these: &'a [String], _those: &'a [String]) -> BoxFuture<'a, bool> {
         Box::pin(std::future::ready(false))
     }
 
-    /// Closes the connections with `member`, so that the next call looks its address up again.
+    /// Closes the connections to `member`, so that the next call resolves its address again.
     fn disconnect(&self, _member: u64) {}
 }
 
-/// Why there is no answer.
+/// Why a call to a peer got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// Nothing was sent, because there was no connection.
     #[error("cannot reach the peer: {0}")]
     Unreachable(String),
-    /// Nothing was sent, because the program at the peer's address does not greet like a member.
+    /// Nothing was sent, because the program at the peer's address did not send a member's
+    /// greeting.
     #[error(
         "cannot reach the peer: {0}; members need a TCP connection to each other, without an HTTP \
          proxy"
     )]
     NoGreeting(String),
-    /// The answer did not come in time; the peer may have carried the request out.
+    /// The call timed out; the peer may have executed the request.
     #[error("the peer did not respond within {} ms", .0.as_millis())]
     Timeout(Duration),
-    /// The connection broke while waiting; the peer may have carried the request out.
+    /// The connection broke during the call; the peer may have executed the request.
     #[error("the connection to the peer broke: {0}")]
     Broken(String),
-    /// The peer belongs to another cluster, or is not the member it should be.
+    /// The peer belongs to another cluster, or is not the expected member.
     #[error("the peer refused the connection: {0}")]
-    Refused(Mismatch),
+    Refused(PeerMismatch),
 }
 
-/// Why two members do not exchange requests.
+/// Why two members reject each other's connections.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mismatch {
+pub enum PeerMismatch {
     #[error("the peer belongs to cluster {theirs:x}, this member to {ours:x}")]
     Cluster { theirs: u64, ours: u64 },
-    /// Their protocols, member IDs or data do not fit.
+    /// Their protocols, member IDs or data are incompatible.
     #[error("{0}")]
     Other(String),
 }

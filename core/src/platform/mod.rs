@@ -13,16 +13,16 @@ mod runtime;
 
 pub use blocking::{in_steps, on_worker, yield_now};
 pub use clock::Clock;
-pub use disk::{DAMAGED_PREFIX, Disk, File};
-pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, survivors};
+pub use disk::{CORRUPT_FILE_PREFIX, Disk, File};
+pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, surviving_ranges};
 pub use memory_disk::MemoryDisk;
-pub use password_hash::{hash_password, is_password};
+pub use password_hash::{hash_password, verify_password};
 pub use runtime::{Runtime, Sleep};
 
 mod host;
 pub use host::{
-    Claims, Mismatch, Passwords, PeerTarget, Platform, TokenSigner, Transport, TransportError,
-    Worker,
+    Claims, PasswordHasher, PeerMismatch, PeerTarget, Platform, TokenSigner, Transport,
+    TransportError, Worker,
 };
 
 pub mod step;

@@ -1,4 +1,4 @@
-//! Stored passwords in etcd's format, for hosts that hash passwords themselves.
+//! Password hashes in etcd's format (bcrypt), for hosts that hash passwords themselves.
 
 use crate::error::{Code, Error};
 
@@ -16,7 +16,7 @@ pub fn hash_password(password: &str, cost: u32, salt: [u8; 16]) -> Result<String
 
 /// Whether a password matches a stored value. An imported user may have an invalid value, which
 /// matches no password.
-pub fn is_password(password: &str, stored: &[u8]) -> bool {
+pub fn verify_password(password: &str, stored: &[u8]) -> bool {
     let stored = std::str::from_utf8(stored).unwrap_or_default();
     bcrypt::verify(password, stored).unwrap_or(false)
 }

@@ -1,4 +1,4 @@
-//! Timers and tasks, without the type of the host's runtime.
+//! Timers and tasks, with the type of the host's runtime erased.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -45,7 +45,7 @@ pin_project_lite::pin_project! {
     }
 }
 
-/// The time limit of a [`Timeout`] has passed.
+/// The error of a [`Timeout`] that has expired.
 #[derive(Debug)]
 pub struct Elapsed;
 

@@ -12,14 +12,14 @@ use std::time::Duration;
 use super::super::SplitMix64;
 use crate::sync::Mutex;
 
-/// The number of the node to which a task belongs.
+/// Identifies the node to which a task belongs.
 pub type Tag = u32;
 
 type TaskId = u64;
 type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// More polls than this at one moment mean an endless loop.
-const MAX_POLLS_PER_MOMENT: u64 = 10_000_000;
+/// Maximum number of polls while virtual time stands still. More indicate a livelock.
+const MAX_POLLS_PER_INSTANT: u64 = 10_000_000;
 
 thread_local! {
     /// The executor whose task is running on this thread.
@@ -29,25 +29,25 @@ thread_local! {
 /// A single-threaded executor over virtual time. Clones are the same executor.
 #[derive(Clone)]
 pub struct Executor {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ExecutorState>>,
     ready: Arc<Mutex<VecDeque<TaskId>>>,
 }
 
-struct State {
+struct ExecutorState {
     now: Duration,
     tasks: BTreeMap<TaskId, Task>,
     next_task: TaskId,
-    /// Ordered by deadline, and timers with equal deadlines by creation.
+    /// Pending timers, ordered by deadline and then by creation.
     timers: BTreeMap<(Duration, u64), Waker>,
     next_timer: u64,
     seed: u64,
     random: BTreeMap<Tag, SplitMix64>,
-    running: Tag,
+    running_tag: Tag,
 }
 
 struct Task {
     tag: Tag,
-    /// `None` while it is polled.
+    /// The task's future; `None` while it is being polled.
     future: Option<TaskFuture>,
     waker: Arc<TaskWaker>,
 }
@@ -73,7 +73,7 @@ impl Wake for TaskWaker {
 impl Executor {
     /// An executor at time zero; all randomness comes from `seed`.
     pub fn new(seed: u64) -> Executor {
-        let state = State {
+        let state = ExecutorState {
             now: Duration::ZERO,
             tasks: BTreeMap::new(),
             next_task: 0,
@@ -81,7 +81,7 @@ impl Executor {
             next_timer: 0,
             seed,
             random: BTreeMap::new(),
-            running: 0,
+            running_tag: 0,
         };
         Executor { state: Arc::new(Mutex::new(state)), ready: Arc::default() }
     }
@@ -113,7 +113,7 @@ impl Executor {
 
     /// Adds a task that belongs to the same node as the running one.
     pub fn spawn_sibling(&self, future: impl Future<Output = ()> + Send + 'static) {
-        let tag = self.state.lock().running;
+        let tag = self.state.lock().running_tag;
         self.spawn(tag, future);
     }
 
@@ -125,7 +125,7 @@ impl Executor {
         let mut polls = 0;
         while self.run_one() {
             polls += 1;
-            assert!(polls < MAX_POLLS_PER_MOMENT, "tasks wake each other for ever");
+            assert!(polls < MAX_POLLS_PER_INSTANT, "tasks wake each other for ever");
         }
     }
 
@@ -160,18 +160,18 @@ impl Executor {
                 _ => Some((state.tasks.remove(&id), future)),
             }
         };
-        // Dropping runs the task's code, which may use the executor.
+        // Dropping the future runs destructors, which may use the executor.
         self.enter(tag, || drop(finished));
         true
     }
 
-    /// Calls `function` as a task of `tag` would.
+    /// Calls `function` in the context of a task of `tag`.
     pub fn enter<T>(&self, tag: Tag, function: impl FnOnce() -> T) -> T {
-        let outer_tag = std::mem::replace(&mut self.state.lock().running, tag);
+        let outer_tag = std::mem::replace(&mut self.state.lock().running_tag, tag);
         let outer = CURRENT.replace(Some(self.clone()));
         let result = function();
         CURRENT.set(outer);
-        self.state.lock().running = outer_tag;
+        self.state.lock().running_tag = outer_tag;
         result
     }
 
@@ -212,13 +212,14 @@ impl Executor {
     /// The next random number of the running task's node.
     pub fn random(&self) -> u64 {
         let mut state = self.state.lock();
-        let (tag, seed) = (state.running, state.seed);
-        state.random.entry(tag).or_insert_with(|| for_tag(seed, tag)).next_u64()
+        let (tag, seed) = (state.running_tag, state.seed);
+        state.random.entry(tag).or_insert_with(|| rng_for_tag(seed, tag)).next_u64()
     }
 }
 
-/// Each node has a random sequence of its own, so that nodes do not influence each other's.
-fn for_tag(seed: u64, tag: Tag) -> SplitMix64 {
+/// Seeds a separate random number generator for each node, so that nodes do not affect each other's
+/// sequences.
+fn rng_for_tag(seed: u64, tag: Tag) -> SplitMix64 {
     let mut mixer = SplitMix64(seed ^ (u64::from(tag) << 32));
     SplitMix64(mixer.next_u64())
 }

@@ -1,6 +1,6 @@
 //! Bounded queues between tasks.
 //!
-//! openraft asks for large capacities that it rarely uses, and a bounded channel of the crate
+//! openraft requests large capacities that it rarely uses, and a bounded channel of the crate
 //! `async-channel` allocates all its slots at once. So this module bounds an unbounded one.
 
 use std::future::poll_fn;
@@ -17,27 +17,27 @@ use crate::sync::Mutex;
 /// openraft's multi-producer channel.
 pub struct StepMpsc;
 
-pub struct Sender<T>(Arc<Sending<T>>);
-/// Unlike that of async-channel, it can still be upgraded when the receiver is gone, as openraft
-/// requires.
-pub struct WeakSender<T>(Weak<Sending<T>>);
+pub struct Sender<T>(Arc<SenderInner<T>>);
+/// A weak sender. Unlike async-channel's, it can still be upgraded after the receiver is dropped,
+/// as openraft requires.
+pub struct WeakSender<T>(Weak<SenderInner<T>>);
 
 pub struct Receiver<T> {
     queue: async_channel::Receiver<T>,
-    blocked: Arc<Blocked>,
+    blocked: Arc<BlockedSenders>,
 }
 
-struct Sending<T> {
+struct SenderInner<T> {
     queue: async_channel::Sender<T>,
     capacity: usize,
-    blocked: Arc<Blocked>,
+    blocked: Arc<BlockedSenders>,
 }
 
 /// The senders that wait for a free slot, in the order of their arrival.
 #[derive(Default)]
-struct Blocked(Mutex<Vec<Waker>>);
+struct BlockedSenders(Mutex<Vec<Waker>>);
 
-impl Blocked {
+impl BlockedSenders {
     fn wake(&self) {
         let wakers = std::mem::take(&mut *self.0.lock());
         wakers.into_iter().for_each(Waker::wake);
@@ -63,9 +63,9 @@ impl Mpsc for StepMpsc {
 
     fn channel<T: OptionalSend>(capacity: usize) -> (Sender<T>, Receiver<T>) {
         let (sender, receiver) = async_channel::unbounded();
-        let blocked = Arc::<Blocked>::default();
-        let sending = Sending { queue: sender, capacity, blocked: blocked.clone() };
-        (Sender(Arc::new(sending)), Receiver { queue: receiver, blocked })
+        let blocked = Arc::<BlockedSenders>::default();
+        let inner = SenderInner { queue: sender, capacity, blocked: blocked.clone() };
+        (Sender(Arc::new(inner)), Receiver { queue: receiver, blocked })
     }
 
     fn buffer_size_range() -> RangeInclusive<usize> {
@@ -75,7 +75,7 @@ impl Mpsc for StepMpsc {
 
 impl<T: OptionalSend> MpscSender<StepMpsc, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
-        let Sending { queue, capacity, blocked } = &*self.0;
+        let SenderInner { queue, capacity, blocked } = &*self.0;
         // The executor has one thread, so nothing happens between the check and the next statement.
         poll_fn(|context| {
             if queue.len() < *capacity || queue.is_closed() {

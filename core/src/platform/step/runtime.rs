@@ -34,7 +34,7 @@ impl fmt::Debug for StepRuntime {
     }
 }
 
-/// A moment of virtual time.
+/// An instant in virtual time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StepInstant(pub Duration);
 
@@ -130,13 +130,13 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-/// A future with a time limit.
+/// A future with a timeout.
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
     sleep: Sleep,
 }
 
-/// The time limit of a [`Timeout`] has passed.
+/// The error of a [`Timeout`] that has expired.
 #[derive(Debug, thiserror::Error)]
 #[error("deadline has elapsed")]
 pub struct Elapsed;
@@ -176,7 +176,7 @@ impl AsyncRuntime for StepRuntime {
         let work = AssertUnwindSafe(future).catch_unwind();
         Executor::current().spawn_sibling(async move {
             let result = work.await.map_err(|_| JoinError::Panicked);
-            // Fails if the spawner does not want the result.
+            // Fails if the join handle was dropped.
             let _ = sender.send(result);
         });
         JoinHandle(receiver)
@@ -223,7 +223,7 @@ impl AsyncRuntime for StepRuntime {
         F: Future<Output = T>,
     {
         let mut future = std::pin::pin!(future);
-        let waker = Waker::from(Arc::new(NoWake));
+        let waker = Waker::from(Arc::new(NoopWaker));
         loop {
             let mut context = Context::from_waker(&waker);
             let poll = self.executor.enter(0, || future.as_mut().poll(&mut context));
@@ -249,10 +249,11 @@ impl AsyncRuntime for StepRuntime {
     }
 }
 
-/// Does nothing: `block_on` polls its future again after everything that could have woken it.
-struct NoWake;
+/// A waker that does nothing: `block_on` polls its future again after anything that could have
+/// woken it.
+struct NoopWaker;
 
-impl Wake for NoWake {
+impl Wake for NoopWaker {
     fn wake(self: Arc<Self>) {}
 }
 

@@ -13,8 +13,8 @@ use crate::sync::Mutex;
 
 type Log = Arc<Mutex<Vec<String>>>;
 
-fn note(log: &Log, what: impl Into<String>) {
-    log.lock().push(what.into());
+fn push_line(log: &Log, line: impl Into<String>) {
+    log.lock().push(line.into());
 }
 
 #[test]
@@ -29,9 +29,9 @@ fn tasks_run_in_the_order_in_which_they_were_woken() {
     for name in ["a", "b", "c"] {
         let log = log.clone();
         executor.spawn(1, async move {
-            note(&log, name);
+            push_line(&log, name);
             StepRuntime::sleep(Duration::from_secs(1)).await;
-            note(&log, format!("{name} at {:?}", StepInstant::now().0));
+            push_line(&log, format!("{name} at {:?}", StepInstant::now().0));
         });
     }
     executor.run_until_idle();
@@ -52,7 +52,7 @@ fn a_crash_drops_the_tasks_of_one_node_and_those_they_spawned() {
         executor.spawn(tag, async move {
             let task = StepRuntime::spawn(async move {
                 StepRuntime::sleep(Duration::from_secs(1)).await;
-                note(&log, format!("node {tag}"));
+                push_line(&log, format!("node {tag}"));
             });
             task.await.unwrap();
         });
@@ -65,7 +65,7 @@ fn a_crash_drops_the_tasks_of_one_node_and_those_they_spawned() {
 }
 
 #[test]
-fn random_numbers_follow_from_the_seed_and_the_node() {
+fn random_numbers_are_determined_by_the_seed_and_the_node() {
     let draw = |seed, tag| Executor::new(seed).enter(tag, || Executor::current().random());
     assert_eq!(draw(1, 1), draw(1, 1));
     assert_ne!(draw(1, 1), draw(1, 2));
@@ -81,7 +81,7 @@ fn tasks_that_wait_for_a_value_wake_in_order() {
         let (log, mut receiver) = (log.clone(), receiver.clone());
         executor.spawn(1, async move {
             receiver.changed().await.unwrap();
-            note(&log, number.to_string());
+            push_line(&log, number.to_string());
         });
     }
     executor.run_until_idle();
@@ -92,13 +92,14 @@ fn tasks_that_wait_for_a_value_wake_in_order() {
 }
 
 #[test]
-fn a_worker_takes_its_time_and_keeps_the_order() {
+fn a_worker_runs_jobs_in_order_with_their_latency() {
     let executor = Executor::new(1);
     let log = Log::default();
     let worker = StepWorker::new(&executor, 1, Arc::new(|| Duration::from_millis(5)));
     for number in 0..2 {
         let (log, executor) = (log.clone(), executor.clone());
-        worker.submit(Box::new(move || note(&log, format!("{number} at {:?}", executor.now()))));
+        worker
+            .submit(Box::new(move || push_line(&log, format!("{number} at {:?}", executor.now()))));
     }
     for _ in 0..2 {
         executor.run_until_idle();

@@ -17,13 +17,13 @@ pub struct StepWatch;
 
 struct Channel<T> {
     value: RwLock<T>,
-    waiting: Mutex<Waiting>,
+    waiters: Mutex<Waiters>,
     senders: AtomicUsize,
     receivers: AtomicUsize,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Waiters {
     /// The number of values sent so far.
     version: u64,
     wakers: Vec<(u64, Waker)>,
@@ -34,7 +34,7 @@ pub struct Sender<T>(Arc<Channel<T>>);
 
 pub struct Receiver<T> {
     channel: Arc<Channel<T>>,
-    seen: u64,
+    seen_version: u64,
 }
 
 impl<T> Channel<T> {
@@ -42,15 +42,15 @@ impl<T> Channel<T> {
         self.value.read()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
+    fn waiters(&self) -> MutexGuard<'_, Waiters> {
+        self.waiters.lock()
     }
 
     fn wake(&self, newer: bool) {
         let wakers = {
-            let mut waiting = self.waiting();
-            waiting.version += u64::from(newer);
-            std::mem::take(&mut waiting.wakers)
+            let mut waiters = self.waiters();
+            waiters.version += u64::from(newer);
+            std::mem::take(&mut waiters.wakers)
         };
         wakers.into_iter().for_each(|(_, waker)| waker.wake());
     }
@@ -72,15 +72,15 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    fn new(channel: &Arc<Channel<T>>, seen: u64) -> Receiver<T> {
+    fn new(channel: &Arc<Channel<T>>, seen_version: u64) -> Receiver<T> {
         channel.receivers.fetch_add(1, Ordering::Relaxed);
-        Receiver { channel: channel.clone(), seen }
+        Receiver { channel: channel.clone(), seen_version }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Receiver::new(&self.channel, self.seen)
+        Receiver::new(&self.channel, self.seen_version)
     }
 }
 
@@ -98,7 +98,7 @@ impl Watch for StepWatch {
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
         let channel = Arc::new(Channel {
             value: RwLock::new(init),
-            waiting: Mutex::default(),
+            waiters: Mutex::default(),
             senders: AtomicUsize::new(1),
             receivers: AtomicUsize::new(0),
         });
@@ -138,25 +138,25 @@ impl<T: OptionalSend + OptionalSync> WatchSender<StepWatch, T> for Sender<T> {
     }
 
     fn subscribe(&self) -> Receiver<T> {
-        let version = self.0.waiting().version;
+        let version = self.0.waiters().version;
         Receiver::new(&self.0, version)
     }
 }
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<StepWatch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        let mut wait = Wait { channel: self.channel.clone(), waiter: None };
-        let (channel, seen) = (&self.channel, &mut self.seen);
+        let mut wait = WaiterGuard { channel: self.channel.clone(), waiter: None };
+        let (channel, seen_version) = (&self.channel, &mut self.seen_version);
         std::future::poll_fn(move |context| {
-            let mut waiting = channel.waiting();
-            if waiting.version != *seen {
-                *seen = waiting.version;
+            let mut waiters = channel.waiters();
+            if waiters.version != *seen_version {
+                *seen_version = waiters.version;
                 return Poll::Ready(Ok(()));
             }
             if channel.senders.load(Ordering::Acquire) == 0 {
                 return Poll::Ready(Err(RecvError(())));
             }
-            wait.register(&mut waiting, context.waker());
+            wait.register(&mut waiters, context.waker());
             Poll::Pending
         })
         .await
@@ -167,36 +167,36 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<StepWatch, T> for Receiver<T>
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        self.seen = self.channel.waiting().version;
+        self.seen_version = self.channel.waiters().version;
         self.channel.read()
     }
 }
 
 /// Registers a waiting task; removes it on drop.
-struct Wait<T> {
+struct WaiterGuard<T> {
     channel: Arc<Channel<T>>,
     waiter: Option<u64>,
 }
 
-impl<T> Wait<T> {
-    fn register(&mut self, waiting: &mut Waiting, waker: &Waker) {
-        let place = waiting.wakers.iter_mut().find(|(id, _)| Some(*id) == self.waiter);
-        match place {
+impl<T> WaiterGuard<T> {
+    fn register(&mut self, waiters: &mut Waiters, waker: &Waker) {
+        let slot = waiters.wakers.iter_mut().find(|(id, _)| Some(*id) == self.waiter);
+        match slot {
             Some((_, old)) => old.clone_from(waker),
             None => {
-                let id = waiting.next_waiter;
-                waiting.next_waiter += 1;
-                waiting.wakers.push((id, waker.clone()));
+                let id = waiters.next_waiter;
+                waiters.next_waiter += 1;
+                waiters.wakers.push((id, waker.clone()));
                 self.waiter = Some(id);
             }
         }
     }
 }
 
-impl<T> Drop for Wait<T> {
+impl<T> Drop for WaiterGuard<T> {
     fn drop(&mut self) {
         if let Some(waiter) = self.waiter {
-            self.channel.waiting().wakers.retain(|(id, _)| *id != waiter);
+            self.channel.waiters().wakers.retain(|(id, _)| *id != waiter);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A worker on the step executor: runs jobs one after another, each after the virtual time that the
-//! host sets for it.
+//! A worker on the step executor: runs jobs sequentially, each after a simulated latency that the
+//! host chooses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use crate::platform::Worker;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs jobs in order of submission. A job runs completely at the end of its time, so a crash
-/// before that leaves no trace of it; the disk simulates torn writes.
+/// Runs jobs in order of submission. A job runs atomically when its latency has elapsed, so an
+/// earlier crash leaves no trace of it; the disk simulates torn writes.
 pub struct StepWorker {
     jobs: async_channel::Sender<Job>,
 }
