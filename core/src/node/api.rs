@@ -16,7 +16,8 @@ use crate::api::{etcdserverpb as pb, v3electionpb};
 use crate::auth::Caller;
 use crate::error::{Code, Error};
 
-/// These are not `async`, because another layer would enlarge the future of every request.
+/// Defines methods that delegate to a service. They are not `async`, because another async layer
+/// would enlarge the future of every request.
 macro_rules! delegate {
     ($($service:ident { $($method:ident($request:ty) -> $response:ty;)* })*) => {
         impl Node {$($(

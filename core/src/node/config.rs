@@ -1,4 +1,4 @@
-//! A member's configuration, which the host makes of its validated flags.
+//! A member's configuration, which the host builds from its validated flags.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use crate::protocol;
 use crate::quota::Quota;
 use crate::wal::WalOptions;
 
-/// Whether the initial members form a new cluster or this one joins a running one.
+/// Whether this member bootstraps a new cluster or joins a running one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialClusterState {
     New,
     Existing,
 }
 
-/// What `--auto-compaction-mode` and `--auto-compaction-retention` ask for.
+/// The policy set by `--auto-compaction-mode` and `--auto-compaction-retention`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
     Periodic(Duration),
@@ -36,12 +36,12 @@ pub struct NodeConfig {
     pub initial_cluster_token: String,
     /// `--initial-cluster-state`
     pub initial_cluster_state: InitialClusterState,
-    /// The table in which the host has found this member. Without data, the member takes its
-    /// identity from there, and ignores the flags about the initial cluster.
+    /// The member table of a running cluster in which the host has found this member. A member
+    /// without data takes its identity from this table, and ignores the `--initial-cluster*` flags.
     pub joined_cluster: Option<Box<MembersResponse>>,
-    /// How long a new member waits for each other member's answer whether it has started before.
-    /// Zero: it does not ask, because the host knows.
-    pub bootstrap_patience: Duration,
+    /// Timeout for asking each peer whether this member has already been bootstrapped. Zero skips
+    /// the check, for a host that already knows.
+    pub bootstrap_timeout: Duration,
     /// How long a member must have been up to count as healthy when members are added or removed
     /// (etcd: `HealthInterval`).
     pub health_interval: Duration,
@@ -59,30 +59,33 @@ pub struct NodeConfig {
     /// the laboratory sets it, to show why elections need randomness.
     pub election_spread: Option<Duration>,
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1 of
-    /// [`crate::raft`]). Off in the laboratory, whose saved runs depend on the random numbers.
+    /// [`crate::raft`]). Disabled in the laboratory, whose saved runs depend on the random numbers.
     pub redraws_election_timeout: bool,
-    /// Whether the member tells slow disks, a starved process and lost large messages from a failed
-    /// leader (rules 22 to 24 of [`crate::raft`]). Off in the laboratory, whose saved runs have the
-    /// timing of earlier releases.
+    /// Whether the member distinguishes slow disks, a starved process and lost large messages from
+    /// a failed leader (rules 22 to 24 of [`crate::raft`]). Disabled in the laboratory, whose saved
+    /// runs have the timing of earlier releases.
     pub tolerates_slowness: bool,
     /// Whether an election timeout waits for a vote that is being synced (rule 7 of
-    /// [`crate::raft`]). Off only to replay the laboratory's runs of 0.6.0 and earlier.
+    /// [`crate::raft`]). Disabled only to replay the laboratory's runs of 0.6.0 and earlier.
     pub awaits_vote_sync: bool,
-    /// Unanswered entries are sent again no sooner than this. For a transport that loses messages
-    /// only together with their connection: there, a copy only queues behind the original.
+    /// Minimum delay before unacknowledged entries are retransmitted. Meant for a transport that
+    /// loses messages only when the connection breaks, where a retransmission just queues behind
+    /// the original.
     pub earliest_resend: Duration,
-    /// How long a commit notice may wait for the next entries (rule 14). Zero: it never waits.
+    /// How long a commit notice may be delayed to piggyback on the next entries (rule 14). Zero: no
+    /// delay.
     pub commit_notice_delay: Duration,
     /// `--snapshot-count`: applied entries between raft snapshots.
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`: entries kept in the log behind a raft snapshot.
     pub snapshot_catchup_entries: u64,
-    /// Whether more is kept for a member that is down or lags, while that is smaller than a
-    /// snapshot and the disk has room. Off in the laboratory, whose lessons need snapshots.
+    /// Whether extra log is retained for a member that is down or lagging, as long as it is smaller
+    /// than a snapshot and the disk has space. Disabled in the laboratory, whose lessons need
+    /// snapshots.
     pub keeps_log_for_lagging: bool,
     /// Whether a snapshot is read on the backend's worker, has several chunks in flight, and is
-    /// abandoned once it is useless. Old entries of the log are then read on a worker too. Off in
-    /// the laboratory, whose saved runs have the earlier timing.
+    /// abandoned once it is useless. Old entries of the log are then read on a worker too. Disabled
+    /// in the laboratory, whose saved runs have the earlier timing.
     pub streams_catch_up: bool,
     /// `--quota-backend-bytes`: 0 is the default quota, negative none.
     pub quota_backend_bytes: i64,
@@ -105,52 +108,53 @@ pub struct NodeConfig {
     pub pre_vote: bool,
     /// `--auto-compaction-mode` and `--auto-compaction-retention`
     pub auto_compaction: Option<AutoCompaction>,
-    /// `--compaction-batch-limit`: keys that a compaction removes at once.
+    /// `--compaction-batch-limit`: keys that a compaction removes per batch.
     pub compaction_batch_limit: usize,
-    /// `--compaction-sleep-interval`: the pause between two of these batches. `None`: a compaction
+    /// `--compaction-sleep-interval`: the pause between compaction batches. `None`: a compaction
     /// pauses for as long as it has worked.
     pub compaction_sleep_interval: Option<Duration>,
     /// `--backend-batch-interval`: how often applied state is made durable.
     pub backend_batch_interval: Duration,
-    /// While a few small writes keep arriving, their state is made durable only this often, which
-    /// spares the disk. Zero: as often as any other state.
+    /// Minimum interval between backend flushes under a trickle of small writes, to reduce disk
+    /// writes. Zero: small flushes are not delayed.
     pub small_flush_spacing: Duration,
-    /// The gate `InitialCorruptCheck`
+    /// The feature gate `InitialCorruptCheck`.
     pub initial_corrupt_check: bool,
     /// `--corrupt-check-time`; zero: never.
     pub corrupt_check_time: Duration,
-    /// `--compact-hash-check-time`, if the gate `CompactHashCheck` is open.
+    /// `--compact-hash-check-time`, if the feature gate `CompactHashCheck` is enabled.
     pub compact_hash_check: Option<Duration>,
     /// `--downgrade-check-time`: how often the leader checks whether all members were downgraded.
     pub downgrade_check_time: Duration,
-    /// The gate `FastLeaseKeepAlive`: a known lease is renewed without waiting until all committed
-    /// entries are applied.
+    /// The feature gate `FastLeaseKeepAlive`: a known lease is renewed without waiting until all
+    /// committed entries are applied.
     pub fast_lease_keep_alive: bool,
     /// `--warning-apply-duration`
     pub warning_apply_duration: Duration,
-    /// `--lease-reads`: linearizable reads rely on the leader's lease, and so on clocks of equal
-    /// speed.
+    /// `--lease-reads`: linearizable reads rely on the leader lease, and thus on clocks that run at
+    /// the same rate.
     pub lease_reads: bool,
-    /// `--self-healing`: the member repairs damage, defragments, and disarms NOSPACE by itself. Its
-    /// host must run a [`Repair`](super::Repair) when one is needed.
+    /// `--self-healing`: the member repairs corruption, defragments, and disarms NOSPACE
+    /// automatically. Its host must run a [`Repair`](super::Repair) when one is needed.
     pub self_healing: bool,
     /// `--scrub-interval`; zero: never.
     pub scrub_interval: Duration,
     /// `--compare-interval`: how often the members compare their stored data; zero: never.
     pub compare_interval: Duration,
-    /// Whether the member assumes, as Raft does, that no disk forgets. It then sends no past, and
-    /// acknowledges entries right after its start. The laboratory shows what that leads to.
+    /// Whether the member assumes, as Raft does, that disks never lose synced data. It then sends
+    /// no lineage summary, and acknowledges entries right after startup. The laboratory uses this
+    /// to show the consequences.
     pub trusts_disks: bool,
-    /// Whether the member, as leader, gives each command the time of the cluster's clocks.
+    /// Whether the leader timestamps each command with the cluster time.
     pub revision_times: bool,
     /// `--backup-log-bytes`; 0 without a continuous backup.
     pub backup_log_bytes: u64,
-    /// The newest protocol that this member knows; differs from [`protocol::NEWEST`] only in tests.
+    /// The newest protocol that this member supports. Always [`protocol::NEWEST`], except in tests.
     pub newest_protocol: u32,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
-    /// `--bootstrap-defrag-threshold-megabytes`, in bytes: a backend with at least so many unused
-    /// bytes is defragmented at the start. 0: never.
+    /// `--bootstrap-defrag-threshold-megabytes`, in bytes: a backend with at least this many unused
+    /// bytes is defragmented at startup. 0: never.
     pub bootstrap_defrag_threshold: u64,
     /// Sizes of the log's files.
     pub wal: WalOptions,
@@ -159,23 +163,24 @@ pub struct NodeConfig {
     pub limits: Limits,
 }
 
-/// Internal limits, most without a flag. In tests, small ones make rare paths common.
+/// Internal limits, most without a flag. Tests lower them to exercise rare code paths.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Revisions that the watch hub keeps in memory.
     pub watch_ring_revisions: usize,
-    /// One piece of a raft snapshot between members, in bytes.
+    /// The size of a raft snapshot chunk sent between members, in bytes.
     pub snapshot_chunk_bytes: usize,
-    /// Entries in one message to a follower.
+    /// Maximum entries per AppendEntries message.
     pub payload_entries: u64,
-    /// Whether a message ends before a leader's first own entry. That is the situation of figure 8
-    /// in the Raft paper, which otherwise needs a message that is full at just that place.
+    /// Whether an AppendEntries message is cut before the first entry of the leader's own term.
+    /// This produces the scenario of figure 8 in the Raft paper, which otherwise needs a message
+    /// that fills up at exactly that entry.
     pub separates_terms: bool,
     /// See [`BackendOptions`].
     pub large_value_bytes: usize,
     /// See [`limits::STEP_KEYS`].
     pub step_keys: usize,
-    /// See [`limits::OVERLAPPING_RENEWALS`].
+    /// See [`limits::MAX_IN_FLIGHT_RENEWALS`].
     pub overlapping_renewals: usize,
     /// See [`limits::FORWARDED_MESSAGES`].
     pub forwarded_messages: usize,
@@ -185,23 +190,24 @@ pub struct Limits {
     pub apply_backlog: u64,
     /// See [`limits::REVOKE_BATCH`].
     pub revoke_batch: usize,
-    /// The memory for all long responses together, in bytes.
+    /// The total memory budget for long responses, in bytes.
     pub response_budget_bytes: usize,
-    /// A read that needs more memory than this is refused, and such a watcher ended, in bytes.
+    /// Maximum memory for one response, in bytes. A read that needs more is rejected, and a watcher
+    /// is cancelled.
     pub largest_response_bytes: usize,
     /// See [`limits::BUFFERED_READ_BYTES`]. `None` for a host that measures requests itself.
     pub buffered_read_bytes: Option<usize>,
     /// See [`limits::SNAPSHOT_LOG_BYTES`].
     pub snapshot_log_bytes: u64,
-    /// A watcher ends at a revision that has more events for it.
+    /// A watcher is cancelled if a single revision has more events for it than this.
     pub largest_revision_events: usize,
-    /// An expired lease whose keys [weigh](crate::lease::key_weight) more loses them in several
-    /// revisions, because one deletion would take too much memory.
+    /// If the total [weight](crate::lease::key_weight) of an expired lease's keys exceeds this,
+    /// they are deleted over several revisions, because one deletion would take too much memory.
     pub largest_lease_weight: Option<usize>,
-    /// Events that the watch hub keeps in memory, and that a stream reads at once, in bytes.
+    /// The bytes of events that the watch hub keeps in memory, and that a stream reads per batch.
     pub watch_ring_bytes: usize,
     pub watch_batch_bytes: usize,
-    /// The newest entries of the log that stay in memory, in bytes.
+    /// The size of the in-memory cache of the newest log entries, in bytes.
     pub log_cache_bytes: usize,
     /// See [`limits::REPLICATION_WINDOW_BYTES`].
     pub replication_window_bytes: usize,
@@ -218,7 +224,7 @@ impl Limits {
         separates_terms: false,
         large_value_bytes: limits::LARGE_VALUE_BYTES,
         step_keys: limits::STEP_KEYS,
-        overlapping_renewals: limits::OVERLAPPING_RENEWALS,
+        overlapping_renewals: limits::MAX_IN_FLIGHT_RENEWALS,
         forwarded_messages: limits::FORWARDED_MESSAGES,
         commit_apply_gap: limits::MAX_COMMIT_APPLY_GAP,
         apply_backlog: limits::MAX_APPLY_BACKLOG,
@@ -244,7 +250,8 @@ impl NodeConfig {
         Duration::from_secs(5) + self.election_timeout * 2
     }
 
-    /// How many bytes of a snapshot may arrive ahead of those that are being written.
+    /// The receive window of a snapshot transfer: how many bytes may arrive ahead of those being
+    /// written.
     pub(super) fn snapshot_window_bytes(&self) -> u64 {
         let chunks = if self.streams_catch_up { limits::SNAPSHOT_WINDOW_CHUNKS } else { 0 };
         chunks * self.limits.snapshot_chunk_bytes as u64
@@ -254,8 +261,10 @@ impl NodeConfig {
     pub fn backend_options(&self) -> BackendOptions {
         BackendOptions {
             cache_bytes: self.backend_cache_bytes,
-            // A host with little memory for pages has little for values too.
-            recent_bytes: BackendOptions::DEFAULT.recent_bytes.min(self.backend_cache_bytes),
+            // A host with a small page cache gets a small write cache too.
+            write_cache_bytes: BackendOptions::DEFAULT
+                .write_cache_bytes
+                .min(self.backend_cache_bytes),
             large_value_bytes: self.limits.large_value_bytes,
             quota_bytes: Quota::new(self.quota_backend_bytes).bytes().try_into().ok(),
             pending_bytes: self.limits.pending_bytes,
@@ -271,7 +280,7 @@ impl NodeConfig {
             initial_cluster_token: "etcd-cluster".to_owned(),
             initial_cluster_state: InitialClusterState::New,
             joined_cluster: None,
-            bootstrap_patience: Duration::ZERO,
+            bootstrap_timeout: Duration::ZERO,
             health_interval: Duration::ZERO,
             probe_interval: Duration::ZERO,
             advertise_peer_urls: vec![peer_url.to_owned()],

@@ -1,26 +1,27 @@
-//! What a started member consists of, before it has services or tasks.
+//! The shared handles from which a node's services and tasks are built.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::config::NodeConfig;
-use super::divergence::Comparison;
+use super::divergence::DivergenceDetector;
 use super::failure::stop::{Spawner, StopSignal};
-use super::failure::storage::Healing;
-use super::leader::state::Leadership;
-use super::leader::transfer::HandOver;
-use super::repair::Source;
+use super::failure::storage::StorageFailurePolicy;
+use super::leader::state::LeaderState;
+use super::leader::transfer::LeaderTransfer;
+use super::repair::RepairServer;
 use super::response::budget::ResponseBudget;
-use super::space::SpaceKeeper;
+use super::space::SpaceReclaimer;
 use crate::api::etcdserverpb::Member;
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::cluster::MemberIdentity;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::platform::{Clock, Platform, Runtime, Transport};
-use crate::raft::{LogStore, RaftGroup, StateMachineShared};
+use crate::raft::{LogStore, RaftGroup, StateMachineContext};
 use crate::trace::Trace;
 
-/// The constructor of each part clones the handles that it uses. No part stores this struct.
+/// Handles to the host, Raft and the replicated state. Each component's constructor clones those
+/// that it uses; no component stores this struct.
 pub(super) struct Handles {
     // The host.
     pub config: Arc<NodeConfig>,
@@ -28,34 +29,34 @@ pub(super) struct Handles {
     pub platform: Arc<dyn Platform>,
     pub runtime: Runtime,
     pub clock: Clock,
-    /// Compares the members' data with each request.
+    /// The peer transport, which checks for divergence on each request.
     pub transport: Arc<dyn Transport>,
     pub trace: Trace,
-    pub meters: Arc<Meters>,
+    pub meters: Arc<NodeMetrics>,
 
     // Raft, and the state that it replicates.
-    pub state: Arc<Applier>,
+    pub state: Arc<ReplicatedState>,
     pub consensus: Arc<dyn RaftGroup>,
     pub log: LogStore,
-    pub shared: Arc<StateMachineShared>,
-    pub leadership: Arc<Leadership>,
-    pub hand_over: Arc<HandOver>,
+    pub shared: Arc<StateMachineContext>,
+    pub leader_state: Arc<LeaderState>,
+    pub leader_transfer: Arc<LeaderTransfer>,
     pub lost_cluster: Arc<LostCluster>,
 
     // The member's health and resources.
     pub stop: Arc<StopSignal>,
     pub spawner: Spawner,
-    pub healing: Arc<Healing>,
-    pub source: Arc<Source>,
-    pub space: Arc<SpaceKeeper>,
-    pub comparison: Arc<Comparison>,
+    pub failure_policy: Arc<StorageFailurePolicy>,
+    pub repair_server: Arc<RepairServer>,
+    pub space: Arc<SpaceReclaimer>,
+    pub divergence: Arc<DivergenceDetector>,
     pub response_budget: Arc<ResponseBudget>,
 }
 
 /// What remains of the former cluster after `--force-new-cluster`.
 pub(super) struct LostCluster {
-    /// Whether this member still has to remove the other members.
+    /// Whether the other members of the former cluster still have to be removed.
     pub has_members: AtomicBool,
-    /// The initial members that its log had not recorded yet.
+    /// The former cluster's initial members that the log had not recorded yet.
     pub seeds: Vec<Member>,
 }

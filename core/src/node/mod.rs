@@ -1,6 +1,8 @@
-//! A running member. [`Node`] starts its parts, stops them, and hands them out to the host.
+//! A running member. [`Node`] starts and stops the member's components, and exposes them to the
+//! host.
 //!
-//! Each part is a struct with one job. It holds only the handles that it uses, and never the node.
+//! Each component is a struct with one job. It holds only the handles that it uses, and never the
+//! node. The layers, from the bottom:
 //!
 //! The modules form layers, listed from the bottom. Each uses only the rows above it in this table,
 //! and imports from the module that defines an item, not from the re-exports of this file.
@@ -24,7 +26,7 @@
 //! | `start`, `api` | opens the files and spawns the tasks; etcd's API as methods of [`Node`] |
 //!
 //! The tasks run on the runtime on which [`Node::start`] was called. Requests may come from any
-//! thread, and run on it.
+//! thread, and run on that thread.
 
 mod api;
 mod bootstrap;
@@ -76,22 +78,25 @@ use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::lease::Lessor;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::platform::{Platform, on_worker};
 
-pub use bootstrap::data_presence::Stored;
+pub use bootstrap::data_presence::DataDirState;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
 pub use config::{AutoCompaction, InitialClusterState, Limits, NodeConfig};
-pub use divergence::{DIFFERENCES_FILES, Difference, Ledger, REFUSAL, REPLACE_FILE, Standing};
+pub use divergence::{
+    DIVERGENCE_LOG_FILES, DIVERGENCE_MESSAGE, Divergence, DivergenceLog, DivergenceStatus,
+    REPLACE_FILE,
+};
 pub use failure::stop::StopReason;
 pub use host::backup::BackupSource;
 pub use host::hibernation::Hibernation;
 pub use host::info::{NodeInfo, NodeProgress};
 pub use host::inspect::Inspector;
 pub use host::report::Reporter;
-pub use leader::state::LeaderLoss;
+pub use leader::state::LeaderLossDetector;
 pub use peers::cluster_clock::ClusterClock;
-pub use peers::contacts::Contact;
+pub use peers::contacts::PeerContact;
 pub use repair::{MEMBER_FILE, MissingState, Repair, StartError};
 pub use request_path::authenticator::Authenticator;
 pub use response::long::{LongResponse, Response};
@@ -122,19 +127,19 @@ pub struct Node {
     election: Arc<ElectionService>,
     queue: Arc<WaitQueue>,
 
-    // Requests of other members.
+    // Handlers for requests from other members.
     peer_service: Arc<PeerService>,
     forward_receiver: Arc<ForwardReceiver>,
     snapshot_receiver: Arc<SnapshotReceiver>,
 
-    // Requests of the host.
+    // Components that the host calls.
     reporter: Arc<Reporter>,
     inspector: Arc<Inspector>,
     backup: Arc<BackupSource>,
     hibernation: Arc<Hibernation>,
     cluster_id_monitor: Arc<ClusterIdMonitor>,
 
-    // Tasks that other parts call too.
+    // Background tasks that other components also call.
     commit_monitor: Arc<CommitMonitor>,
     compactor: Arc<Compactor>,
     corruption_checker: Arc<CorruptionChecker>,
@@ -250,14 +255,14 @@ impl Node {
         self.reporter.info()
     }
 
-    /// Its position in Raft and in the store; cheap enough to ask for after every step.
+    /// This node's Raft and store progress. Cheap enough to poll after every step.
     pub fn progress(&self) -> NodeProgress {
         self.reporter.progress()
     }
 
-    /// Every member of the cluster but this one.
-    pub fn others(&self) -> Vec<u64> {
-        self.path.peers.others()
+    /// The IDs of all other members of the cluster.
+    pub fn peer_ids(&self) -> Vec<u64> {
+        self.path.peers.peer_ids()
     }
 
     /// Whether [`NodeInfo::leader`] would name a leader; cheaper than [`Node::info`].
@@ -265,17 +270,18 @@ impl Node {
         self.path.leader.has_leader()
     }
 
-    /// Returns once the leader is lost; see [`LeaderLoss`].
+    /// Returns once the leader is lost; see [`LeaderLossDetector`].
     pub fn leader_lost(&self) -> impl Future<Output = ()> {
         self.path.leader.leader_lost()
     }
 
-    /// The error for all reads and writes, while this member may have the wrong data.
-    pub fn refusal(&self) -> Option<Error> {
-        self.handles.comparison.refusal()
+    /// The error with which all reads and writes are rejected while this member's data may have
+    /// diverged. `None` while it serves clients.
+    pub fn client_rejection(&self) -> Option<Error> {
+        self.handles.divergence.rejection()
     }
 
-    /// Answers a request of member `from` (0 for a process that has not joined yet).
+    /// Handles a request from member `from` (0 for a process that has not joined yet).
     pub fn handle_peer(
         &self,
         from: u64,
@@ -284,14 +290,15 @@ impl Node {
         self.peer_service.handle_peer(from, request)
     }
 
-    /// A host calls this when all connections with `member` have closed, in both directions, and
-    /// its address refuses a new one. If it was the leader, the election then begins at once.
-    pub fn peer_ended(&self, member: u64) {
-        self.handles.consensus.note_ended(member);
+    /// Reports that the process of `member` has exited: all connections with it have closed, in
+    /// both directions, and new ones are refused. If it was the leader, an election starts
+    /// immediately.
+    pub fn peer_exited(&self, member: u64) {
+        self.handles.consensus.on_member_exited(member);
     }
 
-    /// Grants the lease for a lock or an election whose client brings none. A host that counts its
-    /// clients' leases calls this first, with an `id` of its choice.
+    /// Grants the session lease for a lock or election request that specifies no lease. A host that
+    /// counts its clients' leases calls this first, with an `id` of its choice.
     pub async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
         self.queue.grant_session(by, id).await
     }
@@ -301,8 +308,8 @@ impl Node {
         self.publisher.published().await;
     }
 
-    /// Stops this member, or rejects its clients, once another cluster answers in place of the
-    /// voters. Hosts whose members are restored one by one run this as a task.
+    /// Stops this member, or rejects its clients, once its voting peers turn out to belong to
+    /// another cluster. Hosts whose members are restored one by one run this as a task.
     pub async fn stop_if_superseded(&self) {
         self.cluster_id_monitor.stop_if_superseded().await;
     }
@@ -320,11 +327,11 @@ impl Node {
     }
 
     /// This node's metrics.
-    pub fn meters(&self) -> &Meters {
+    pub fn meters(&self) -> &NodeMetrics {
         &self.handles.meters
     }
 
-    /// Stands for election now, without waiting for the election timer.
+    /// Campaigns now, without waiting for the election timeout.
     pub async fn campaign(&self) {
         self.handles.consensus.elect().await;
     }
@@ -342,24 +349,24 @@ impl Node {
         self.shutdown_after(Box::pin(async {})).await;
     }
 
-    /// As [`Node::shutdown`]. The node serves until `drained` has ended, which it polls once
-    /// another member leads.
+    /// Like [`Node::shutdown`], but keeps serving until `drained` completes. `drained` is first
+    /// polled after the leadership transfer.
     pub async fn shutdown_after(&self, drained: BoxFuture<'_, ()>) {
-        let is_damaged = matches!(self.handles.stop.reason(), Some(StopReason::Damaged(_)));
-        if !is_damaged {
-            self.handles.hand_over.to_any_voter().await;
-            join(drained, self.forward_receiver.refuse_last_writes()).await;
+        let is_corrupt = matches!(self.handles.stop.reason(), Some(StopReason::Damaged(_)));
+        if !is_corrupt {
+            self.handles.leader_transfer.to_any_voter().await;
+            join(drained, self.forward_receiver.drain_forwarded_writes()).await;
         }
         self.handles.stop.stop(StopReason::Shutdown);
         self.handles.state.hub.close();
         self.handles.consensus.shutdown().await;
         if let Err(error) = self.handles.log.flush().await
-            && !is_damaged
+            && !is_corrupt
         {
             crate::log!(error, %error, "the log could not be flushed");
         }
         let backend = self.handles.state.backend.clone();
-        if is_damaged {
+        if is_corrupt {
             self.handles.log.wait_until_idle().await;
             return backend.abandon();
         }
@@ -369,19 +376,19 @@ impl Node {
         }
     }
 
-    /// Frees the memory of the log's entries up to `index`. They can still be read from the disk.
+    /// Evicts the log entries up to `index` from memory. They can still be read from disk.
     pub fn release_entries(&self, index: u64) {
         self.handles.log.release_cached(index);
     }
 
-    /// Frees the memory of the revisions that were read before the last call, but not since.
-    pub async fn release_unread(&self) {
+    /// Evicts the cached revisions that have not been read since the previous call.
+    pub async fn evict_unread(&self) {
         let backend = self.handles.state.backend.clone();
         let release = move || {
-            backend.release_unread();
+            backend.evict_unread();
             Ok(())
         };
-        // Fails only if the worker has ended.
+        // Fails only if the worker has exited.
         _ = on_worker(&self.handles.shared.worker, release).await;
     }
 

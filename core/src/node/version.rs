@@ -4,9 +4,9 @@ use crate::cluster::Version;
 
 /// The release of etcd that Coracle reports and behaves as. Clients gate features on it.
 pub const ETCD_VERSION: &str = "3.7.1";
-/// The storage version reported beside it, which has no patch number of its own.
+/// The storage version that Coracle reports. Its patch number is always 0.
 pub const STORAGE_VERSION: &str = "3.7.0";
 /// The version that this release speaks: [`crate::node::ETCD_VERSION`] without its patch number.
 pub(super) const OWN_VERSION: Version = Version { major: 3, minor: 7 };
-/// The cluster's version while not all members have told theirs (etcd: `MinClusterVersion`).
+/// The cluster version until all members have reported theirs (etcd: `MinClusterVersion`).
 pub(super) const OLDEST_VERSION: Version = Version { major: 3, minor: 0 };

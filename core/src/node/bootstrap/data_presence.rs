@@ -1,4 +1,4 @@
-//! Tells whether a data directory has ever belonged to a member.
+//! Detects whether a data directory has ever belonged to a member.
 
 use std::sync::Arc;
 
@@ -8,53 +8,54 @@ use crate::error::Fatal;
 use crate::node::config::NodeConfig;
 use crate::node::repair::{MEMBER_FILE, MemberFile};
 use crate::platform::Disk;
+use crate::quarantine::QuarantineSet;
 use crate::raft::storage::log::{LOG_END_FILE, is_blank_log};
 use crate::raft::storage::snapshot::load_applied;
-use crate::set_aside::SetAside;
 use crate::wal;
 
-/// What a member's folders have.
+/// What a member's data and WAL directories contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stored {
+pub enum DataDirState {
     /// No identity, no state, no entry and no vote. An interrupted first start may have left files.
-    Nothing,
-    /// A log, which is on another disk than the lost database.
+    Empty,
+    /// Only a log: it is on a separate disk, and the database was lost.
     OnlyLog,
-    /// Also a database that cannot be read; a start reports what is wrong with it.
-    Member,
+    /// A member's data. Includes an unreadable database, whose error is reported at startup.
+    MemberData,
 }
 
-impl Stored {
-    pub fn on(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Stored {
+impl DataDirState {
+    pub fn detect(disk: &Arc<dyn Disk>, config: &NodeConfig) -> DataDirState {
         if MemberFile::load(&**disk).is_some() || !is_blank_database(config, disk).unwrap_or(false)
         {
-            Stored::Member
+            DataDirState::MemberData
         } else if is_blank_log(disk.clone(), &config.wal) {
-            Stored::Nothing
+            DataDirState::Empty
         } else {
-            Stored::OnlyLog
+            DataDirState::OnlyLog
         }
     }
 
-    /// Prepares `disk` for a member that gets its data from the cluster. Even an empty log must go,
-    /// because it names the ID of an earlier attempt. One with entries is set aside.
+    /// Prepares `disk` for a member that gets its data from the cluster. Even an empty log is
+    /// removed, because it has the member ID of an earlier attempt. A log with entries is
+    /// quarantined.
     pub fn clear(self, disk: &dyn Disk) -> Result<(), Fatal> {
-        let aside = match self {
-            Stored::Member => return Ok(()),
-            Stored::OnlyLog => Some(SetAside::prepare(disk, 0)?),
-            Stored::Nothing => None,
+        let quarantine = match self {
+            DataDirState::MemberData => return Ok(()),
+            DataDirState::OnlyLog => Some(QuarantineSet::prepare(disk, 0)?),
+            DataDirState::Empty => None,
         };
         let unlisted = |source| Fatal::Io { action: "list", file: "*".to_owned(), source };
         for file in disk.list().map_err(unlisted)? {
             let is_log = file.starts_with(wal::SEGMENT_PREFIX);
-            let cleared = match aside {
+            let cleared = match quarantine {
                 Some(set) if is_log => disk.rename(&file, &set.name(&file)),
                 _ if is_log || file == LOG_END_FILE || file == MEMBER_FILE => disk.remove(&file),
                 _ => Ok(()),
             };
             cleared.map_err(|source| Fatal::Io { action: "clear", file, source })?;
         }
-        Backend::remove_blank(disk)
+        Backend::remove_empty(disk)
     }
 }
 
@@ -62,7 +63,7 @@ fn is_blank_database(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Result<bool, 
     if !Backend::has_files(&**disk)? {
         return Ok(true);
     }
-    let backend = Backend::open_beside_older(disk.clone(), config.backend_options())?;
+    let backend = Backend::open_keeping_older(disk.clone(), config.backend_options())?;
     let is_blank = MemberIdentity::load(&backend)?.is_none() && load_applied(&backend)?.0.is_none();
     backend.close()?;
     Ok(is_blank && !Backend::has_older(&**disk)?)

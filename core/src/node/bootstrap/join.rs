@@ -1,8 +1,8 @@
-//! Finds the identity that `member add` gave to a new member, by asking the other members.
+//! Finds the identity that `member add` gave to a new member, by querying the other members.
 //!
-//! The answers cannot be linearizable, because the cluster may need the new member for its
-//! majority. A member that lags may not know the new member yet, or may still list a removed member
-//! with the same peer URLs. So the new member compares the answers of a majority.
+//! The responses cannot be linearizable, because the cluster may need the new member for its
+//! quorum. A lagging member may not know the new member yet, or may still list a removed member
+//! with the same peer URLs. So the new member compares the responses of a majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,20 +15,21 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::Member;
 use crate::cluster::{MemberIdentity, Members, Version};
 use crate::node::config::NodeConfig;
-use crate::node::divergence::REFUSAL;
+use crate::node::divergence::DIVERGENCE_MESSAGE;
 use crate::node::repair::StartError;
 use crate::node::version::OWN_VERSION;
 use crate::platform::Runtime;
 use crate::platform::{Clock, PeerTarget, Platform};
 use crate::protocol;
 
-/// How long a joining member waits for the first answer, and for the answers of a majority.
+/// How long a joining member waits for the first response, and for the responses of a majority.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long it waits for the members to apply `member add`, and how long between two rounds.
-const JOIN_PATIENCE: Duration = Duration::from_secs(3);
-const JOIN_PAUSE: Duration = Duration::from_millis(100);
-/// How long it waits for each further answer once a member has answered.
-const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a joining member waits for its peers to apply `member add`, and the pause between
+/// retries.
+const MEMBER_ADD_TIMEOUT: Duration = Duration::from_secs(3);
+const JOIN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to wait for each further response once one member has responded.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns this member's identity and seeds the member table.
 pub(in crate::node) async fn join(
@@ -39,36 +40,36 @@ pub(in crate::node) async fn join(
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
     let begin = clock.now();
-    let mut answers = Answers::default();
+    let mut responses = MemberResponses::default();
     let config = &mut config.clone();
     loop {
-        answers.collect(runtime, config, platform).await;
+        responses.collect(runtime, config, platform).await;
         let waited = clock.since(begin);
-        if answers.find_own(config).is_err()
-            && let Some(urls) = answers.other_names(config, platform).await
+        if responses.find_own(config).is_err()
+            && let Some(urls) = responses.equivalent_urls(config, platform).await
         {
             config.advertise_peer_urls = urls;
         }
-        match answers.find_own(config) {
+        match responses.find_own(config) {
             Ok((table, own)) => {
-                // A record with a name is that of the member that this one replaces, or of this
+                // A record with a name belongs to the member that this one replaces, or to this
                 // member before it lost its data.
                 let is_new = own.name.is_empty();
-                let is_settled = match answers.are_from_majority(table, own) {
-                    true => is_new || waited > JOIN_PATIENCE,
+                let is_settled = match responses.are_from_majority(table, own) {
+                    true => is_new || waited > MEMBER_ADD_TIMEOUT,
                     false if waited <= JOIN_TIMEOUT => false,
                     // As in etcd, a new member can start while most others are down.
                     false if is_new => true,
-                    false => return Err(unconfirmed(own)),
+                    false => return Err(unconfirmed_error(own)),
                 };
                 if is_settled {
-                    return adopt(config, table, members);
+                    return adopt_identity(config, table, members);
                 }
             }
-            Err(refused) if waited > JOIN_PATIENCE => return Err(refused),
+            Err(error) if waited > MEMBER_ADD_TIMEOUT => return Err(error),
             Err(_) => {}
         }
-        runtime.sleep(JOIN_PAUSE).await;
+        runtime.sleep(JOIN_RETRY_INTERVAL).await;
     }
 }
 
@@ -82,7 +83,7 @@ pub(in crate::node) fn listed_urls(config: &NodeConfig) -> Vec<String> {
         .collect()
 }
 
-fn unconfirmed(own: &Member) -> StartError {
+fn unconfirmed_error(own: &Member) -> StartError {
     StartError::JoinUnconfirmed(format!(
         "cannot fetch cluster info from peer urls: only a minority of the members responds, and it \
          lists these peer URLs for member {:x}, which has run before and may have been removed. \
@@ -91,38 +92,38 @@ fn unconfirmed(own: &Member) -> StartError {
     ))
 }
 
-/// What the other members have answered so far.
+/// The member tables that the other members have returned so far.
 #[derive(Default)]
-struct Answers {
+struct MemberResponses {
     /// The newest table from each peer URL, without the members that any table lists as removed.
     tables: BTreeMap<String, pb::MembersResponse>,
     /// The errors of the last round.
     failures: Vec<String>,
 }
 
-impl Answers {
-    /// Asks the members of `--initial-cluster`, and those that earlier answers have named.
+impl MemberResponses {
+    /// Queries the members in `--initial-cluster`, and those listed in earlier responses.
     async fn collect(&mut self, runtime: Runtime, config: &NodeConfig, platform: &dyn Platform) {
         let given = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
         let named = self.tables.values().flat_map(|table| &table.members);
         let named = named.flat_map(|member| &member.peer_ur_ls);
         let named = named.filter(|url| !config.advertise_peer_urls.contains(url));
         let urls: BTreeSet<String> = given.map(|(_, url)| url).chain(named).cloned().collect();
-        let mut asked: FuturesUnordered<_> = urls
+        let mut requests: FuturesUnordered<_> = urls
             .into_iter()
-            .map(|url| async move { (ask_for_members(platform, &url, JOIN_TIMEOUT).await, url) })
+            .map(|url| async move { (fetch_members(platform, &url, JOIN_TIMEOUT).await, url) })
             .collect();
         self.failures.clear();
-        let mut patience = JOIN_TIMEOUT + STRAGGLER_PATIENCE;
-        while let Ok(Some((answer, url))) = runtime.timeout(patience, asked.next()).await {
-            match answer {
+        let mut timeout = JOIN_TIMEOUT + STRAGGLER_TIMEOUT;
+        while let Ok(Some((reply, url))) = runtime.timeout(timeout, requests.next()).await {
+            match reply {
                 Ok(table) if table.refuses_clients => {
                     self.tables.remove(&url);
-                    self.failures.push(format!("{url}: {REFUSAL}"));
+                    self.failures.push(format!("{url}: {DIVERGENCE_MESSAGE}"));
                 }
                 Ok(table) => {
                     self.tables.insert(url, table);
-                    patience = STRAGGLER_PATIENCE;
+                    timeout = STRAGGLER_TIMEOUT;
                 }
                 Err(error) => self.failures.push(format!("{url}: {error}")),
             }
@@ -140,10 +141,10 @@ impl Answers {
         for table in self.tables.values() {
             match own_record(config, table) {
                 Ok(own) => return Ok((table, own)),
-                Err(refused) => unknown = Some(refused),
+                Err(error) => unknown = Some(error),
             }
         }
-        // One member's refusal explains more than another one's silence.
+        // A rejection by one member is more informative than a timeout from another.
         Err(unknown.unwrap_or_else(|| {
             StartError::JoinUnconfirmed(format!(
                 "cannot fetch cluster info from peer urls: could not retrieve cluster information \
@@ -153,8 +154,9 @@ impl Answers {
         }))
     }
 
-    /// This member's peer URLs as a table has them, if they have other host names than its flags.
-    async fn other_names(
+    /// This member's peer URLs as listed in a member table, if they name the same addresses as its
+    /// flags under other host names.
+    async fn equivalent_urls(
         &self,
         config: &NodeConfig,
         platform: &dyn Platform,
@@ -177,8 +179,8 @@ impl Answers {
         }
     }
 
-    /// Whether a majority of the table's voters has answered. This member and other unstarted ones
-    /// cannot answer and count as if they had: otherwise they could wait for each other.
+    /// Whether a majority of the table's voters has responded. This member and other unstarted
+    /// members cannot respond but are counted anyway, or they could wait for each other forever.
     fn are_from_majority(&self, table: &pb::MembersResponse, own: &Member) -> bool {
         let voters = || table.members.iter().filter(|member| !member.is_learner);
         let present = voters().filter(|member| {
@@ -190,39 +192,39 @@ impl Answers {
     }
 }
 
-/// Asks the member at `url` for its member table.
-pub(in crate::node) async fn ask_for_members(
+/// Fetches the member table from the member at `url`.
+pub(in crate::node) async fn fetch_members(
     platform: &dyn Platform,
     url: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<pb::MembersResponse, String> {
     let target = PeerTarget { id: 0, urls: vec![url.to_owned()], protocol: protocol::OLDEST };
-    let request = pb::PeerRequest::of(Request::Members(pb::Members {}));
-    match platform.transport().call(target, request, patience).await {
-        Ok(pb::PeerResponse { response: Some(Response::Members(answer)), .. }) => Ok(answer),
+    let request = pb::PeerRequest::new(Request::Members(pb::Members {}));
+    match platform.transport().call(target, request, timeout).await {
+        Ok(pb::PeerResponse { response: Some(Response::Members(reply)), .. }) => Ok(reply),
         Ok(_) => Err("an unexpected response".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// Takes the identity that `answer` has for this member, and seeds the member table.
-pub(in crate::node) fn adopt(
+/// Adopts the identity that `reply` lists for this member, and seeds the member table.
+pub(in crate::node) fn adopt_identity(
     config: &NodeConfig,
-    answer: &pb::MembersResponse,
+    reply: &pb::MembersResponse,
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
-    let own = own_record(config, answer)?;
-    members.seed(answer.members.clone(), false);
-    Ok(MemberIdentity { member_id: own.id, cluster_id: answer.cluster_id })
+    let own = own_record(config, reply)?;
+    members.seed(reply.members.clone(), false);
+    Ok(MemberIdentity { member_id: own.id, cluster_id: reply.cluster_id })
 }
 
 fn own_record<'a>(
     config: &NodeConfig,
-    answer: &'a pb::MembersResponse,
+    reply: &'a pb::MembersResponse,
 ) -> Result<&'a Member, StartError> {
     let mut advertised = config.advertise_peer_urls.clone();
     advertised.sort_unstable();
-    let own = answer.members.iter().find(|member| {
+    let own = reply.members.iter().find(|member| {
         let mut urls = member.peer_ur_ls.clone();
         urls.sort_unstable();
         urls == advertised
@@ -243,11 +245,11 @@ fn own_record<'a>(
             own.name
         )));
     }
-    if answer.cluster_version.parse().is_ok_and(|version: Version| version > OWN_VERSION) {
+    if reply.cluster_version.parse().is_ok_and(|version: Version| version > OWN_VERSION) {
         return Err(StartError::Join(format!(
             "incompatible with current running cluster: its version is {}, this member's {}",
-            answer.cluster_version,
-            OWN_VERSION.full()
+            reply.cluster_version,
+            OWN_VERSION.to_semver()
         )));
     }
     Ok(own)
@@ -271,19 +273,19 @@ mod tests {
         for (cluster_version, joins) in
             [("", true), ("3.6.0", true), ("3.7.0", true), ("3.8.0", false)]
         {
-            let answer = pb::MembersResponse {
+            let reply = pb::MembersResponse {
                 cluster_id: 7,
                 members: vec![own.clone()],
                 cluster_version: cluster_version.to_owned(),
                 ..<_>::default()
             };
-            match adopt(&config, &answer, &members) {
+            match adopt_identity(&config, &reply, &members) {
                 Ok(identity) => {
                     assert!(joins && identity.cluster_id == 7, "{cluster_version}")
                 }
-                Err(refused) => {
+                Err(error) => {
                     let expected = "incompatible with current running cluster";
-                    assert!(!joins && refused.to_string().starts_with(expected), "{refused}");
+                    assert!(!joins && error.to_string().starts_with(expected), "{error}");
                 }
             }
         }

@@ -8,13 +8,13 @@ pub(super) mod leader_lease;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::join::{adopt, ask_for_members, join, listed_urls};
+use self::join::{adopt_identity, fetch_members, join, listed_urls};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{Member, MemberUpdateRequest};
 use crate::backend::Backend;
 use crate::cluster::{
-    ClusterVersion, MemberIdentity, Members, Verdict, bootstrap_members, cluster_id, judge,
-    own_member,
+    ClusterVersion, IdentityCheck, MemberIdentity, Members, bootstrap_members, check_identity,
+    cluster_id, local_member,
 };
 use crate::error::Fatal;
 use crate::node::config::{InitialClusterState, NodeConfig};
@@ -31,32 +31,32 @@ pub const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 /// The result of [`bootstrap`].
 pub(super) struct Bootstrap {
     pub(super) identity: MemberIdentity,
-    /// The voters, if this is one of the first members of a cluster, which may have to be formed;
-    /// otherwise empty.
-    pub(super) form: BTreeSet<u64>,
-    pub(super) directory: Directory,
+    /// The initial voters, if this is an initial member of a cluster that may still have to be
+    /// bootstrapped; otherwise empty.
+    pub(super) initial_voters: BTreeSet<u64>,
+    pub(super) directory: DirectoryStatus,
 }
 
-/// What the data directory has.
+/// The state in which startup found the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Directory {
-    Own,
-    /// By the flags, the stored identity is wrong.
+pub(super) enum DirectoryStatus {
+    Initialized,
+    /// The stored identity contradicts the flags.
     OtherIdentity,
     Empty,
-    /// It is empty, but the cluster knows that this member has run before.
+    /// The directory is empty, but the cluster knows that this member has run before.
     Wiped,
 }
 
 impl Bootstrap {
-    /// Stores the identity and the [lease promise](leader_lease::store). The log must have been
-    /// accepted, so that a refused start changes nothing.
+    /// Stores the identity and the [lease promise](lease_promise::store). Call this only after the
+    /// log has been validated, so that a failed start changes nothing.
     pub(super) fn store(
         &self,
         config: &NodeConfig,
         backend: &Backend,
     ) -> Result<Option<Duration>, Fatal> {
-        if self.directory != Directory::Own {
+        if self.directory != DirectoryStatus::Initialized {
             self.identity.store(backend);
             backend.flush()?;
         }
@@ -64,8 +64,8 @@ impl Bootstrap {
     }
 }
 
-/// Finds this member's identity and seeds the member table. As in etcd, flags about the initial
-/// cluster count only for a new data directory.
+/// Finds this member's identity and seeds the member table. As in etcd, the `--initial-cluster*`
+/// flags apply only to a new data directory.
 pub(super) async fn bootstrap(
     runtime: Runtime,
     config: &NodeConfig,
@@ -77,23 +77,27 @@ pub(super) async fn bootstrap(
     let initial = bootstrap_members(&config.initial_cluster, &config.initial_cluster_token);
     if let Some(stored) = MemberIdentity::load(backend)? {
         let identity = confirm_identity(config, stored, members)?;
-        let directory = if identity == stored { Directory::Own } else { Directory::OtherIdentity };
-        let form = restart(config, identity, initial, members);
-        return Ok(Bootstrap { identity, form, directory });
+        let directory = if identity == stored {
+            DirectoryStatus::Initialized
+        } else {
+            DirectoryStatus::OtherIdentity
+        };
+        let initial_voters = seed_on_restart(config, identity, initial, members);
+        return Ok(Bootstrap { identity, initial_voters, directory });
     }
     check_initial_cluster(config)?;
-    let (identity, form) = match (&config.joined_cluster, config.initial_cluster_state) {
-        (Some(table), _) => (adopt(config, table, members)?, BTreeSet::new()),
+    let (identity, initial_voters) = match (&config.joined_cluster, config.initial_cluster_state) {
+        (Some(table), _) => (adopt_identity(config, table, members)?, BTreeSet::new()),
         (None, InitialClusterState::New) => {
             let (listed, mut config) = (listed_urls(config), config.clone());
             if platform.transport().are_same_urls(&listed, &config.advertise_peer_urls).await {
                 config.advertise_peer_urls = listed;
             }
             let config = &config;
-            let (own, voters) = form_new(config, initial, members)?;
-            let mut answers = refuse_a_second_start(config, platform, own).await?.into_iter();
-            match answers.find(|answer| is_restored(answer, own)) {
-                Some(restored) => (adopt(config, &restored, members)?, BTreeSet::new()),
+            let (own, voters) = seed_new_cluster(config, initial, members)?;
+            let mut responses = check_not_bootstrapped(config, platform, own).await?.into_iter();
+            match responses.find(|response| is_restored(response, own)) {
+                Some(restored) => (adopt_identity(config, &restored, members)?, BTreeSet::new()),
                 None => (own, voters),
             }
         }
@@ -102,14 +106,14 @@ pub(super) async fn bootstrap(
         }
     };
     let has_run = members.get(identity.member_id).is_some_and(|own| !own.client_ur_ls.is_empty());
-    let directory = if has_run { Directory::Wiped } else { Directory::Empty };
-    Ok(Bootstrap { identity, form, directory })
+    let directory = if has_run { DirectoryStatus::Wiped } else { DirectoryStatus::Empty };
+    Ok(Bootstrap { identity, initial_voters, directory })
 }
 
 impl NodeConfig {
-    /// The identity of the cluster of one that a member without data would form, unless it has the
-    /// default peer URL, at which other machines cannot call it.
-    pub fn lone_identity(&self) -> Option<MemberIdentity> {
+    /// The identity of the single-member cluster that this member would bootstrap if it had no
+    /// data. `None` if it has the default peer URL, which other machines cannot reach.
+    pub fn single_member_identity(&self) -> Option<MemberIdentity> {
         let initial = bootstrap_members(&self.initial_cluster, &self.initial_cluster_token);
         let [only] = &initial[..] else { return None };
         let is_new = self.initial_cluster_state == InitialClusterState::New;
@@ -118,7 +122,7 @@ impl NodeConfig {
     }
 }
 
-/// Refuses data that a newer release may have written: this release could misread it.
+/// Rejects data that a newer release may have written: this release could misread it.
 pub(super) fn check_version(stored: &ClusterVersion) -> Result<(), StartError> {
     match stored.get() {
         Some(version) if version > OWN_VERSION => Err(StartError::Config(format!(
@@ -138,13 +142,13 @@ fn confirm_identity(
     stored: MemberIdentity,
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
-    // A member that continues alone may have any name and address, also those of a lost member.
+    // With `--force-new-cluster`, the member may take any name and address, even a lost member's.
     if config.force_new_cluster {
         return Ok(stored);
     }
-    match judge(stored.member_id, members, &config.name, &config.advertise_peer_urls) {
-        Verdict::Right => Ok(stored),
-        Verdict::BelongsTo(member_id) => {
+    match check_identity(stored.member_id, members, &config.name, &config.advertise_peer_urls) {
+        IdentityCheck::Matches => Ok(stored),
+        IdentityCheck::BelongsTo(member_id) => {
             crate::log!(
                 warn,
                 "the data directory had the identity of member {:x}; by name and peer URLs it \
@@ -153,9 +157,9 @@ fn confirm_identity(
             );
             Ok(MemberIdentity { member_id, ..stored })
         }
-        // A restart may be without flags or under another name.
-        Verdict::Foreign(_) if config.name == DEFAULT_NAME => Ok(stored),
-        Verdict::Foreign(other) => Err(StartError::Config(format!(
+        // A member may be restarted without flags, or under another name.
+        IdentityCheck::Foreign(_) if config.name == DEFAULT_NAME => Ok(stored),
+        IdentityCheck::Foreign(other) => Err(StartError::Config(format!(
             "the data directory has the identity of member {:x} ({}, {}), and the cluster has no \
              member {} with the peer URLs {}. If it is {} under a new name, start it once with \
              --name={} or with its former --initial-advertise-peer-urls. If the other members are \
@@ -172,10 +176,10 @@ fn confirm_identity(
     }
 }
 
-/// Seeds the member table of a member that stopped before it had applied the entries about the
-/// members. Returns the voters if this is one of the first members, since the cluster may not have
-/// been formed yet.
-fn restart(
+/// Seeds the member table of a member that stopped before it had applied the membership entries.
+/// Returns the voters if this is an initial member, since the cluster may not have been
+/// bootstrapped yet.
+fn seed_on_restart(
     config: &NodeConfig,
     identity: MemberIdentity,
     initial: Vec<Member>,
@@ -185,12 +189,12 @@ fn restart(
         return BTreeSet::new();
     }
     if initial.iter().any(|member| member.id == identity.member_id) {
-        let form = initial.iter().map(|member| member.id).collect();
+        let initial_voters = initial.iter().map(|member| member.id).collect();
         members.seed(initial, true);
-        return form;
+        return initial_voters;
     }
     if members.is_empty() {
-        // This member was added later, in place of the first member with its name.
+        // This member was added later, to replace the initial member of the same name.
         let mut known = initial;
         known.retain(|member| member.name != config.name);
         known.push(Member {
@@ -204,12 +208,12 @@ fn restart(
     BTreeSet::new()
 }
 
-fn form_new(
+fn seed_new_cluster(
     config: &NodeConfig,
     initial: Vec<Member>,
     members: &Members,
 ) -> Result<(MemberIdentity, BTreeSet<u64>), StartError> {
-    let own = own_member(&initial, &config.name, &config.advertise_peer_urls);
+    let own = local_member(&initial, &config.name, &config.advertise_peer_urls);
     let own = own.map_err(StartError::Config)?;
     let identity = MemberIdentity { member_id: own.id, cluster_id: cluster_id(&initial) };
     let voters = initial.iter().map(|member| member.id).collect();
@@ -217,43 +221,48 @@ fn form_new(
     Ok((identity, voters))
 }
 
-/// Whether `answer` is from a cluster of the same members as `own`'s that was restored from a
-/// snapshot. A member without data cannot compute the ID of such a cluster, so it joins it.
-fn is_restored(answer: &pb::MembersResponse, own: MemberIdentity) -> bool {
-    answer.cluster_id != own.cluster_id && cluster_id(&answer.members) == own.cluster_id
+/// Whether `response` comes from a cluster that has the same members as `own`'s but was restored
+/// from a snapshot. A member without data cannot compute the ID of such a cluster, so it joins
+/// instead of bootstrapping.
+fn is_restored(response: &pb::MembersResponse, own: MemberIdentity) -> bool {
+    response.cluster_id != own.cluster_id && cluster_id(&response.members) == own.cluster_id
 }
 
-/// Fails if other members know that this member has started before: its data is lost then. As a new
-/// member it could vote for a leader that lacks entries which it has acknowledged. (etcd:
-/// `isMemberBootstrapped`) Otherwise returns their answers.
-async fn refuse_a_second_start(
+/// Fails if other members know that this member has started before, which means that it has lost
+/// its data (etcd: `isMemberBootstrapped`). As a new member it could vote for a leader that lacks
+/// entries which it has acknowledged. Otherwise returns the members' responses.
+async fn check_not_bootstrapped(
     config: &NodeConfig,
     platform: &dyn Platform,
     own: MemberIdentity,
 ) -> Result<Vec<pb::MembersResponse>, StartError> {
-    let mut answers = Vec::new();
-    if config.bootstrap_patience.is_zero() {
-        return Ok(answers);
+    let mut responses = Vec::new();
+    if config.bootstrap_timeout.is_zero() {
+        return Ok(responses);
     }
     let others = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
     for (_, url) in others {
-        // A member that does not answer counts as not started.
-        let Ok(answer) = ask_for_members(platform, url, config.bootstrap_patience).await else {
+        // A member that does not respond is treated as not started.
+        let Ok(response) = fetch_members(platform, url, config.bootstrap_timeout).await else {
             continue;
         };
-        let known = answer.members.iter().find(|member| member.id == own.member_id);
+        let known = response.members.iter().find(|member| member.id == own.member_id);
         if known.is_some_and(|member| !member.client_ur_ls.is_empty()) {
-            let own = MemberIdentity { cluster_id: answer.cluster_id, ..own };
-            return Err(StartError::AlreadyBootstrapped { own, members: answer.members });
+            let own = MemberIdentity { cluster_id: response.cluster_id, ..own };
+            return Err(StartError::AlreadyBootstrapped { own, members: response.members });
         }
-        answers.push(answer);
+        responses.push(response);
     }
-    Ok(answers)
+    Ok(responses)
 }
 
-/// This member's record in a cluster of itself alone: the one in the member table or, if the log
-/// ended before it recorded this member, one from its own flags. A learner becomes a voter.
-pub(super) fn member_alone(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Member {
+/// This member's record for `--force-new-cluster`: taken from the member table or, if the log never
+/// recorded this member, built from its flags. A learner becomes a voter.
+pub(super) fn sole_member_record(
+    config: &NodeConfig,
+    own: MemberIdentity,
+    members: &Members,
+) -> Member {
     let known = members.get(own.member_id).unwrap_or_else(|| Member {
         id: own.member_id,
         name: config.name.clone(),
@@ -263,9 +272,10 @@ pub(super) fn member_alone(config: &NodeConfig, own: MemberIdentity, members: &M
     Member { is_learner: false, ..known }
 }
 
-/// The change that gives `own` the peer URLs of its flags, if these name other ones. A member that
-/// continues alone on another machine must be reachable for the members that are added later.
-pub(super) fn new_address(config: &NodeConfig, own: &Member) -> Option<MemberUpdateRequest> {
+/// The update that sets the peer URLs of `own` to those in the flags, if they have changed. After
+/// `--force-new-cluster` on another machine, members that are added later must be able to reach
+/// this one.
+pub(super) fn peer_url_update(config: &NodeConfig, own: &Member) -> Option<MemberUpdateRequest> {
     let urls = &config.advertise_peer_urls;
     let is_same = BTreeSet::from_iter(urls) == BTreeSet::from_iter(&own.peer_ur_ls);
     let has_moved = !is_same && *urls != [DEFAULT_PEER_URL];

@@ -1,16 +1,17 @@
 //! Compares the entries that a leader sends with those that this member knows to be committed.
 //!
-//! The leader's past has only what it has applied, and a leader of an older release sends none.
-//! openraft would accept any entry at a committed index, and replace the state by any snapshot of a
-//! later term.
+//! The leader's lineage summary covers only what it has applied, and a leader of an older release
+//! sends none. openraft itself would accept any entry at a committed index, and replace the state
+//! with any snapshot of a later term.
 
 use crate::api::coraclepb::LogId;
 use crate::api::coraclepb::peer_request::Request;
 use crate::lineage::Lineage;
 use crate::raft::LogStore;
 
-/// The index of a committed entry of this member that the sender of `request` lacks.
-pub(in crate::node) fn contradiction(
+/// Returns the index of an entry that is committed here but missing from the log of the sender of
+/// `request`.
+pub(in crate::node) fn find_committed_conflict(
     request: &Request,
     log: &LogStore,
     lineage: &Lineage,
@@ -20,7 +21,7 @@ pub(in crate::node) fn contradiction(
         Request::Snapshot(chunk) => (chunk.vote?, chunk.last_log_id, &[][..]),
         _ => return None,
     };
-    // A deposed leader may have entries that a later one has replaced.
+    // A deposed leader may have entries that a later leader has overwritten.
     if vote.term < log.term() {
         return None;
     }

@@ -1,24 +1,27 @@
-//! Members compare what they have applied, and one that may have the wrong data serves no clients.
+//! Divergence detection: members compare what they have applied, and a member that may have the
+//! wrong data serves no clients.
 //!
-//! Every request and answer between members carries the sender's [`Past`], a short form of its
-//! [lineage](crate::lineage). The receiver compares it with its own before Raft sees the message.
-//! So the comparison needs no messages of its own while the members agree.
+//! Every request and response between members carries the sender's lineage summary, a short form of
+//! its [lineage](crate::lineage). The receiver compares it with its own before Raft sees the
+//! message. So detection needs no extra messages while the members agree.
 //!
-//! When two members differ:
+//! When two members diverge:
 //!
 //! 1. No entries, votes, snapshots or read indexes pass between them, so neither changes the
 //!    other's files.
-//! 2. Each asks all other members (`resolver.rs`), and refuses clients until a majority of the
-//!    voters agrees with it (`ledger.rs`). Meanwhile it still runs Raft with the members that do
-//!    not differ, because one that lags must catch up before it can take a side. It sends them no
-//!    snapshot, with which it would decide alone, and takes none, which would replace its files.
+//! 2. Each queries all other members (`resolver.rs`), and rejects clients until a majority of the
+//!    voters agrees with it (`divergence_log.rs`). Meanwhile it still runs Raft with the members
+//!    that have not diverged, because a lagging member must catch up before it can agree with
+//!    either side. It sends them no snapshot, which would impose its own data, and accepts none,
+//!    which would replace its files.
 //! 3. Nothing is repaired, because the minority may have the only good data. An operator decides,
 //!    and creates the file [`REPLACE_FILE`] for the member that should take the cluster's state.
-//! 4. A member that the table lacks is forgotten once it is outvoted and has stopped calling.
+//! 4. A member that is not in the member table is forgotten once it is outvoted and has gone
+//!    silent.
 
+mod divergence_log;
 mod entries;
-mod hash_checkpoints;
-mod ledger;
+mod hash_scheduler;
 mod resolver;
 mod transport;
 
@@ -27,14 +30,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-pub(super) use self::entries::contradiction;
-pub(super) use self::hash_checkpoints::Marks;
-pub use self::ledger::{DIFFERENCES_FILES, Difference, Ledger};
-pub(super) use self::resolver::Survey;
-pub(super) use self::transport::ComparingTransport;
+pub use self::divergence_log::{DIVERGENCE_LOG_FILES, Divergence, DivergenceLog};
+pub(super) use self::entries::find_committed_conflict;
+pub(super) use self::hash_scheduler::HashScheduler;
+pub(super) use self::resolver::DivergenceResolver;
+pub(super) use self::transport::DivergenceTransport;
 use crate::api::coraclepb::finding::Kind;
 use crate::api::coraclepb::peer_request::Request;
-use crate::api::coraclepb::{Finding, LogId, Past};
+use crate::api::coraclepb::{DivergenceEvidence, LineageSummary, LogId};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::{Code, Error};
 use crate::limits::MAX_UNLISTED_PEERS;
@@ -45,55 +48,58 @@ use crate::platform::Runtime;
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
-/// A member that finds this file sets its data aside, and fetches the cluster's state.
+/// A member that finds this file quarantines its data, and fetches the cluster's state.
 pub const REPLACE_FILE: &str = "replace-data";
-/// The error text of a member that refuses clients. Its status has the same text.
-pub const REFUSAL: &str = "etcdserver: this member's data differs from another member's, and no \
+/// The error message of a member that rejects clients because of a divergence. Its status reports
+/// the same message.
+pub const DIVERGENCE_MESSAGE: &str = "etcdserver: this member's data differs from another member's, and no \
     majority agrees with it; use another member, and run `coracle ctl diagnose`";
-/// After so many election timeouts without a message, an unlisted member has stopped calling.
+/// A peer that is not in the member table counts as gone after this many election timeouts without
+/// a message.
 const SILENT_TIMEOUTS: u32 = 5;
-/// How often a request checks whether a majority has agreed meanwhile.
-const VERDICT_POLL: Duration = Duration::from_millis(5);
+/// How often a waiting request polls whether a majority has agreed with this member.
+const VERDICT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What this member knows about the other members' data.
-pub(super) struct Comparison {
+/// Tracks whether the other members' data agrees with this member's.
+pub(super) struct DivergenceDetector {
     own: MemberIdentity,
     members: Arc<Members>,
     lineage: Arc<Lineage>,
     platform: Arc<dyn Platform>,
     clock: Clock,
     started: Duration,
-    /// For how long requests wait for a majority after a difference was found.
-    patience: Duration,
+    /// How long requests wait for a majority to agree after a divergence is detected.
+    grace_period: Duration,
     /// The members that this one removes after `--force-new-cluster`.
-    lost: BTreeSet<u64>,
-    state: Mutex<State>,
-    is_refusing: AtomicBool,
+    lost_members: BTreeSet<u64>,
+    state: Mutex<DetectorState>,
+    is_rejecting: AtomicBool,
     /// Set while too many voters belong to another cluster; see `task/cluster_id_monitor.rs`.
     pub(super) is_superseded: AtomicBool,
-    /// Set while another check compares the stored data, so that its result does not depend on
-    /// which of the two is faster.
-    pub(super) postpones_marks: AtomicBool,
-    /// Notified when the ledger has changed.
+    /// Suspends hash checkpoints while another check compares the stored data, so that the result
+    /// does not depend on a race between the two.
+    pub(super) postpones_checkpoints: AtomicBool,
+    /// Notified when the divergence log has changed.
     changed: Notify,
     runtime: Runtime,
 }
 
-struct State {
-    ledger: Ledger,
+struct DetectorState {
+    divergence_log: DivergenceLog,
     is_unsaved: bool,
-    /// Requests wait for a majority until this time.
-    waits_until: Duration,
-    peers: BTreeMap<u64, Peer>,
-    newness: Newness,
-    /// Whether a snapshot was refused since this member began to refuse clients.
-    has_refused_snapshot: bool,
+    /// The end of the grace period, until which requests wait for a majority to agree.
+    grace_deadline: Duration,
+    peers: BTreeMap<u64, PeerLineage>,
+    wipe_status: WipeStatus,
+    /// Whether a snapshot has been rejected since this member started rejecting clients.
+    has_rejected_snapshot: bool,
 }
 
-/// What another member has last sent.
+/// What a peer's last lineage summary said.
 #[derive(Clone, Default)]
-struct Peer {
-    /// `None` if it has answered without its past, as older releases do.
+struct PeerLineage {
+    /// The peer's applied index. `None` if it responded without a lineage summary, as older
+    /// releases do.
     applied: Option<u64>,
     origin: u64,
     digest_start: Option<u64>,
@@ -101,86 +107,89 @@ struct Peer {
     heard_at: Duration,
 }
 
-/// Whether this member's empty directory may be one that was wiped.
+/// Whether this member's empty data directory is new, or may have been wiped.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Newness {
-    /// It has started without data, and has not accepted a leader yet.
+pub(super) enum WipeStatus {
+    /// The member started without data, and has not accepted a leader yet.
     New,
-    /// Another member, which has applied this entry, knows that this one has had data.
+    /// A peer, which has applied this entry, knows that this member had data before.
     Wiped(LogId),
     HasData,
 }
 
-/// What this member does with a message.
+/// Whether messages to and from a peer are accepted, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum PeerVerdict {
     Accept,
-    /// The two members differ.
-    Differs,
-    /// The message lacks terms that this member needs. Its answer tells the sender which.
+    /// The two members have diverged.
+    Diverged,
+    /// The lineage summary omits terms that this member needs. The response tells the sender which
+    /// ones.
     Incomplete,
     /// This member has lost its data.
     Wiped,
 }
 
-/// This member's part in the comparison, for the operator.
+/// This member's divergence status, as reported to the operator.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Standing {
-    pub is_refusing: bool,
-    pub differences: Vec<Difference>,
+pub struct DivergenceStatus {
+    pub is_rejecting: bool,
+    pub divergences: Vec<Divergence>,
 }
 
-/// The inputs of [`Comparison::new`].
-pub(super) struct ComparisonHost {
+/// The inputs of [`DivergenceDetector::new`].
+pub(super) struct DetectorHost {
     pub own: MemberIdentity,
     pub members: Arc<Members>,
     pub lineage: Arc<Lineage>,
     pub platform: Arc<dyn Platform>,
     pub election_timeout: Duration,
     /// With `--force-new-cluster`: the other members in the table.
-    pub lost: Option<BTreeSet<u64>>,
-    pub newness: Newness,
+    pub lost_members: Option<BTreeSet<u64>>,
+    pub wipe_status: WipeStatus,
     pub runtime: Runtime,
 }
 
-/// Whether `request` also passes between members that differ, because it changes nothing.
-pub(super) fn only_asks(request: &Request) -> bool {
+/// Whether `request` changes nothing, and is therefore allowed between diverged members.
+pub(super) fn is_read_only(request: &Request) -> bool {
     use Request::*;
     matches!(request, Ping(_) | Members(_) | HashKv(_) | Report(_) | FetchValues(_))
 }
 
-/// The error for the clients of a member that refuses them. With this code, they try another one.
-pub(super) fn refusal() -> Error {
-    Error::Other(Code::Unavailable, REFUSAL.to_owned())
+/// The error for clients of a member that may have diverged. Its status code makes them try another
+/// member.
+pub(super) fn rejection() -> Error {
+    Error::Other(Code::Unavailable, DIVERGENCE_MESSAGE.to_owned())
 }
 
-impl Comparison {
-    pub(super) fn new(host: ComparisonHost) -> Comparison {
-        let ComparisonHost {
+impl DivergenceDetector {
+    pub(super) fn new(host: DetectorHost) -> DivergenceDetector {
+        let DetectorHost {
             own,
             members,
             lineage,
             platform,
             election_timeout,
-            lost,
-            newness,
+            lost_members,
+            wipe_status,
             runtime,
         } = host;
-        let mut ledger = Ledger::load(&*platform.disk(), own.member_id);
+        let mut divergence_log = DivergenceLog::load(&*platform.disk(), own.member_id);
         // With `--force-new-cluster`, the operator has chosen this member's data.
-        let is_unsaved = lost.is_some() && !std::mem::take(&mut ledger.differences).is_empty();
-        let lost = lost.unwrap_or_default();
-        let is_refusing = AtomicBool::new(ledger.judge(&members.list(), &lost));
-        let state = State {
-            ledger,
+        let is_unsaved =
+            lost_members.is_some() && !std::mem::take(&mut divergence_log.differences).is_empty();
+        let lost_members = lost_members.unwrap_or_default();
+        let is_rejecting = AtomicBool::new(divergence_log.tally(&members.list(), &lost_members));
+        let state = DetectorState {
+            divergence_log,
             is_unsaved,
-            waits_until: Duration::ZERO,
+            grace_deadline: Duration::ZERO,
             peers: BTreeMap::new(),
-            newness,
-            has_refused_snapshot: false,
+            wipe_status,
+            has_rejected_snapshot: false,
         };
-        let clock = Clock::of(&platform);
-        Comparison {
+        let clock = Clock::from_platform(&platform);
+        DivergenceDetector {
             runtime,
             own,
             members,
@@ -188,129 +197,156 @@ impl Comparison {
             started: clock.now(),
             clock,
             platform,
-            patience: election_timeout,
-            lost,
+            grace_period: election_timeout,
+            lost_members,
             state: Mutex::new(state),
-            is_refusing,
+            is_rejecting,
             is_superseded: AtomicBool::new(false),
-            postpones_marks: AtomicBool::new(false),
+            postpones_checkpoints: AtomicBool::new(false),
             changed: Notify::default(),
         }
     }
 
-    /// Whether this member differs from a voter, and no majority agrees with it so far.
-    pub(super) fn is_refusing(&self) -> bool {
-        self.is_refusing.load(Ordering::Acquire)
+    /// Whether this member has diverged from a voter, and no majority agrees with it yet.
+    pub(super) fn is_rejecting(&self) -> bool {
+        self.is_rejecting.load(Ordering::Acquire)
     }
 
-    /// Whether it [refuses](Comparison::is_refusing), and the others have had the time to answer.
+    /// Whether this member [rejects clients](DivergenceDetector::is_rejecting), and the grace
+    /// period for its peers to respond is over.
     fn has_diverged(&self) -> bool {
-        self.is_refusing() && self.clock.now() >= self.state.lock().waits_until
+        self.is_rejecting() && self.clock.now() >= self.state.lock().grace_deadline
     }
 
     pub(super) fn has_stopped_serving(&self) -> bool {
         self.is_superseded.load(Ordering::Acquire) || self.has_diverged()
     }
 
-    /// Fails if this member refuses clients. Just after a difference was found, it first waits for
-    /// the other members' answers, so that the majority's clients notice nothing.
+    /// Fails if this member rejects clients. Right after a divergence is detected, it first waits
+    /// for the other members' responses, so that clients of the majority see no errors.
     pub(super) async fn admit(&self) -> Result<(), Error> {
-        while self.is_refusing() && !self.has_stopped_serving() {
-            self.runtime.sleep(VERDICT_POLL).await;
+        while self.is_rejecting() && !self.has_stopped_serving() {
+            self.runtime.sleep(VERDICT_POLL_INTERVAL).await;
         }
-        self.refusal().map_or(Ok(()), Err)
+        self.rejection().map_or(Ok(()), Err)
     }
 
-    /// The error for all reads and writes, while this member may have the wrong data.
-    pub(super) fn refusal(&self) -> Option<Error> {
-        self.has_stopped_serving().then(refusal)
+    /// The error with which all reads and writes are rejected while this member may have the wrong
+    /// data.
+    pub(super) fn rejection(&self) -> Option<Error> {
+        self.has_stopped_serving().then(rejection)
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        let is_refusing = self.has_diverged();
-        Standing { is_refusing, differences: self.state.lock().ledger.differences.clone() }
+    pub(super) fn status(&self) -> DivergenceStatus {
+        let is_rejecting = self.has_diverged();
+        DivergenceStatus {
+            is_rejecting,
+            divergences: self.state.lock().divergence_log.differences.clone(),
+        }
     }
 
-    /// This member's past, for `member`.
-    pub(super) fn past_for(&self, member: u64) -> Box<Past> {
+    /// Builds the lineage summary that this member sends to `member`.
+    pub(super) fn summary_for(&self, member: u64) -> Box<LineageSummary> {
         let state = self.state.lock();
-        // A member without a past needs no terms, and one that was never heard needs all.
+        // A peer that sends no summary needs no terms, and a peer never heard from needs all of
+        // them.
         let theirs = state.peers.get(&member).map_or(0, |peer| peer.applied.unwrap_or(u64::MAX));
-        let difference = state.ledger.of(member);
-        let finding = difference.map(|difference| difference.finding);
-        let has_majority = difference.is_some_and(|difference| difference.is_outvoted);
-        let copy = state.ledger.copy;
+        let divergence = state.divergence_log.find(member);
+        let finding = divergence.map(|divergence| divergence.finding);
+        let has_majority = divergence.is_some_and(|divergence| divergence.is_outvoted);
+        let copy = state.divergence_log.copy;
         drop(state);
         let sender = finding.and_then(|_| self.members.get(self.own.member_id)).map(Box::new);
-        let receiver_has_run = self.members.has_run(member);
+        let receiver_has_run = self.members.has_started(member);
         let cluster_id = self.own.cluster_id;
-        let past = self.lineage.state().past_for(theirs);
-        Box::new(Past { cluster_id, copy, receiver_has_run, finding, sender, has_majority, ..past })
+        let summary = self.lineage.state().summary_for(theirs);
+        Box::new(LineageSummary {
+            cluster_id,
+            copy,
+            receiver_has_run,
+            finding,
+            sender,
+            has_majority,
+            ..summary
+        })
     }
 
-    /// Compares this member with the `past` in a message from `member`.
-    pub(super) fn examine(&self, member: u64, past: Option<&Past>) -> Verdict {
-        let Some(past) = past.filter(|past| past.cluster_id == self.own.cluster_id) else {
+    /// Compares this member's lineage with the `summary` in a message from `member`.
+    pub(super) fn check_summary(
+        &self,
+        member: u64,
+        summary: Option<&LineageSummary>,
+    ) -> PeerVerdict {
+        let Some(summary) = summary.filter(|summary| summary.cluster_id == self.own.cluster_id)
+        else {
             return self.verdict_about(member);
         };
         let lineage = self.lineage.state();
-        let compared = compare(&lineage, past);
+        let compared = compare(&lineage, summary);
         let applied = lineage.applied;
         drop(lineage);
 
         let mut state = self.state.lock();
-        if state.newness == Newness::New && applied == 0 && past.receiver_has_run {
-            let term = past.terms.last().map_or(0, |last| last.term);
-            state.newness = Newness::Wiped(LogId { term, index: past.applied, node_id: 0 });
+        if state.wipe_status == WipeStatus::New && applied == 0 && summary.receiver_has_run {
+            let term = summary.terms.last().map_or(0, |last| last.term);
+            state.wipe_status =
+                WipeStatus::Wiped(LogId { term, index: summary.applied, node_id: 0 });
             self.changed.notify();
         }
-        let peer = Peer {
-            applied: Some(past.applied),
-            origin: past.origin,
-            digest_start: past.digest.map(|digest| digest.start),
+        let peer = PeerLineage {
+            applied: Some(summary.applied),
+            origin: summary.origin,
+            digest_start: summary.digest.map(|digest| digest.start),
             agreement: compared.clone().unwrap_or_default(),
             heard_at: self.clock.now(),
         };
-        if !self.note_peer(&mut state, member, peer) {
-            return Verdict::Incomplete;
+        if !self.record_peer(&mut state, member, peer) {
+            return PeerVerdict::Incomplete;
         }
-        if compared.is_err() || past.finding.is_some() || !state.ledger.differences.is_empty() {
-            if state.ledger.has_rival_majority(member, past) {
+        if compared.is_err()
+            || summary.finding.is_some()
+            || !state.divergence_log.differences.is_empty()
+        {
+            if state.divergence_log.has_rival_majority(member, summary) {
                 state.peers.values_mut().for_each(|peer| peer.agreement = Agreement::default());
             }
             let now = self.platform.unix_millis();
-            self.change(&mut state, |ledger| ledger.hear(member, past, &compared, now));
+            self.update_log(&mut state, |divergence_log| {
+                divergence_log.record_comparison(member, summary, &compared, now)
+            });
         }
-        let begins_later = past.terms.first().is_some_and(|first| first.index > applied);
+        let begins_later = summary.terms.first().is_some_and(|first| first.index > applied);
         let verdict = state.verdict_about(member);
-        if verdict == Verdict::Accept && compared.is_err() {
+        if verdict == PeerVerdict::Accept && compared.is_err() {
             assert!(self.members.is_removed(member), "nothing passes between differing members");
         }
         match verdict {
-            Verdict::Accept if applied > 0 && begins_later && past.omits_earlier_terms => {
-                Verdict::Incomplete
+            PeerVerdict::Accept if applied > 0 && begins_later && summary.omits_earlier_terms => {
+                PeerVerdict::Incomplete
             }
             verdict => verdict,
         }
     }
 
-    /// The verdict by what is known already.
-    pub(super) fn verdict_about(&self, member: u64) -> Verdict {
+    /// The verdict on `member`, based on the summaries received so far.
+    pub(super) fn verdict_about(&self, member: u64) -> PeerVerdict {
         self.state.lock().verdict_about(member)
     }
 
-    /// Whether `member` gets no entries from this one, and so counts for no quorum.
-    pub(super) fn differs_from(&self, member: u64) -> bool {
-        self.verdict_about(member) == Verdict::Differs
+    /// Whether `member` has diverged from this member. If so, it receives no entries and does not
+    /// count towards a quorum.
+    pub(super) fn has_diverged_from(&self, member: u64) -> bool {
+        self.verdict_about(member) == PeerVerdict::Diverged
     }
 
-    /// Records that `member` has answered without its past.
-    fn note_older_release(&self, member: u64) {
-        self.note_peer(&mut self.state.lock(), member, Peer::default());
+    /// Records that `member` responded without a lineage summary.
+    fn record_older_release(&self, member: u64) {
+        self.record_peer(&mut self.state.lock(), member, PeerLineage::default());
     }
 
-    /// Returns false if there is no room for a member that the table lacks.
-    fn note_peer(&self, state: &mut State, member: u64, peer: Peer) -> bool {
+    /// Records a peer's lineage. Returns false if the peer is not in the member table, and too many
+    /// such peers are tracked already.
+    fn record_peer(&self, state: &mut DetectorState, member: u64, peer: PeerLineage) -> bool {
         if !state.peers.contains_key(&member) && self.members.get(member).is_none() {
             state.peers.retain(|id, _| !self.members.is_removed(*id));
             let unlisted = state.peers.keys().filter(|id| self.members.get(**id).is_none());
@@ -322,40 +358,49 @@ impl Comparison {
         true
     }
 
-    /// Records that the leader `member` has another entry at `index`, which is committed here.
-    pub(super) fn note_contradiction(&self, member: u64, past: Option<&Past>, index: u64) {
-        let past = past.cloned().unwrap_or_default();
-        let finding = Finding::new(Kind::Entries, index);
+    /// Records that the leader `member` has a conflicting entry at `index`, which is committed
+    /// here.
+    pub(super) fn record_conflict(
+        &self,
+        member: u64,
+        summary: Option<&LineageSummary>,
+        index: u64,
+    ) {
+        let summary = summary.cloned().unwrap_or_default();
+        let finding = DivergenceEvidence::new(Kind::Entries, index);
         let now = self.platform.unix_millis();
-        self.change(&mut self.state.lock(), |ledger| ledger.add(member, &past, finding, now));
+        self.update_log(&mut self.state.lock(), |divergence_log| {
+            divergence_log.add(member, &summary, finding, now)
+        });
     }
 
-    /// Called before this member accepts the message of a leader with this `past`. It may publish
-    /// its name from then on.
-    pub(super) fn note_leader(&self, past: Option<&Past>) {
+    /// Called before this member accepts a message from a leader with this `summary`. From then on,
+    /// this member may publish its name.
+    pub(super) fn record_leader(&self, summary: Option<&LineageSummary>) {
         let mut state = self.state.lock();
-        if state.newness != Newness::New {
+        if state.wipe_status != WipeStatus::New {
             return;
         }
-        state.newness = Newness::HasData;
+        state.wipe_status = WipeStatus::HasData;
         drop(state);
-        // Older releases may have lost the origin of the first command, which this member is about
-        // to apply. The cluster then has another one.
+        // Older releases may have lost the origin in the first command, which this member is about
+        // to apply. The cluster then has a different origin, so the leader's is adopted.
         let mut lineage = self.lineage.state();
         if lineage.record.origin == 0 {
-            lineage.record.origin = past.map_or(0, |past| past.origin);
+            lineage.record.origin = summary.map_or(0, |summary| summary.origin);
         }
     }
 
-    /// Whether this member may replace its state by a snapshot.
+    /// Whether this member may replace its state with a snapshot.
     ///
-    /// Its sender need not differ: the evidence against a member ends when that one is repaired.
-    pub(super) fn takes_snapshots(&self) -> bool {
-        if !self.is_refusing() {
+    /// This does not depend on whether the sender has diverged, because the evidence against a
+    /// member is cleared when it is repaired.
+    pub(super) fn accepts_snapshots(&self) -> bool {
+        if !self.is_rejecting() {
             return true;
         }
         if self.has_stopped_serving()
-            && !std::mem::replace(&mut self.state.lock().has_refused_snapshot, true)
+            && !std::mem::replace(&mut self.state.lock().has_rejected_snapshot, true)
         {
             crate::log!(
                 warn,
@@ -366,54 +411,61 @@ impl Comparison {
         false
     }
 
-    /// Decides again with the current member table, and forgets unlisted members that are gone.
-    fn review(&self) {
+    /// Re-evaluates the divergences against the current member table, and forgets unlisted members
+    /// that have gone silent.
+    fn reevaluate(&self) {
         let mut state = self.state.lock();
-        self.change(&mut state, |_| ());
-        // With fewer voters, the same members could become a majority.
-        if self.is_refusing() {
+        self.update_log(&mut state, |_| ());
+        // Forgetting a voter could turn this member's minority into a majority.
+        if self.is_rejecting() {
             return;
         }
         let is_gone = |id: &u64| {
             let heard_at = state.peers.get(id).map_or(self.started, |peer| peer.heard_at);
             self.members.get(*id).is_none()
-                && self.clock.since(heard_at) >= self.patience * SILENT_TIMEOUTS
+                && self.clock.since(heard_at) >= self.grace_period * SILENT_TIMEOUTS
         };
-        let differing = state.ledger.differences.iter().map(|it| it.member.id);
-        let gone: Vec<u64> = differing.filter(is_gone).collect();
+        let diverged = state.divergence_log.differences.iter().map(|it| it.member.id);
+        let gone: Vec<u64> = diverged.filter(is_gone).collect();
         state.peers.retain(|id, _| !gone.contains(id));
-        self.change(&mut state, |it| it.differences.retain(|it| !gone.contains(&it.member.id)));
+        self.update_log(&mut state, |it| it.differences.retain(|it| !gone.contains(&it.member.id)));
     }
 
-    /// Changes the ledger, and decides again whether this member refuses clients.
-    fn change(&self, state: &mut State, change: impl FnOnce(&mut Ledger)) {
-        let before = state.ledger.clone();
-        change(&mut state.ledger);
-        state.ledger.differences.retain(|it| !self.members.is_removed(it.member.id));
+    /// Updates the divergence log, and re-evaluates whether this member rejects clients.
+    fn update_log(&self, state: &mut DetectorState, change: impl FnOnce(&mut DivergenceLog)) {
+        let before = state.divergence_log.clone();
+        change(&mut state.divergence_log);
+        state.divergence_log.differences.retain(|it| !self.members.is_removed(it.member.id));
         for (member, peer) in &state.peers {
-            state.ledger.note_agreement(*member, &peer.agreement);
+            state.divergence_log.record_agreement(*member, &peer.agreement);
         }
-        let must_refuse = state.ledger.judge(&self.members.list(), &self.lost);
-        assert!(!must_refuse || !state.ledger.differences.is_empty(), "a refusal has evidence");
-        assert_eq!(state.ledger.copy, before.copy, "only a repair gives a member other data");
-        if must_refuse && !self.is_refusing() {
-            state.waits_until = self.clock.now() + self.patience;
-            state.has_refused_snapshot = false;
+        let must_reject = state.divergence_log.tally(&self.members.list(), &self.lost_members);
+        assert!(
+            !must_reject || !state.divergence_log.differences.is_empty(),
+            "a refusal has evidence"
+        );
+        assert_eq!(
+            state.divergence_log.copy, before.copy,
+            "only a repair gives a member other data"
+        );
+        if must_reject && !self.is_rejecting() {
+            state.grace_deadline = self.clock.now() + self.grace_period;
+            state.has_rejected_snapshot = false;
         }
-        self.is_refusing.store(must_refuse, Ordering::Release);
-        if state.ledger != before {
+        self.is_rejecting.store(must_reject, Ordering::Release);
+        if state.divergence_log != before {
             state.is_unsaved = true;
             self.changed.notify();
         }
     }
 }
 
-impl State {
-    fn verdict_about(&self, member: u64) -> Verdict {
-        match self.newness {
-            Newness::Wiped(_) => Verdict::Wiped,
-            _ if self.ledger.of(member).is_some() => Verdict::Differs,
-            _ => Verdict::Accept,
+impl DetectorState {
+    fn verdict_about(&self, member: u64) -> PeerVerdict {
+        match self.wipe_status {
+            WipeStatus::Wiped(_) => PeerVerdict::Wiped,
+            _ if self.divergence_log.find(member).is_some() => PeerVerdict::Diverged,
+            _ => PeerVerdict::Accept,
         }
     }
 }

@@ -1,10 +1,10 @@
-//! What a member does while it knows of a difference: asks the others, stores and logs the result.
+//! Resolves a known divergence: queries the other members, and persists and logs the result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::{Comparison, Difference, Newness, REPLACE_FILE};
+use super::{Divergence, DivergenceDetector, REPLACE_FILE, WipeStatus};
 use crate::api::coraclepb::finding::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
@@ -17,15 +17,15 @@ use crate::platform::{Transport, Worker};
 use crate::raft::{LogStore, PeerError};
 use crate::watch::Hub;
 
-/// A member of another origin is dialled again after so many election timeouts.
+/// The interval for reconnecting to a member with a different origin, in election timeouts.
 const REDIAL_TIMEOUTS: u32 = 3;
 
 const UNLISTED_REMEDY: &str = "run `coracle ctl diagnose`; this member's table lacks the \
     differing peers. Start the members that are down. If this is the only member, and those peers \
     are left from a former cluster, stop them, and start it once with --force-new-cluster";
 
-pub(in crate::node) struct Survey {
-    pub comparison: Arc<Comparison>,
+pub(in crate::node) struct DivergenceResolver {
+    pub detector: Arc<DivergenceDetector>,
     pub transport: Arc<dyn Transport>,
     pub backend: Arc<Backend>,
     pub worker: Arc<dyn Worker>,
@@ -36,70 +36,71 @@ pub(in crate::node) struct Survey {
     pub runtime: Runtime,
 }
 
-/// What was last logged.
+/// The divergence status that was last logged.
 #[derive(Default)]
-struct Logged {
+struct LoggedStatus {
     members: Vec<u64>,
-    is_refusing: bool,
+    is_rejecting: bool,
 }
 
-impl Survey {
-    /// Returns only if this member turns out to be wiped, with the error that stops it.
+impl DivergenceResolver {
+    /// Runs the resolver. Returns only if this member turns out to have been wiped, with the error
+    /// that stops it.
     pub(in crate::node) async fn run(&self) -> Fatal {
-        let comparison = &self.comparison;
+        let detector = &self.detector;
         let has_job = Arc::new(AtomicBool::new(false));
-        let mut logged = Logged::default();
-        let mut disconnected_at = comparison.clock.now();
+        let mut logged = LoggedStatus::default();
+        let mut disconnected_at = detector.clock.now();
         loop {
-            let newness = comparison.state.lock().newness;
-            if let Newness::Wiped(entry) = newness {
+            let newness = detector.state.lock().wipe_status;
+            if let WipeStatus::Wiped(entry) = newness {
                 crate::log!(warn, "this member has run before, but has started without its data");
-                return self.log.lacks(entry).await;
+                return self.log.record_missing_entry(entry).await;
             }
-            comparison.review();
-            self.tell(&mut logged);
-            let is_unsaved = comparison.state.lock().is_unsaved;
+            detector.reevaluate();
+            self.log_changes(&mut logged);
+            let is_unsaved = detector.state.lock().is_unsaved;
             if logged.members.is_empty() && !is_unsaved {
-                comparison.changed.notified().await;
+                detector.changed.notified().await;
                 continue;
             }
-            if comparison.clock.since(disconnected_at) >= self.election_timeout * REDIAL_TIMEOUTS {
-                disconnected_at = comparison.clock.now();
+            if detector.clock.since(disconnected_at) >= self.election_timeout * REDIAL_TIMEOUTS {
+                disconnected_at = detector.clock.now();
                 self.disconnect_other_clusters();
             }
-            self.ask_all();
-            // A disk that hangs must not hold the questions up.
+            self.ping_all();
+            // A hung disk must not block the pings.
             if !has_job.swap(true, Ordering::AcqRel) {
-                self.use_disk(has_job.clone());
+                self.submit_disk_job(has_job.clone());
             }
-            // Each answer may change the ledger, which must not lead to questions without a pause.
+            // Each response may change the divergence log, which must not cause a busy loop of
+            // pings.
             self.runtime.sleep(self.election_timeout / 20).await;
-            let _ = self
-                .runtime
-                .timeout(self.election_timeout / 5, comparison.changed.notified())
-                .await;
+            let _ =
+                self.runtime.timeout(self.election_timeout / 5, detector.changed.notified()).await;
         }
     }
 
-    /// A name may have led to a second cluster with the same IDs, and may be right again by now.
+    /// Disconnects from peers with a different origin. A host name may have resolved to a second
+    /// cluster with the same IDs, and may resolve correctly by now.
     fn disconnect_other_clusters(&self) {
-        let differences = self.comparison.standing().differences;
-        for difference in differences.iter().filter(|it| it.finding.kind() == Kind::Origin) {
-            self.transport.disconnect(difference.member.id);
+        let differences = self.detector.status().divergences;
+        for divergence in differences.iter().filter(|it| it.finding.kind() == Kind::Origin) {
+            self.transport.disconnect(divergence.member.id);
         }
     }
 
-    /// Sends a ping to each other member. The transport compares their answers.
-    fn ask_all(&self) {
-        let Comparison { members, own, .. } = &*self.comparison;
-        let differing = self.comparison.standing().differences.into_iter().map(|it| it.member);
-        let unlisted = differing.filter(|member| members.get(member.id).is_none());
+    /// Pings every other member. The transport compares the lineage summaries in the responses.
+    fn ping_all(&self) {
+        let DivergenceDetector { members, own, .. } = &*self.detector;
+        let diverged = self.detector.status().divergences.into_iter().map(|it| it.member);
+        let unlisted = diverged.filter(|member| members.get(member.id).is_none());
         let all = members.list().into_iter().chain(unlisted);
         for member in all.filter(|it| it.id != own.member_id && !it.peer_ur_ls.is_empty()) {
-            let ping = PeerRequest::of(Request::Ping(Default::default()));
+            let ping = PeerRequest::new(Request::Ping(Default::default()));
             let call = self.transport.call(members.target(member), ping, self.election_timeout * 2);
             let stop = self.stop.clone();
-            // Raft sends nothing to a member that differs, so it would never get this answer.
+            // Raft sends nothing to a diverged member, so only this ping can reveal a removal.
             self.runtime.spawn(async move {
                 if let Ok(PeerResponse { response: Some(Response::Error(status)), .. }) = call.await
                     && PeerError::from_wire(&status) == PeerError::Removed
@@ -110,22 +111,24 @@ impl Survey {
         }
     }
 
-    /// Stores the ledger, and stops the node if the operator has asked to replace its data.
-    fn use_disk(&self, has_job: Arc<AtomicBool>) {
-        let comparison = self.comparison.clone();
+    /// Persists the divergence log, and stops the node if the operator has requested that its data
+    /// be replaced.
+    fn submit_disk_job(&self, has_job: Arc<AtomicBool>) {
+        let detector = self.detector.clone();
         let backend = self.backend.clone();
         let stop = self.stop.clone();
         self.worker.submit(Box::new(move || {
-            let disk = comparison.platform.disk();
-            let mut state = comparison.state.lock();
-            let unsaved = std::mem::take(&mut state.is_unsaved).then(|| state.ledger.clone());
+            let disk = detector.platform.disk();
+            let mut state = detector.state.lock();
+            let unsaved =
+                std::mem::take(&mut state.is_unsaved).then(|| state.divergence_log.clone());
             drop(state);
-            // The next round tries again, for example when a full disk has room.
-            if unsaved.is_some_and(|ledger| ledger.store(&*disk).is_err()) {
-                comparison.state.lock().is_unsaved = true;
+            // The next round retries, for example once a full disk has space again.
+            if unsaved.is_some_and(|divergence_log| divergence_log.store(&*disk).is_err()) {
+                detector.state.lock().is_unsaved = true;
             }
-            if comparison.has_stopped_serving() && disk.open(REPLACE_FILE, false).is_ok() {
-                // If this fails, the log that is set aside has the last entries.
+            if detector.has_stopped_serving() && disk.open(REPLACE_FILE, false).is_ok() {
+                // If the flush fails, the quarantined log still has the last entries.
                 let _ = backend.flush();
                 stop.stop(StopReason::Damaged(format!("the file {REPLACE_FILE} was created")));
             }
@@ -133,12 +136,12 @@ impl Survey {
         }));
     }
 
-    /// Logs what has changed, and ends the watches of a member that has stopped serving.
-    fn tell(&self, logged: &mut Logged) {
-        let standing = self.comparison.standing();
-        let members: Vec<u64> = standing.differences.iter().map(|it| it.member.id).collect();
-        for found in
-            standing.differences.iter().filter(|it| !logged.members.contains(&it.member.id))
+    /// Logs changes of the divergence status, and cancels the watches if this member has stopped
+    /// serving.
+    fn log_changes(&self, logged: &mut LoggedStatus) {
+        let status = self.detector.status();
+        let members: Vec<u64> = status.divergences.iter().map(|it| it.member.id).collect();
+        for found in status.divergences.iter().filter(|it| !logged.members.contains(&it.member.id))
         {
             crate::log!(
                 error,
@@ -152,10 +155,10 @@ impl Survey {
             let remote_peer_id = format!("{member:x}");
             crate::log!(info, remote_peer_id, "the difference to a peer has ended");
         }
-        if standing.is_refusing && !logged.is_refusing {
+        if status.is_rejecting && !logged.is_rejecting {
             self.hub.wake_streams();
-            let open = standing.differences.iter().filter(|it| !it.is_outvoted);
-            let is_listed = |it: &Difference| self.comparison.members.get(it.member.id).is_some();
+            let open = status.divergences.iter().filter(|it| !it.is_outvoted);
+            let is_listed = |it: &Divergence| self.detector.members.get(it.member.id).is_some();
             let remedy = match open.clone().any(is_listed) {
                 true => "run `coracle ctl diagnose`",
                 false => UNLISTED_REMEDY,
@@ -167,15 +170,15 @@ impl Survey {
                 remedy,
                 "this member refuses clients, because no majority agrees with its data"
             );
-        } else if logged.is_refusing && !standing.is_refusing {
+        } else if logged.is_rejecting && !status.is_rejecting {
             crate::log!(info, "this member serves clients again");
         }
-        *logged = Logged { members, is_refusing: standing.is_refusing };
+        *logged = LoggedStatus { members, is_rejecting: status.is_rejecting };
     }
 }
 
 fn agreeing_with_all<'a>(
-    mut differences: impl Iterator<Item = &'a Difference> + Clone,
+    mut differences: impl Iterator<Item = &'a Divergence> + Clone,
 ) -> impl Iterator<Item = u64> {
     let first = differences.next().map(|it| it.agreeing.clone()).unwrap_or_default();
     first.into_iter().filter(move |id| differences.clone().all(|it| it.agreeing.contains(id)))

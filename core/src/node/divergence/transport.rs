@@ -1,4 +1,5 @@
-//! Adds this member's past to each request that it sends, and examines the past in each answer.
+//! Attaches this member's lineage summary to each outgoing request, and checks the summary in each
+//! response.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -6,75 +7,78 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::{Comparison, Verdict, only_asks};
+use super::{DivergenceDetector, PeerVerdict, is_read_only};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
-use crate::platform::{Mismatch, PeerTarget, Transport, TransportError};
+use crate::platform::{PeerMismatch, PeerTarget, Transport, TransportError};
 use crate::raft::PeerError;
 
-/// The transport of a running node.
-pub(in crate::node) struct ComparingTransport {
-    pub comparison: Arc<Comparison>,
-    pub below: Arc<dyn Transport>,
+/// Wraps the peer transport of a running node with divergence detection.
+pub(in crate::node) struct DivergenceTransport {
+    pub detector: Arc<DivergenceDetector>,
+    pub inner: Arc<dyn Transport>,
 }
 
-impl Transport for ComparingTransport {
+impl Transport for DivergenceTransport {
     fn call(
         &self,
         target: PeerTarget,
         mut request: PeerRequest,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
-        let comparison = self.comparison.clone();
+        let detector = self.detector.clone();
         let member = target.id;
-        // This may be a copy, and the members that it has given up may still run with the original.
-        // Those of older releases would take its connection for the original's.
-        if comparison.lost.contains(&member) {
+        // This data directory may be a copy, and the members that `--force-new-cluster` dropped may
+        // still run with the original. Older releases would mistake this connection for the
+        // original's.
+        if detector.lost_members.contains(&member) {
             let text = "--force-new-cluster has given this member up".to_owned();
             return Box::pin(ready(Err(TransportError::Unreachable(text))));
         }
-        let passes = request.request.as_ref().is_some_and(only_asks);
+        let passes = request.request.as_ref().is_some_and(is_read_only);
         let is_write = matches!(request.request, Some(Request::Propose(_)));
         let is_snapshot = matches!(request.request, Some(Request::Snapshot(_)));
-        let verdict = match is_snapshot && comparison.is_refusing() {
-            true => Verdict::Differs,
-            false => comparison.verdict_about(member),
+        let verdict = match is_snapshot && detector.is_rejecting() {
+            true => PeerVerdict::Diverged,
+            false => detector.verdict_about(member),
         };
-        if let Some(refusal) = verdict.refusal().filter(|_| !passes) {
-            return Box::pin(ready(Err(TransportError::Refused(Mismatch::Other(
-                refusal.to_string(),
+        if let Some(rejection) = verdict.rejection().filter(|_| !passes) {
+            return Box::pin(ready(Err(TransportError::Refused(PeerMismatch::Other(
+                rejection.to_string(),
             )))));
         }
-        request.past = Some(comparison.past_for(member));
-        let call = self.below.call(target, request, timeout);
+        request.past = Some(detector.summary_for(member));
+        let call = self.inner.call(target, request, timeout);
         Box::pin(async move {
-            let answer = call.await?;
-            if answer.past.is_none() {
-                comparison.note_older_release(member);
+            let response = call.await?;
+            if response.past.is_none() {
+                detector.record_older_release(member);
             }
-            let verdict = comparison.examine(member, answer.past.as_deref());
-            // An answer changes no committed entry, so it need not be complete.
-            match verdict.refusal().filter(|_| !passes && verdict != Verdict::Incomplete) {
-                None => Ok(answer),
-                // The leader may have carried the write out.
-                Some(refusal) if is_write => Err(TransportError::Broken(refusal.to_string())),
-                Some(refusal) => Err(TransportError::Refused(Mismatch::Other(refusal.to_string()))),
+            let verdict = detector.check_summary(member, response.past.as_deref());
+            // A response changes no committed entry, so an incomplete summary is acceptable.
+            match verdict.rejection().filter(|_| !passes && verdict != PeerVerdict::Incomplete) {
+                None => Ok(response),
+                // The leader may already have executed the write.
+                Some(rejection) if is_write => Err(TransportError::Broken(rejection.to_string())),
+                Some(rejection) => {
+                    Err(TransportError::Refused(PeerMismatch::Other(rejection.to_string())))
+                }
             }
         })
     }
 
     fn disconnect(&self, member: u64) {
-        self.below.disconnect(member);
+        self.inner.disconnect(member);
     }
 }
 
-impl Verdict {
-    pub(in crate::node) fn refusal(self) -> Option<PeerError> {
+impl PeerVerdict {
+    pub(in crate::node) fn rejection(self) -> Option<PeerError> {
         match self {
-            Verdict::Accept => None,
-            Verdict::Differs => Some(PeerError::Differs),
-            Verdict::Incomplete => Some(PeerError::NeedsTerms),
-            Verdict::Wiped => Some(PeerError::Repairing),
+            PeerVerdict::Accept => None,
+            PeerVerdict::Diverged => Some(PeerError::Differs),
+            PeerVerdict::Incomplete => Some(PeerError::NeedsTerms),
+            PeerVerdict::Wiped => Some(PeerError::Repairing),
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::api::coraclepb::Status;
 use crate::error::Error;
 
-/// An error as members send it to each other.
-pub(in crate::node) fn status(error: &Error) -> Status {
+/// Converts an error to the wire format used between members.
+pub(in crate::node) fn to_wire_status(error: &Error) -> Status {
     Status { code: error.code() as u32, message: error.message().to_owned() }
 }

@@ -11,7 +11,7 @@ use crate::sync::Mutex;
 /// Why a node stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// Storage failed or an invariant broke: the process must end with an error.
+    /// Storage failed or an invariant was violated: the process must exit with an error.
     Fatal(String),
     /// A file is damaged. The host should start the node again, and
     /// [repair](crate::node::Repair) it.
@@ -22,14 +22,14 @@ pub enum StopReason {
     Shutdown,
 }
 
-/// Stops once; later reasons are ignored.
+/// A one-shot stop signal. Only the first reason is kept.
 #[derive(Default)]
 pub(crate) struct StopSignal {
-    state: Mutex<State>,
+    state: Mutex<StopState>,
 }
 
 #[derive(Default)]
-struct State {
+struct StopState {
     reason: Option<StopReason>,
     waiters: Vec<oneshot::Sender<()>>,
 }
@@ -92,7 +92,7 @@ impl Spawner {
         self.spawn(task(part.clone()));
     }
 
-    /// All tasks have one type here, so that this code is compiled once.
+    /// Takes a boxed task, so that this code is not monomorphized for each task type.
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         let stop = self.stop.clone();
         self.runtime.spawn(async move {

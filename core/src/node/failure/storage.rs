@@ -13,51 +13,52 @@ use crate::notify::Notify;
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
-/// Decides what a running node does about a failure of its storage.
-pub(in crate::node) struct Healing {
-    pub is_on: bool,
+/// Decides whether a running node stops or repairs itself when its storage fails.
+pub(in crate::node) struct StorageFailurePolicy {
+    pub is_enabled: bool,
     pub platform: Arc<dyn Platform>,
     pub clock: Clock,
     pub members: Arc<Members>,
     stop: Arc<StopSignal>,
-    /// The worst damage that reads have met, until a repair takes it.
-    pub found: Mutex<Option<Fatal>>,
+    /// The most severe corruption that reads have reported, until a repair picks it up.
+    pub pending_failure: Mutex<Option<Fatal>>,
     pub wake: Notify,
     pub is_repairing: AtomicBool,
-    /// When the backend's worker last finished a regular job.
-    pub worker_seen: Mutex<Option<Duration>>,
+    /// When the backend's worker last finished a periodic job. Used to detect a hung disk.
+    pub worker_alive_at: Mutex<Option<Duration>>,
 }
 
-impl Healing {
+impl StorageFailurePolicy {
     pub(in crate::node) fn new(
         config: &NodeConfig,
         platform: &Arc<dyn Platform>,
         members: &Arc<Members>,
         stop: &Arc<StopSignal>,
-    ) -> Arc<Healing> {
-        Arc::new(Healing {
-            is_on: config.self_healing,
+    ) -> Arc<StorageFailurePolicy> {
+        Arc::new(StorageFailurePolicy {
+            is_enabled: config.self_healing,
             platform: platform.clone(),
-            clock: Clock::of(platform),
+            clock: Clock::from_platform(platform),
             members: members.clone(),
             stop: stop.clone(),
-            found: Mutex::default(),
+            pending_failure: Mutex::default(),
             wake: Notify::default(),
             is_repairing: AtomicBool::new(false),
-            worker_seen: Mutex::default(),
+            worker_alive_at: Mutex::default(),
         })
     }
 
-    /// Stops the node at once.
+    /// Stops the node immediately: for a restart and repair if self-healing can fix `fatal`,
+    /// otherwise for good.
     pub(in crate::node) fn fail(&self, fatal: Fatal) {
         if let Some(StopReason::Damaged(_)) = self.stop.reason() {
             return;
         }
-        // After a flush has met damage, the backend only reports that it has failed before.
-        let follows_damage = self.is_repairing() && matches!(fatal, Fatal::Backend(_));
-        let may_heal = self.is_on && self.members.list().len() > 1;
-        if may_heal
-            && (fatal.damage().is_some() || follows_damage)
+        // After a flush has hit corruption, the backend only reports that it has failed before.
+        let follows_corruption = self.is_repairing() && matches!(fatal, Fatal::Backend(_));
+        let may_repair = self.is_enabled && self.members.list().len() > 1;
+        if may_repair
+            && (fatal.corruption().is_some() || follows_corruption)
             && journal::allow_repair(&*self.platform)
         {
             journal::record_repair(
@@ -72,16 +73,16 @@ impl Healing {
         self.stop.stop(StopReason::Fatal(fatal.to_string()));
     }
 
-    /// Takes the failure of a read, which has left the state in memory intact. Returns the error
-    /// for the client.
+    /// Handles a failed read, which has left the in-memory state intact. Returns the error for the
+    /// client.
     pub(in crate::node) fn report(&self, fatal: Fatal) -> Error {
-        if !self.is_on || fatal.damage().is_none() {
+        if !self.is_enabled || fatal.corruption().is_none() {
             self.fail(fatal);
             return Error::Stopped;
         }
-        let mut found = self.found.lock();
-        if found.as_ref().and_then(Fatal::damage) < fatal.damage() {
-            *found = Some(fatal);
+        let mut pending_failure = self.pending_failure.lock();
+        if pending_failure.as_ref().and_then(Fatal::corruption) < fatal.corruption() {
+            *pending_failure = Some(fatal);
         }
         self.is_repairing.store(true, Ordering::Relaxed);
         self.wake.notify();
@@ -89,13 +90,13 @@ impl Healing {
         Error::Other(Code::Unavailable, text.to_owned())
     }
 
-    /// After a failed read of the storage, stops the node or has it repair the damage.
+    /// Converts the result of a storage read. On failure, stops the node or schedules a repair.
     pub(in crate::node) fn or_stop<T>(&self, result: Result<T, Fatal>) -> Result<T, Error> {
         result.map_err(|fatal| self.report(fatal))
     }
 
-    pub(in crate::node) fn worker_seen(&self) -> Option<Duration> {
-        *self.worker_seen.lock()
+    pub(in crate::node) fn worker_alive_at(&self) -> Option<Duration> {
+        *self.worker_alive_at.lock()
     }
 
     pub(in crate::node) fn is_repairing(&self) -> bool {

@@ -1,16 +1,16 @@
-//! What a node knows about itself without asking another member: for `/health`, `/metrics` and
+//! A node's local status, which needs no request to another member: for `/health`, `/metrics` and
 //! logs.
 
 use crate::api::etcdserverpb::AlarmMember;
-use crate::meters::Histogram;
+use crate::metrics::Histogram;
 use crate::trace::Role;
 
-/// A node's view of itself and its cluster at one moment.
+/// A point-in-time view of a node and its cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeInfo {
     pub member_id: u64,
     pub cluster_id: u64,
-    /// 0 if no leader is known.
+    /// The leader's member ID; 0 if no leader is known.
     pub leader: u64,
     pub term: u64,
     pub committed: u64,
@@ -20,15 +20,16 @@ pub struct NodeInfo {
     pub alarms: Vec<AlarmMember>,
     pub db_size: u64,
     pub db_size_in_use: u64,
-    /// What the database's files really take on the disk.
+    /// The actual disk usage of the database's files.
     pub db_disk_bytes: u64,
-    /// The free space on that disk, if the host knows it.
+    /// The free space on the database's disk, if the host knows it.
     pub disk_free_bytes: Option<u64>,
-    /// Negative if there is no quota. Alerts divide by it, and any size would exceed a quota of 0.
+    /// The backend quota in bytes. Without a quota it is negative rather than 0, because alerts
+    /// divide by it, and any size would exceed 0.
     pub db_quota: i64,
     pub revision: i64,
     pub auth_revision: u64,
-    /// -1 if the store was never compacted.
+    /// The revision of the last compaction; -1 if the store was never compacted.
     pub compact_revision: i64,
     pub keys: u64,
     pub leases: u64,
@@ -46,19 +47,19 @@ pub struct NodeInfo {
     pub watch_events: u64,
     pub put_bytes: u64,
     pub compacted_keys: u64,
-    /// Readers of the backend's file at this moment.
+    /// The number of open readers of the backend's file.
     pub open_reads: u64,
     pub wal_fsync: Histogram,
     pub wal_write: Histogram,
     pub wal_bytes_written: u64,
 }
 
-/// A node's place in Raft and in the store at one moment.
+/// A node's current Raft and store progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeProgress {
     pub role: Role,
     pub term: u64,
-    /// The last leader that Raft knows of, which may no longer answer.
+    /// The last leader that Raft knows of, which may be unreachable by now.
     pub leader: Option<u64>,
     pub last_log_index: u64,
     pub committed: u64,

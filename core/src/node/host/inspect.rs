@@ -1,28 +1,30 @@
-//! What a console shows besides etcd's API. Each method with a [`Caller`] tells only what that
-//! caller could also find out with ranges and watches, at a higher cost.
+//! Queries for the console that go beyond etcd's API. A method that takes a [`Caller`] reveals only
+//! what that caller could also learn from ranges and watches, at a higher cost.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::moment::{CLIENT_TOLERANCE, Moment, MomentRequest, check_next_write};
+use coracle_api::moment::{MAX_CLIENT_SKEW_MS, Moment, MomentRequest, check_next_write};
 
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, ReportRequest};
-use crate::apply::Applier;
-use crate::auth::{Caller, Identity, Rights};
+use crate::apply::ReplicatedState;
+use crate::auth::{Caller, Identity, Permissions};
 use crate::error::{Code, Error};
 use crate::key_range::{Interval, KeyRange};
-use crate::mvcc::{LatestEvents, PastScan, Revision, Sought, Summary, Usage, UsageScan, Weight};
-use crate::node::failure::storage::Healing;
+use crate::mvcc::{
+    ChangeQuery, ChangeScan, ChangeSummary, LatestEvents, RangeSize, Revision, Usage, UsageScan,
+};
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::peers::client::PeerClient;
 use crate::node::peers::cluster_clock::ClusterClock;
 use crate::node::peers::contacts::Contacts;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::platform::{Clock, Platform, TransportError, yield_now};
 use crate::raft::LogStore;
 use crate::trace::Change;
@@ -32,13 +34,13 @@ pub struct Inspector {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
     contacts: Arc<Contacts>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     authenticator: Arc<Authenticator>,
     platform: Arc<dyn Platform>,
     pub(in crate::node) clock: Clock,
-    pub(in crate::node) state: Arc<Applier>,
+    pub(in crate::node) state: Arc<ReplicatedState>,
     log: LogStore,
-    healing: Arc<Healing>,
+    failure_policy: Arc<StorageFailurePolicy>,
 }
 
 impl Inspector {
@@ -47,44 +49,50 @@ impl Inspector {
             peers: path.peers.clone(),
             cluster_clock: path.cluster_clock.clone(),
             contacts: path.contacts.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             authenticator: path.authenticator.clone(),
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
             state: handles.state.clone(),
             log: handles.log.clone(),
-            healing: handles.healing.clone(),
+            failure_policy: handles.failure_policy.clone(),
         })
     }
 
-    /// The caller's rights on keys; `None` if it may do everything.
-    pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
-        let rights =
-            self.state.auth.current_rights(&self.authenticator.identify_for_status(by).await?)?;
+    /// The caller's key permissions; `None` if they are unrestricted.
+    pub async fn permissions(&self, by: &Caller) -> Result<Option<Arc<Permissions>>, Error> {
+        let rights = self
+            .state
+            .auth
+            .current_permissions(&self.authenticator.identify_for_status(by).await?)?;
         Ok(rights.filter(|rights| !rights.is_admin()))
     }
 
     /// The parts of `within` that the caller may read, in order.
-    pub async fn readable(&self, by: &Caller, within: Interval) -> Result<Vec<Interval>, Error> {
+    pub async fn readable_ranges(
+        &self,
+        by: &Caller,
+        within: Interval,
+    ) -> Result<Vec<Interval>, Error> {
         self.readable_by(&self.authenticator.identify(by).await?, within)
     }
 
     fn readable_by(&self, who: &Identity, within: Interval) -> Result<Vec<Interval>, Error> {
-        Ok(match self.state.auth.current_rights(who)? {
-            Some(rights) if !rights.is_admin() => rights.readable(&within),
+        Ok(match self.state.auth.current_permissions(who)? {
+            Some(rights) if !rights.is_admin() => rights.readable_intervals(&within),
             _ => vec![within],
         })
     }
 
-    /// Sums up past changes of the keys in `within` that the caller may read, the newest first.
-    pub async fn past(
+    /// Summarizes past changes to the keys in `within` that the caller may read, newest first.
+    pub async fn change_summaries(
         &self,
         by: &Caller,
         within: Interval,
-        sought: Sought,
-    ) -> Result<Vec<Summary>, Error> {
+        sought: ChangeQuery,
+    ) -> Result<Vec<ChangeSummary>, Error> {
         let who = self.authenticator.identify(by).await?;
-        let mut scan = PastScan::new(&self.state.store, self.readable_by(&who, within)?, sought);
+        let mut scan = ChangeScan::new(&self.state.store, self.readable_by(&who, within)?, sought);
         while !scan.step(&self.state.store) {
             yield_now().await;
         }
@@ -103,7 +111,7 @@ impl Inspector {
         Ok(self.state.store.changes_of_key(key, before, limit))
     }
 
-    /// The latest `limit` events after the revision `after` of the keys in `within` that the caller
+    /// The latest `limit` events after revision `after`, for the keys in `within` that the caller
     /// may read.
     pub async fn latest_events(
         &self,
@@ -114,7 +122,8 @@ impl Inspector {
     ) -> Result<LatestEvents, Error> {
         let who = self.authenticator.identify(by).await?;
         let ranges = self.readable_by(&who, within)?;
-        let events = self.healing.or_stop(self.state.store.latest_events(&ranges, after, limit))?;
+        let events =
+            self.failure_policy.or_stop(self.state.store.latest_events(&ranges, after, limit))?;
         self.state.auth.check_unchanged(&who).map(|()| events)
     }
 
@@ -123,7 +132,7 @@ impl Inspector {
         let who = self.authenticator.identify(by).await?;
         let ranges = self.readable_by(&who, (Bytes::new(), None))?;
         let mut scan = UsageScan::new(&self.state.store, ranges, is_exact);
-        while !self.healing.or_stop(scan.step(&self.state.store))? {
+        while !self.failure_policy.or_stop(scan.step(&self.state.store))? {
             yield_now().await;
         }
         self.state.auth.check_unchanged(&who).map(|()| scan.finish())
@@ -135,38 +144,38 @@ impl Inspector {
         self.log.tail(count)
     }
 
-    /// For how long the log's current write has been waiting for the disk.
+    /// How long the current log write has been waiting for the disk.
     pub fn log_stalled_for(&self) -> Duration {
         self.log.stalled_for()
     }
 
-    /// Sends `question` to the host of `member`. Neither an answer nor its absence affects what
-    /// this node does.
-    pub async fn ask_host(
+    /// Sends `query` to the host of `member`. Neither the response nor its absence affects this
+    /// node's behaviour.
+    pub async fn query_host(
         &self,
         member: u64,
-        question: Bytes,
+        query: Bytes,
         timeout: Duration,
     ) -> Result<Option<Bytes>, TransportError> {
         let unknown = || TransportError::Unreachable(format!("member {member:x} is not known"));
         let target = self.state.members.target(self.state.members.get(member).ok_or_else(unknown)?);
-        let request = Some(Request::Report(ReportRequest { question }));
+        let request = Some(Request::Report(ReportRequest { question: query }));
         let call = self.platform.transport().call(
             target,
             PeerRequest { request, ..Default::default() },
             timeout,
         );
-        let answer = call.await?;
-        self.contacts.answered(member, self.clock.now());
-        Ok(match answer.response {
-            Some(Response::Report(answer)) => Some(answer),
+        let reply = call.await?;
+        self.contacts.record_response(member, self.clock.now());
+        Ok(match reply.response {
+            Some(Response::Report(reply)) => Some(reply),
             _ => None,
         })
     }
 
-    /// Asks the host of `member` to describe it. `None` if that member answers, but has no report:
-    /// a release before the console takes this request for an empty one.
-    pub async fn report_of(
+    /// Requests a status report from the host of `member`. `None` if the member responds without a
+    /// report: releases that predate the console treat this request as an empty one.
+    pub async fn fetch_report(
         &self,
         member: u64,
         timeout: Duration,
@@ -183,11 +192,12 @@ impl Inspector {
         )
     }
 
-    /// Finds a revision and its time. Every user may ask, as every response tells the revision.
+    /// Looks up a revision by time, or the time of a revision. Any user may call this, since every
+    /// response header reveals the revision anyway.
     pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
         self.authenticator.require_user(by).await?;
         if !request.serializable {
-            self.reader.linearize().await?;
+            self.read_index.linearize().await?;
         }
         let Some(at) = request.unix_millis else {
             let newest = self
@@ -205,21 +215,26 @@ impl Inspector {
             .cluster_clock
             .cluster_time()
             .max(self.state.timeline.position().map_or(0, |it| it.unix_millis));
-        if at > latest.saturating_add(CLIENT_TOLERANCE) {
+        if at > latest.saturating_add(MAX_CLIENT_SKEW_MS) {
             let text = "that time is in the future; check the date and the time zone";
             return Err(Error::Other(Code::OutOfRange, text.to_owned()));
         }
-        let revision = self.healing.or_stop(self.state.timeline.revision_at(at))??;
+        let revision = self.failure_policy.or_stop(self.state.timeline.revision_at(at))??;
         if let Ok(next) = self.cluster_clock.time_of(revision + 1) {
             check_next_write(at, next, self.cluster_clock.cluster_time())?;
         }
         Ok(Moment { revision, unix_millis: self.cluster_clock.time_of(revision).ok() })
     }
 
-    /// Measures a range of this member's store, without a check of rights. Its values are read only
-    /// until they have more than `value_bytes`.
-    pub fn weigh(&self, key: &[u8], range_end: &[u8], value_bytes: usize) -> Result<Weight, Error> {
-        self.healing
-            .or_stop(self.state.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
+    /// Measures the size of a range in the local store, without a permission check. Stops reading
+    /// values once they exceed `value_bytes`.
+    pub fn measure_range(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+        value_bytes: usize,
+    ) -> Result<RangeSize, Error> {
+        self.failure_policy
+            .or_stop(self.state.store.view().measure(&KeyRange::new(key, range_end), value_bytes))?
     }
 }

@@ -1,5 +1,5 @@
-//! Lets a host display the state of its node. These calls check no permissions, change nothing, and
-//! are neither counted nor traced.
+//! Introspection, for a host that displays the state of its node. These calls check no permissions,
+//! change nothing, and are neither counted in metrics nor traced.
 
 use bytes::Bytes;
 
@@ -12,19 +12,19 @@ use crate::lease::LeaseView;
 impl Inspector {
     /// Reads keys of this member's store. Also returns the revision of the last compaction, or 0 if
     /// there was none.
-    pub fn look_at_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {
+    pub fn peek_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {
         let view = self.state.store.view();
         let found = view.range(request);
-        // A damaged store stops the member when a client reads it, not here.
+        // A corrupt store stops the member when a client reads it, not here.
         let found = found.map_err(|fatal| Error::Other(Code::Internal, fatal.to_string()))??;
         Ok((found, view.compact_revision().max(0)))
     }
 
-    /// Returns a change of `revision`: its last one, unless it has very many. Returns `None` if
-    /// that has been compacted or cannot be read.
-    pub fn look_at_change(&self, revision: i64) -> Option<Event> {
-        const SEARCHED: u32 = 128;
-        let mut events = self.state.store.events_of(revision, 0..SEARCHED).ok()?.ok()?;
+    /// Returns one change made at `revision`: the last one, unless there are very many. Returns
+    /// `None` if the revision is compacted or cannot be read.
+    pub fn peek_change(&self, revision: i64) -> Option<Event> {
+        const MAX_EVENTS_READ: u32 = 128;
+        let mut events = self.state.store.events_of(revision, 0..MAX_EVENTS_READ).ok()?.ok()?;
         events.pop().map(|it| it.event)
     }
 
@@ -37,12 +37,12 @@ impl Inspector {
     }
 
     /// Returns one of the keys of a lease.
-    pub fn look_at_key_of_lease(&self, id: i64) -> Option<Bytes> {
+    pub fn peek_lease_key(&self, id: i64) -> Option<Bytes> {
         self.state.lessor.first_key_from(id, &[])
     }
 
     /// Returns all leases. Only the leader knows how much time they have left.
-    pub fn look_at_leases(&self) -> Vec<LeaseView> {
-        self.state.lessor.look(self.clock.now())
+    pub fn peek_leases(&self) -> Vec<LeaseView> {
+        self.state.lessor.inspect(self.clock.now())
     }
 }

@@ -7,34 +7,34 @@ use std::time::Duration;
 use super::info::{NodeInfo, NodeProgress};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::cluster::{MemberIdentity, Version};
-use crate::meters::Histogram;
-use crate::node::divergence::{Comparison, Standing};
+use crate::metrics::Histogram;
+use crate::node::divergence::{DivergenceDetector, DivergenceStatus};
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
-use crate::node::peers::contacts::{Contact, Contacts};
+use crate::node::peers::contacts::{Contacts, PeerContact};
 use crate::node::replication::commit_stall::CommitMonitor;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
 use crate::raft::storage::log::LogMetrics;
-use crate::raft::{LogStore, RaftGroup, StateMachineShared};
+use crate::raft::{LogStore, RaftGroup, StateMachineContext};
 
-/// Reads the state and the counters of this member, without a check of permissions.
+/// Reads the state and the counters of this member, without checking permissions.
 pub struct Reporter {
     commit_monitor: Arc<CommitMonitor>,
     contacts: Arc<Contacts>,
     leader: Arc<LeaderTracker>,
     proposer: Arc<Proposer>,
     identity: MemberIdentity,
-    state: Arc<Applier>,
+    state: Arc<ReplicatedState>,
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
-    comparison: Arc<Comparison>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
+    divergence: Arc<DivergenceDetector>,
 }
 
 impl Reporter {
@@ -53,14 +53,14 @@ impl Reporter {
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
-            comparison: handles.comparison.clone(),
+            leader_state: handles.leader_state.clone(),
+            divergence: handles.divergence.clone(),
         })
     }
 
     /// This node's view of itself and its cluster.
     pub fn info(&self) -> NodeInfo {
-        let role = self.leadership.role();
+        let role = self.leader_state.role();
         let status = self.consensus.status();
         let log = self.log.metrics();
         let watches = self.state.hub.stats();
@@ -87,7 +87,7 @@ impl Reporter {
             leases: self.state.lessor.count() as u64,
             watchers: watches.watchers as u64,
             watch_streams: watches.streams as u64,
-            leader_changes_seen: self.leadership.changes_seen(),
+            leader_changes_seen: self.leader_state.changes_seen(),
             proposals_pending: self.proposer.pending(),
             proposals_failed: self.proposer.failed(),
             puts: operations.puts,
@@ -100,25 +100,25 @@ impl Reporter {
             put_bytes: operations.put_bytes,
             compacted_keys: self.state.store.compacted_keys(),
             open_reads: self.state.backend.open_reads(),
-            wal_fsync: doubling(log.fsync_buckets, log.fsyncs, log.fsync_time),
-            wal_write: doubling(log.write_buckets, log.writes, log.write_time),
+            wal_fsync: cumulative_histogram(log.fsync_buckets, log.fsyncs, log.fsync_time),
+            wal_write: cumulative_histogram(log.write_buckets, log.writes, log.write_time),
             wal_bytes_written: log.written_bytes,
         }
     }
 
-    /// The members whose data differs from this one's, and whether it therefore refuses clients.
-    pub fn standing(&self) -> Standing {
-        self.comparison.standing()
+    /// The members that have diverged from this one, and whether it therefore rejects clients.
+    pub fn divergence_status(&self) -> DivergenceStatus {
+        self.divergence.status()
     }
 
     /// The members that were removed from the cluster.
-    pub fn removed(&self) -> Vec<u64> {
+    pub fn removed_members(&self) -> Vec<u64> {
         self.state.members.removed()
     }
 
-    /// This node's position in Raft and in the store; cheap enough to ask for after every step.
+    /// This node's Raft and store progress. Cheap enough to poll after every step.
     pub fn progress(&self) -> NodeProgress {
-        let role = self.leadership.role();
+        let role = self.leader_state.role();
         let progress = self.consensus.progress();
         NodeProgress {
             role: role.state,
@@ -142,8 +142,8 @@ impl Reporter {
         self.commit_monitor.cannot_commit()
     }
 
-    /// `None` until the first probe of `peer` has ended.
-    pub fn contact(&self, peer: u64) -> Option<Contact> {
+    /// The probe status of `peer`; `None` until its first probe has completed.
+    pub fn contact(&self, peer: u64) -> Option<PeerContact> {
         self.contacts.contact(peer)
     }
 
@@ -151,13 +151,14 @@ impl Reporter {
         self.state.members.get(self.identity.member_id).is_some_and(|member| member.is_learner)
     }
 
-    /// The version in whose format this member keeps its state: the cluster's, once that is known.
+    /// The storage version of this member's state: the cluster version, once that is known.
     pub fn storage_version(&self) -> String {
         let known = self.cluster_version().filter(|version| *version > OLDEST_VERSION);
-        known.unwrap_or(OWN_VERSION).full()
+        known.unwrap_or(OWN_VERSION).to_semver()
     }
 
-    /// The version that all members can speak; `None` until the first leader has recorded it.
+    /// The cluster version, which all members support; `None` until the first leader has recorded
+    /// it.
     pub fn cluster_version(&self) -> Option<Version> {
         self.state.version.get()
     }
@@ -172,7 +173,7 @@ impl Reporter {
         self.state.members.protocol.get()
     }
 
-    /// The number of keys that live.
+    /// The number of live keys.
     pub fn key_count(&self) -> usize {
         self.state.store.key_count() as usize
     }
@@ -182,9 +183,13 @@ impl Reporter {
     }
 }
 
-/// Converts a histogram of the log. Its bounds start at 1 ms and double, and each of its buckets
-/// excludes the ones before it.
-fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Histogram {
+/// Converts a histogram from the log's metrics to a cumulative one. The bucket bounds start at 1 ms
+/// and double.
+fn cumulative_histogram(
+    counts: [u64; LogMetrics::BUCKETS],
+    count: u64,
+    sum: Duration,
+) -> Histogram {
     let mut seen = 0;
     let mut bound = 0.001;
     let mut buckets = Vec::with_capacity(counts.len());

@@ -10,19 +10,19 @@ use std::task::{Context, Poll, Waker};
 use crate::raft::Role;
 use crate::sync::Mutex;
 
-/// The last known [`Role`], kept current by `RoleMonitor::take_role`.
+/// The last known [`Role`], kept current by `RoleMonitor::update_role`.
 #[derive(Default)]
-pub(crate) struct Leadership {
+pub(crate) struct LeaderState {
     role: Mutex<Role>,
     term: AtomicU64,
     changes_seen: AtomicU64,
     waiters: Mutex<Waiters>,
-    /// When a quorum last answered the leader, according to the leader's messages, in milliseconds
-    /// of the host's monotonic time.
-    pub(in crate::node) heard_millis: AtomicU64,
+    /// When a quorum last responded to the leader, according to the leader's messages, in
+    /// milliseconds of the host's monotonic time.
+    pub(in crate::node) quorum_ack_millis: AtomicU64,
 }
 
-impl Leadership {
+impl LeaderState {
     pub(crate) fn role(&self) -> Role {
         *self.role.lock()
     }
@@ -35,7 +35,8 @@ impl Leadership {
         self.changes_seen.load(Ordering::Relaxed)
     }
 
-    /// Stores a new role and wakes the tasks that wait for one; returns the former role.
+    /// Stores a new role and wakes the tasks that wait for a role change. Returns the previous
+    /// role.
     pub(crate) fn update(&self, role: Role) -> Role {
         let former = std::mem::replace(&mut *self.role.lock(), role);
         self.term.store(role.term, Ordering::Relaxed);
@@ -58,74 +59,77 @@ impl Leadership {
         woken.into_values().for_each(Waker::wake);
     }
 
-    /// Returns at the next change of role, or [`Leadership::wake`], after this call.
+    /// Returns at the next change of role, or [`LeaderState::wake`], after this call.
     pub(crate) fn changed(&self) -> RoleChanged<'_> {
-        RoleChanged { leadership: self, seen: self.waiters.lock().changes, ticket: None }
+        RoleChanged {
+            leader_state: self,
+            changes_at_start: self.waiters.lock().changes,
+            waiter_id: None,
+        }
     }
 }
 
-/// The tasks that wait for a change of role. Every pending proposal may be one, and most of them
-/// give up and come back again and again, so adding and removing one costs only the logarithm of
-/// their number.
+/// The tasks that wait for a role change. Every pending proposal may be a waiter, and most of them
+/// time out and register again repeatedly, so insertion and removal are O(log n).
 #[derive(Default)]
 struct Waiters {
-    /// Changes of role so far.
+    /// The number of role changes so far.
     changes: u64,
-    next_ticket: u64,
-    /// In the order of their tickets.
+    next_waiter_id: u64,
+    /// The wakers by waiter ID, in registration order.
     wakers: BTreeMap<u64, Waker>,
 }
 
-/// Ends at the next change of role.
+/// A future that completes at the next role change.
 pub(crate) struct RoleChanged<'a> {
-    leadership: &'a Leadership,
-    /// The number of changes when this future was made.
-    seen: u64,
-    ticket: Option<u64>,
+    leader_state: &'a LeaderState,
+    /// The number of role changes when this future was created.
+    changes_at_start: u64,
+    waiter_id: Option<u64>,
 }
 
 impl Future for RoleChanged<'_> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut waiters = self.leadership.waiters.lock();
-        if waiters.changes != self.seen {
+        let mut waiters = self.leader_state.waiters.lock();
+        if waiters.changes != self.changes_at_start {
             return Poll::Ready(());
         }
-        let ticket = self.ticket.unwrap_or(waiters.next_ticket);
-        if self.ticket.is_none() {
-            waiters.next_ticket += 1;
+        let waiter_id = self.waiter_id.unwrap_or(waiters.next_waiter_id);
+        if self.waiter_id.is_none() {
+            waiters.next_waiter_id += 1;
         }
-        waiters.wakers.insert(ticket, context.waker().clone());
+        waiters.wakers.insert(waiter_id, context.waker().clone());
         drop(waiters);
-        self.ticket = Some(ticket);
+        self.waiter_id = Some(waiter_id);
         Poll::Pending
     }
 }
 
 impl Drop for RoleChanged<'_> {
     fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
-            self.leadership.waiters.lock().wakers.remove(&ticket);
+        if let Some(waiter_id) = self.waiter_id {
+            self.leader_state.waiters.lock().wakers.remove(&waiter_id);
         }
     }
 }
 
 /// Decides when a member has lost its leader: after three election timeouts without one. Streams
-/// that require a leader end then, as in etcd (W-06).
+/// that require a leader are then cancelled, as in etcd (W-06).
 #[derive(Default)]
-pub struct LeaderLoss {
+pub struct LeaderLossDetector {
     misses: u32,
 }
 
-impl LeaderLoss {
-    /// How many times per election timeout [`LeaderLoss::look`] is called.
-    pub const LOOKS_PER_TIMEOUT: u32 = 10;
+impl LeaderLossDetector {
+    /// How many times per election timeout [`LeaderLossDetector::check`] is called.
+    pub const CHECKS_PER_TIMEOUT: u32 = 10;
 
-    /// Records whether there is a leader now. Returns whether it is lost.
-    pub fn look(&mut self, has_leader: bool) -> bool {
+    /// Records whether there is a leader now. Returns whether the leader counts as lost.
+    pub fn check(&mut self, has_leader: bool) -> bool {
         self.misses = if has_leader { 0 } else { self.misses.saturating_add(1) };
-        self.misses >= 3 * Self::LOOKS_PER_TIMEOUT
+        self.misses >= 3 * Self::CHECKS_PER_TIMEOUT
     }
 }
 
@@ -138,7 +142,7 @@ mod tests {
 
     #[test]
     fn waiting_tasks_are_woken_once_and_removed_when_dropped() {
-        let leadership = Leadership::default();
+        let leadership = LeaderState::default();
         let mut context = Context::from_waker(noop_waker_ref());
         let mut waiting: Vec<_> = (0..1_000).map(|_| leadership.changed()).collect();
         for _ in 0..3 {

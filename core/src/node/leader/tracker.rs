@@ -1,4 +1,4 @@
-//! Whether there is a leader that works, and waits that end when the leader changes.
+//! Tracks whether there is a live leader, and provides waits that end on a leader change.
 
 use std::future::Future;
 use std::pin::pin;
@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use super::state::{LeaderLoss, Leadership};
+use super::state::{LeaderLossDetector, LeaderState};
 use crate::error::Error;
 use crate::node::config::NodeConfig;
 use crate::node::failure::stop::StopSignal;
 use crate::platform::{Clock, Runtime};
 use crate::raft::RaftGroup;
 
-/// Pause before a refused proposal is tried again, unless the leader changes earlier.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Delay before a rejected proposal is retried, unless the leader changes first.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Combines Raft's role with the time since a quorum last answered the leader.
+/// Combines Raft's role with the time since a quorum last responded to the leader.
 pub(in crate::node) struct LeaderTracker {
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
 }
 
@@ -34,7 +34,7 @@ impl LeaderTracker {
         runtime: Runtime,
         clock: &Clock,
         consensus: &Arc<dyn RaftGroup>,
-        leadership: &Arc<Leadership>,
+        leader_state: &Arc<LeaderState>,
         stop: &Arc<StopSignal>,
     ) -> Arc<Self> {
         Arc::new(LeaderTracker {
@@ -42,19 +42,20 @@ impl LeaderTracker {
             runtime,
             clock: clock.clone(),
             consensus: consensus.clone(),
-            leadership: leadership.clone(),
+            leader_state: leader_state.clone(),
             stop: stop.clone(),
         })
     }
 
-    /// The leader, unless a quorum has not answered it for two election timeouts. Raft alone names
-    /// the last leader until it learns of another one.
+    /// The leader, unless it has not heard from a quorum for two election timeouts. Raft itself
+    /// keeps reporting the last leader until it learns of another one.
     pub(in crate::node) fn live_leader(&self) -> Option<u64> {
-        let role = self.leadership.role();
+        let role = self.leader_state.role();
         let silence = if role.is_leader {
             self.consensus.quorum_silence()
         } else {
-            let heard = Duration::from_millis(self.leadership.heard_millis.load(Ordering::Relaxed));
+            let heard =
+                Duration::from_millis(self.leader_state.quorum_ack_millis.load(Ordering::Relaxed));
             self.clock.since(heard)
         };
         role.leader.filter(|_| silence < self.config.election_timeout * 2)
@@ -64,26 +65,28 @@ impl LeaderTracker {
         self.live_leader().is_some()
     }
 
-    /// Returns once the leader is lost; see [`LeaderLoss`].
+    /// Returns once the leader is lost; see [`LeaderLossDetector`].
     pub(in crate::node) async fn leader_lost(&self) {
-        let mut loss = LeaderLoss::default();
-        while !loss.look(self.has_leader()) {
-            self.runtime.sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
+        let mut loss = LeaderLossDetector::default();
+        while !loss.check(self.has_leader()) {
+            self.runtime
+                .sleep(self.config.election_timeout / LeaderLossDetector::CHECKS_PER_TIMEOUT)
+                .await;
         }
     }
 
-    /// Waits a moment, or until the leader changes, before the caller tries again. Fails if this
-    /// member has stopped.
-    pub(in crate::node) async fn pause_for_leader(&self) -> Result<(), Error> {
-        // Whether it timed out does not matter: the caller tries again.
-        let _ = self.runtime.timeout(RETRY_PAUSE, self.leadership.changed()).await;
+    /// Backs off before a retry: waits briefly, or until the leader changes. Fails if this member
+    /// has stopped.
+    pub(in crate::node) async fn wait_before_retry(&self) -> Result<(), Error> {
+        // A timeout is fine: the caller retries either way.
+        let _ = self.runtime.timeout(RETRY_DELAY, self.leader_state.changed()).await;
         match self.stop.reason() {
             Some(_) => Err(Error::Stopped),
             None => Ok(()),
         }
     }
 
-    /// Runs `work` until it ends, or until this member no longer leads in `term`.
+    /// Runs `work` until it completes, or until this member no longer leads in `term`.
     pub(in crate::node) async fn while_leading<T>(
         &self,
         term: u64,
@@ -91,8 +94,8 @@ impl LeaderTracker {
     ) -> Option<T> {
         let mut work = pin!(work);
         loop {
-            let changed = self.leadership.changed();
-            let role = self.leadership.role();
+            let changed = self.leader_state.changed();
+            let role = self.leader_state.role();
             if !role.is_leader || role.term != term {
                 return None;
             }

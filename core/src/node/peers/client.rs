@@ -1,4 +1,4 @@
-//! Requests to other members, apart from Raft's own.
+//! Sends requests other than Raft's own messages to other members.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use futures_util::future::{BoxFuture, Either, select};
 use super::leader_reachability::LeaderLink;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::{Request, Request as PeerMessage};
-use crate::api::coraclepb::peer_response::{Response, Response as PeerAnswer};
+use crate::api::coraclepb::peer_response::{Response, Response as PeerReply};
 use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
 use crate::node::failure::stop::{StopReason, StopSignal};
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
-use crate::platform::{Clock, Mismatch, Runtime, Transport, TransportError};
+use crate::node::leader::state::LeaderState;
+use crate::platform::{Clock, PeerMismatch, Runtime, Transport, TransportError};
 use crate::raft::PeerError;
-use crate::raft::ask::ask_until_answered;
+use crate::raft::hedge::hedged_request;
 
-/// Calls members by their IDs. Stops this member if one answers that it was removed.
+/// Calls members by ID. Stops this member if a peer responds that it has been removed.
 pub(in crate::node) struct PeerClient {
     members: Arc<Members>,
     config: Arc<NodeConfig>,
@@ -28,7 +28,7 @@ pub(in crate::node) struct PeerClient {
     runtime: Runtime,
     clock: Clock,
     transport: Arc<dyn Transport>,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     leader_link: Arc<LeaderLink>,
     stop: Arc<StopSignal>,
     /// When the node was started, by `clock`.
@@ -44,7 +44,7 @@ impl PeerClient {
             runtime: handles.runtime,
             clock: handles.clock.clone(),
             transport: handles.transport.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             leader_link: leader_link.clone(),
             stop: handles.stop.clone(),
             started: handles.clock.now(),
@@ -61,8 +61,8 @@ impl PeerClient {
         self.call_peer_for(&Identity::Anonymous, id, request, timeout).await
     }
 
-    /// Sends a request that may be repeated to `leader`. Gives up when the leader changes, because
-    /// the former one may never answer.
+    /// Sends an idempotent request to `leader`. Gives up when the leader changes, because the
+    /// former leader may never respond.
     pub(in crate::node) async fn call_leader(
         &self,
         who: &Identity,
@@ -70,8 +70,8 @@ impl PeerClient {
         request: Request,
     ) -> Result<Response, TransportError> {
         let call = pin!(self.call_peer_for(who, leader, request, self.config.request_timeout()));
-        match select(call, self.leadership.changed()).await {
-            Either::Left((answer, _)) => answer,
+        match select(call, self.leader_state.changed()).await {
+            Either::Left((reply, _)) => reply,
             Either::Right(_) => Err(TransportError::Broken("the leader has changed".to_owned())),
         }
     }
@@ -88,16 +88,17 @@ impl PeerClient {
             return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
         };
         let target = self.members.target(member);
-        let request = pb::PeerRequest { asker: who.to_asker(), ..pb::PeerRequest::of(request) };
-        let is_leader = self.leadership.role().leader == Some(id);
+        let request =
+            pb::PeerRequest { asker: who.to_requester(), ..pb::PeerRequest::new(request) };
+        let is_leader = self.leader_state.role().leader == Some(id);
         if is_leader {
-            self.leader_link.expect_answer();
+            self.leader_link.expect_response();
         }
-        let answer = self.transport.call(target, request, timeout).await?;
+        let reply = self.transport.call(target, request, timeout).await?;
         if is_leader {
-            self.leader_link.note_answer();
+            self.leader_link.record_response();
         }
-        match answer.response {
+        match reply.response {
             Some(Response::Error(status))
                 if PeerError::from_wire(&status) == PeerError::Removed =>
             {
@@ -105,39 +106,38 @@ impl PeerClient {
                 if !self.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }
-                Err(TransportError::Refused(Mismatch::Other(status.message)))
+                Err(TransportError::Refused(PeerMismatch::Other(status.message)))
             }
             Some(response) => Ok(response),
             None => Err(TransportError::Broken("an empty response".to_owned())),
         }
     }
 
-    /// Every member of the cluster but this one.
-    pub(in crate::node) fn others(&self) -> Vec<u64> {
+    /// The IDs of all other members of the cluster.
+    pub(in crate::node) fn peer_ids(&self) -> Vec<u64> {
         let members = self.members.list().into_iter().map(|member| member.id);
         members.filter(|id| *id != self.identity.member_id).collect()
     }
 
-    /// How long member `id` has been up; `None` if it does not answer. It has two election
-    /// timeouts: one for the round trip, which may take that long, and one for messages that are
-    /// lost.
-    pub(in crate::node) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
+    /// The uptime of member `id`; `None` if it does not respond within two election timeouts: one
+    /// for the round trip, which may take that long, and one for lost messages.
+    pub(in crate::node) fn uptime(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
         let (pause, timeout) = (self.config.heartbeat_interval, self.config.election_timeout * 2);
-        let ask = move || -> BoxFuture<'_, _> {
+        let send = move || -> BoxFuture<'_, _> {
             Box::pin(self.call_peer(id, PeerMessage::Members(pb::Members {}), timeout))
         };
         Box::pin(async move {
             if id == self.identity.member_id {
-                return Some(self.time_up_here());
+                return Some(self.local_uptime());
             }
-            match ask_until_answered(self.runtime, pause, Duration::MAX, ask).await {
-                Ok(PeerAnswer::Members(answer)) => Some(Duration::from_millis(answer.up_millis)),
+            match hedged_request(self.runtime, pause, Duration::MAX, send).await {
+                Ok(PeerReply::Members(reply)) => Some(Duration::from_millis(reply.up_millis)),
                 _ => None,
             }
         })
     }
 
-    pub(in crate::node) fn time_up_here(&self) -> Duration {
+    pub(in crate::node) fn local_uptime(&self) -> Duration {
         self.clock.since(self.started)
     }
 }

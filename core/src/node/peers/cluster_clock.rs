@@ -1,8 +1,9 @@
-//! The time that a leader gives to commands, and questions about the times of revisions.
+//! The timestamps that a leader assigns to commands, and lookups of the times of revisions.
 //!
-//! Times never go back, so one clock that is a year ahead would stop them for a year. A member
-//! therefore uses the median of all members' clocks if its own is far from that. If that time
-//! jumps too, as a single member's may, commands get no time until it has returned or has lasted.
+//! Timestamps never decrease, so one clock that is a year ahead would freeze them for a year. A
+//! member therefore uses the median of all members' clocks if its own is far from the median. If
+//! the cluster time jumps too, as it can with a single member, commands get no timestamp until the
+//! jump is reverted or has persisted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,63 +13,66 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::api::coraclepb::Command;
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::error::Error;
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
-/// The difference to the median up to which a member uses its own clock, in milliseconds.
-const TOLERANCE: u64 = 1_000;
-/// For how long a reading of a peer's clock counts. Probes renew it.
-const READING_LIFE: Duration = Duration::from_secs(30);
-/// A larger difference between the advance of the cluster's time and that of the monotonic clock
-/// is a jump, in milliseconds.
-const JUMP: u64 = 60_000;
-/// A member that starts has no earlier reading. It takes the time for a jump if it is this far
-/// beyond that of the last command, in milliseconds.
-const JUMP_AT_START: u64 = 30 * 86_400_000;
-/// A jump that lasts for so long is accepted. The machine may have slept, or its clock was wrong.
-const DOUBT: Duration = Duration::from_secs(300);
+/// A member uses its own clock while it is within this many milliseconds of the median.
+const SKEW_TOLERANCE_MS: u64 = 1_000;
+/// How long a reading of a peer's clock stays valid. Probes refresh it.
+const READING_TTL: Duration = Duration::from_secs(30);
+/// The cluster time has jumped if it drifts from the monotonic clock by more than this many
+/// milliseconds between two readings.
+const JUMP_THRESHOLD_MS: u64 = 60_000;
+/// The jump threshold at startup, when there is no earlier reading: milliseconds beyond the
+/// timestamp of the last command.
+const STARTUP_JUMP_THRESHOLD_MS: u64 = 30 * 86_400_000;
+/// A jump that persists this long is accepted. The machine may have been suspended, or its clock
+/// was wrong before.
+const JUMP_ACCEPT_DELAY: Duration = Duration::from_secs(300);
 
-/// The cluster's time at one monotonic time.
+/// A reading of the cluster time, with the monotonic time at which it was taken.
 #[derive(Clone, Copy)]
-struct Reading {
+struct ClockReading {
     at: Duration,
     unix_millis: u64,
 }
 
-impl Reading {
-    fn agrees_with(self, later: Reading) -> bool {
+impl ClockReading {
+    fn agrees_with(self, later: ClockReading) -> bool {
         let passed = later.at.saturating_sub(self.at).as_millis() as u64;
-        self.unix_millis.saturating_add(passed).abs_diff(later.unix_millis) <= JUMP
+        self.unix_millis.saturating_add(passed).abs_diff(later.unix_millis) <= JUMP_THRESHOLD_MS
     }
 }
 
-/// Notices jumps of the cluster's time.
+/// Detects jumps of the cluster time.
 #[derive(Default)]
-struct Jumps {
+struct JumpDetector {
     /// The last reading that was trusted.
-    trusted: Option<Reading>,
-    /// The first reading after a jump that still lasts.
-    doubted: Option<Reading>,
+    trusted: Option<ClockReading>,
+    /// The first reading after a jump that is not yet accepted or reverted.
+    pending_jump: Option<ClockReading>,
 }
 
-impl Jumps {
-    /// `last_command` is the time of the last applied command, or 0.
-    fn trusts(&mut self, now: Reading, last_command: u64) -> bool {
+impl JumpDetector {
+    /// Whether the reading `now` can be trusted. `last_command` is the timestamp of the last
+    /// applied command, or 0.
+    fn trusts(&mut self, now: ClockReading, last_command: u64) -> bool {
         let is_steady = match self.trusted {
             Some(trusted) => trusted.agrees_with(now),
             None => {
-                last_command == 0 || now.unix_millis.saturating_sub(last_command) <= JUMP_AT_START
+                last_command == 0
+                    || now.unix_millis.saturating_sub(last_command) <= STARTUP_JUMP_THRESHOLD_MS
             }
         };
         if !is_steady {
-            let since = self.doubted.filter(|it| it.agrees_with(now)).unwrap_or(now);
-            if now.at.saturating_sub(since.at) < DOUBT {
-                if self.doubted.replace(since).is_none() {
+            let since = self.pending_jump.filter(|it| it.agrees_with(now)).unwrap_or(now);
+            if now.at.saturating_sub(since.at) < JUMP_ACCEPT_DELAY {
+                if self.pending_jump.replace(since).is_none() {
                     crate::log!(
                         warn,
                         "the clock has jumped; writes get no time until it is corrected, or for \
@@ -78,7 +82,7 @@ impl Jumps {
                 return false;
             }
         }
-        if self.doubted.take().is_some() {
+        if self.pending_jump.take().is_some() {
             crate::log!(info, "writes get times again");
         }
         self.trusted = Some(now);
@@ -91,11 +95,12 @@ pub struct ClusterClock {
     config: Arc<NodeConfig>,
     platform: Arc<dyn Platform>,
     clock: Clock,
-    state: Arc<Applier>,
-    healing: Arc<Healing>,
-    /// For each peer: the monotonic time of its last answer, and its clock then.
+    state: Arc<ReplicatedState>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    /// For each peer: the monotonic time of its last response, and the wall-clock time that it
+    /// reported.
     readings: Mutex<BTreeMap<u64, (Duration, u64)>>,
-    jumps: Mutex<Jumps>,
+    jump_detector: Mutex<JumpDetector>,
 }
 
 impl ClusterClock {
@@ -105,20 +110,21 @@ impl ClusterClock {
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
             state: handles.state.clone(),
-            healing: handles.healing.clone(),
+            failure_policy: handles.failure_policy.clone(),
             readings: Mutex::default(),
-            jumps: Mutex::default(),
+            jump_detector: Mutex::default(),
         })
     }
 
-    pub(in crate::node) fn note_clock(&self, peer: u64, unix_millis: u64) {
+    pub(in crate::node) fn record_peer_clock(&self, peer: u64, unix_millis: u64) {
         self.readings.lock().insert(peer, (self.clock.now(), unix_millis));
     }
 
-    /// The clocks of the peers that have answered lately; `None` for one of an older release.
+    /// The estimated current time of each peer that has responded recently; `None` for a peer of an
+    /// older release.
     pub(in crate::node) fn peer_times(&self) -> Vec<Option<u64>> {
         let (now, mut readings) = (self.clock.now(), self.readings.lock());
-        readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_LIFE);
+        readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_TTL);
         let current = |&(at, read): &(Duration, u64)| {
             (read != 0).then(|| read.saturating_add(now.saturating_sub(at).as_millis() as u64))
         };
@@ -127,18 +133,19 @@ impl ClusterClock {
 
     /// The cluster's time, in milliseconds since 1970.
     pub fn cluster_time(&self) -> u64 {
-        agreed(self.platform.unix_millis(), self.peer_times().into_iter().flatten())
+        agreed_time(self.platform.unix_millis(), self.peer_times().into_iter().flatten())
     }
 
-    /// As [`ClusterClock::cluster_time`], but `None` for some minutes after that has jumped.
+    /// Like [`ClusterClock::cluster_time`], but `None` for some minutes after a clock jump.
     pub fn trusted_time(&self) -> Option<u64> {
         let last_command = self.state.timeline.position().map_or(0, |it| it.unix_millis);
-        let now = Reading { at: self.clock.now(), unix_millis: self.cluster_time() };
-        self.jumps.lock().trusts(now, last_command).then_some(now.unix_millis)
+        let now = ClockReading { at: self.clock.now(), unix_millis: self.cluster_time() };
+        self.jump_detector.lock().trusts(now, last_command).then_some(now.unix_millis)
     }
 
-    /// Adds the time to an encoded command. Protobuf merges messages that follow each other.
-    pub(in crate::node) fn stamped(&self, command: Bytes) -> Bytes {
+    /// Appends a timestamp to an encoded command. This works because protobuf merges concatenated
+    /// messages.
+    pub(in crate::node) fn with_timestamp(&self, command: Bytes) -> Bytes {
         if !self.config.revision_times {
             return command;
         }
@@ -150,18 +157,19 @@ impl ClusterClock {
         stamped.into()
     }
 
-    /// When `revision` was made, in milliseconds since 1970.
+    /// When `revision` was written, in Unix milliseconds.
     pub fn time_of(&self, revision: i64) -> Result<u64, Error> {
-        self.healing.or_stop(self.state.timeline.time_of(revision))?
+        self.failure_policy.or_stop(self.state.timeline.time_of(revision))?
     }
 }
 
-/// Of two middle clocks the earlier one counts, because times can catch up but not go back.
-fn agreed(own: u64, peers: impl Iterator<Item = u64>) -> u64 {
+/// Returns `own`, or the median of all clocks if `own` is too far from it. With an even number of
+/// clocks the lower median is used, because timestamps can catch up but not go back.
+fn agreed_time(own: u64, peers: impl Iterator<Item = u64>) -> u64 {
     let mut all: Vec<u64> = peers.chain([own]).collect();
     all.sort_unstable();
     let median = all[(all.len() - 1) / 2];
-    if own.abs_diff(median) <= TOLERANCE { own } else { median }
+    if own.abs_diff(median) <= SKEW_TOLERANCE_MS { own } else { median }
 }
 
 #[cfg(test)]
@@ -176,7 +184,7 @@ mod tests {
             (99_000, &[50_000], 50_000),
             (1, &[50_000, 50_100], 50_000),
         ] {
-            assert_eq!(super::agreed(own, peers.iter().copied()), time, "{own} {peers:?}");
+            assert_eq!(super::agreed_time(own, peers.iter().copied()), time, "{own} {peers:?}");
         }
     }
 }

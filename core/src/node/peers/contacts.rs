@@ -1,5 +1,5 @@
-//! When each peer has last answered, and how far its clock is off. This is only reported; the node
-//! does not act on it.
+//! Tracks when each peer last responded, and its clock offset. This is only reported; the node does
+//! not act on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,29 +10,30 @@ use crate::node::handles::Handles;
 use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
-/// A peer is silent after this many probes without any answer in between. One probe also fails
-/// when this member itself was paused.
+/// A peer counts as silent after this many consecutive failed probes. A single probe can also fail
+/// because this member itself was paused.
 const SILENT_PROBES: u32 = 2;
-/// Clocks that differ by more are logged, as in etcd. A slower answer is not compared.
-const DRIFT: Duration = Duration::from_secs(1);
-const DRIFT_LOG_PAUSE: Duration = Duration::from_secs(30);
+/// Clock drift above this is logged, as in etcd. A probe with a longer round trip is not used to
+/// measure drift.
+const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(1);
+const DRIFT_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-struct Heard {
-    /// The time of the last answer, or else of the first probe.
+struct ProbeRecord {
+    /// The time of the last response, or of the first probe if there was none.
     at: Duration,
-    has_answered: bool,
+    has_responded: bool,
     failed_probes: u32,
     clock_ahead_ms: Option<i64>,
     next_drift_log: Duration,
 }
 
-/// What a member has heard from one peer.
+/// The probe status of one peer.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Contact {
-    pub has_answered: bool,
-    /// The time since its last answer, or else since the first probe.
-    pub quiet: Duration,
+pub struct PeerContact {
+    pub has_responded: bool,
+    /// The time since the peer's last response, or since the first probe if there was none.
+    pub silent_for: Duration,
     pub is_silent: bool,
     pub clock_ahead_ms: Option<i64>,
 }
@@ -42,7 +43,7 @@ pub(in crate::node) struct Contacts {
     config: Arc<NodeConfig>,
     platform: Arc<dyn Platform>,
     clock: Clock,
-    heard: Mutex<BTreeMap<u64, Heard>>,
+    records: Mutex<BTreeMap<u64, ProbeRecord>>,
 }
 
 impl Contacts {
@@ -51,32 +52,33 @@ impl Contacts {
             config: handles.config.clone(),
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
-            heard: Mutex::default(),
+            records: Mutex::default(),
         })
     }
 
-    pub(in crate::node) fn contact(&self, peer: u64) -> Option<Contact> {
-        self.heard.lock().get(&peer).map(|heard| Contact {
-            has_answered: heard.has_answered,
-            quiet: self.clock.since(heard.at),
-            is_silent: heard.failed_probes >= SILENT_PROBES,
-            clock_ahead_ms: heard.clock_ahead_ms,
+    pub(in crate::node) fn contact(&self, peer: u64) -> Option<PeerContact> {
+        self.records.lock().get(&peer).map(|record| PeerContact {
+            has_responded: record.has_responded,
+            silent_for: self.clock.since(record.at),
+            is_silent: record.failed_probes >= SILENT_PROBES,
+            clock_ahead_ms: record.clock_ahead_ms,
         })
     }
 
-    /// `theirs` is the time in the answer to a probe, or 0 from an older release.
+    /// Records the clock offset of `peer`, and logs high drift. `theirs` is the time in the probe
+    /// response, or 0 from an older release.
     pub(in crate::node) fn measure_drift(&self, peer: u64, theirs: u64, round_trip: Duration) {
-        if theirs == 0 || round_trip > DRIFT || !self.config.revision_times {
+        if theirs == 0 || round_trip > MAX_CLOCK_DRIFT || !self.config.revision_times {
             return;
         }
         let own = self.platform.unix_millis().saturating_sub(round_trip.as_millis() as u64 / 2);
         let drift = Duration::from_millis(theirs.abs_diff(own));
         let now = self.clock.now();
-        let mut all = self.heard.lock();
-        let Some(heard) = all.get_mut(&peer) else { return };
-        heard.clock_ahead_ms = theirs.checked_signed_diff(own);
-        if drift > DRIFT && now >= heard.next_drift_log {
-            heard.next_drift_log = now + DRIFT_LOG_PAUSE;
+        let mut all = self.records.lock();
+        let Some(record) = all.get_mut(&peer) else { return };
+        record.clock_ahead_ms = theirs.checked_signed_diff(own);
+        if drift > MAX_CLOCK_DRIFT && now >= record.next_drift_log {
+            record.next_drift_log = now + DRIFT_LOG_INTERVAL;
             drop(all);
             crate::log!(
                 warn,
@@ -88,21 +90,21 @@ impl Contacts {
         }
     }
 
-    pub(in crate::node) fn keep_only(&self, peers: &[u64]) {
-        self.heard.lock().retain(|id, _| peers.contains(id));
+    pub(in crate::node) fn retain_peers(&self, peers: &[u64]) {
+        self.records.lock().retain(|id, _| peers.contains(id));
     }
 
-    pub(in crate::node) fn answered(&self, peer: u64, now: Duration) {
-        let mut all = self.heard.lock();
-        let heard = all.entry(peer).or_default();
-        heard.at = now;
-        heard.has_answered = true;
-        heard.failed_probes = 0;
+    pub(in crate::node) fn record_response(&self, peer: u64, now: Duration) {
+        let mut all = self.records.lock();
+        let record = all.entry(peer).or_default();
+        record.at = now;
+        record.has_responded = true;
+        record.failed_probes = 0;
     }
 
     pub(in crate::node) fn probe_failed(&self, peer: u64, sent: Duration) {
-        let mut all = self.heard.lock();
-        let heard = all.entry(peer).or_insert(Heard { at: sent, ..Heard::default() });
-        heard.failed_probes = heard.failed_probes.saturating_add(1);
+        let mut all = self.records.lock();
+        let record = all.entry(peer).or_insert(ProbeRecord { at: sent, ..ProbeRecord::default() });
+        record.failed_probes = record.failed_probes.saturating_add(1);
     }
 }

@@ -1,7 +1,7 @@
-//! Regular requests between all members, not only between the leader and its followers.
+//! Periodic probes between all members, not only between the leader and its followers.
 //!
-//! They open connections before they are needed, tell a member that was removed while it was down,
-//! and measure the round trip to every member.
+//! They open connections before they are needed, inform a member that it was removed while it was
+//! down, and measure the round-trip time to every member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use super::cluster_clock::ClusterClock;
 use super::contacts::Contacts;
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::meters::Meters;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
+use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Runtime, TransportError};
 
-/// While a member does not answer, all are asked this many times as often.
-const SOONER: u32 = 4;
+/// While any peer is unresponsive, all peers are probed this many times as often.
+const SILENT_PROBE_SPEEDUP: u32 = 4;
 
-/// Probes the peers, and records their round trips and clocks.
+/// Probes the peers, and records their round-trip times and clocks.
 pub(in crate::node) struct Prober {
     peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
@@ -31,7 +31,7 @@ pub(in crate::node) struct Prober {
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
-    meters: Arc<Meters>,
+    meters: Arc<NodeMetrics>,
 }
 
 impl Prober {
@@ -52,72 +52,75 @@ impl Prober {
         })
     }
 
-    /// Asks every other member once per `NodeConfig::probe_interval`; zero turns this off.
+    /// Probes every peer once per `NodeConfig::probe_interval`. A zero interval disables probing.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         let interval = self.config.probe_interval;
         if interval.is_zero() {
             return;
         }
-        // By then the host has told its transport this member's identity.
+        // Gives the host time to pass this member's identity to its transport.
         self.runtime.sleep(self.config.heartbeat_interval).await;
-        // For each silent member: since when it is silent, or when that was last logged.
+        // For each silent member: when it went silent, or when its silence was last logged.
         let mut silent = BTreeMap::new();
         loop {
-            let others = self.peers.others();
+            let others = self.peers.peer_ids();
             silent.retain(|id, _| others.contains(id));
-            self.contacts.keep_only(&others);
-            let answers = join_all(others.iter().map(|id| self.probe(*id))).await;
-            for (id, answer) in others.into_iter().zip(answers) {
-                match answer {
+            self.contacts.retain_peers(&others);
+            let responses = join_all(others.iter().map(|id| self.probe(*id))).await;
+            for (id, response) in others.into_iter().zip(responses) {
+                match response {
                     Ok(()) => _ = silent.remove(&id),
                     Err(error) => {
                         let since = silent.entry(id).or_insert_with(|| self.clock.now());
-                        self.tell_silent(id, &error, since);
+                        self.log_silent_peer(id, &error, since);
                     }
                 }
             }
-            self.runtime.sleep(if silent.is_empty() { interval } else { interval / SOONER }).await;
+            self.runtime
+                .sleep(if silent.is_empty() { interval } else { interval / SILENT_PROBE_SPEEDUP })
+                .await;
         }
     }
 
     pub(in crate::node) async fn probe(&self, id: u64) -> Result<(), TransportError> {
         let (start, peer) = (self.clock.now(), self.meters.peer(id));
-        let question = PeerMessage::Members(Members {});
-        let answer = self.peers.call_peer(id, question, self.config.election_timeout).await;
-        match &answer {
+        let request = PeerMessage::Members(Members {});
+        let response = self.peers.call_peer(id, request, self.config.election_timeout).await;
+        match &response {
             Ok(_) => {
-                peer.round_trip.took(self.clock.since(start));
-                self.contacts.answered(id, self.clock.now());
+                peer.round_trip.observe_duration(self.clock.since(start));
+                self.contacts.record_response(id, self.clock.now());
             }
             Err(_) => {
                 peer.send_failures.add(1);
                 self.contacts.probe_failed(id, start);
             }
         }
-        if let Ok(PeerAnswer::Members(answer)) = &answer {
-            self.cluster_clock.note_clock(id, answer.unix_millis);
-            self.contacts.measure_drift(id, answer.unix_millis, self.clock.since(start));
+        if let Ok(PeerReply::Members(response)) = &response {
+            self.cluster_clock.record_peer_clock(id, response.unix_millis);
+            self.contacts.measure_drift(id, response.unix_millis, self.clock.since(start));
         }
-        answer.map(drop)
+        response.map(drop)
     }
 
-    /// Logs, in etcd's words, at most once per interval that the member does not answer.
-    fn tell_silent(&self, id: u64, error: &TransportError, since: &mut Duration) {
+    /// Logs etcd's warning about an unresponsive peer, at most once per probe interval.
+    fn log_silent_peer(&self, id: u64, error: &TransportError, since: &mut Duration) {
         if self.clock.since(*since) < self.config.probe_interval {
             return;
         }
         *since = self.clock.now();
-        crate::logging::report_silence(id, error);
+        crate::logging::log_unresponsive_peer(id, error);
     }
 
-    /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
-    pub(in crate::node) async fn compare_clocks(&self) {
-        let others = self.peers.others();
+    /// Fetches a peer's clock reading if there is none yet. A new leader does this before it
+    /// accepts writes.
+    pub(in crate::node) async fn ensure_clock_reading(&self) {
+        let others = self.peers.peer_ids();
         if self.config.revision_times
             && !others.is_empty()
             && self.cluster_clock.peer_times().is_empty()
         {
-            // A leader without any answer commits nothing.
+            // Errors are ignored: a leader that reaches no peer cannot commit anyway.
             _ = select_ok(others.into_iter().map(|id| Box::pin(self.probe(id)))).await;
         }
     }

@@ -1,82 +1,85 @@
-//! Decides whether a peer's state may replace the files of a damaged member.
+//! Decides whether a peer's state may replace the files of a corrupt member.
 //!
 //! The peer may have lost data itself, and this member may have the only copy. So the state must
-//! continue what this member knows to be committed. If the member cannot read enough of its files
-//! to tell, a second member must have the same entries as the peer.
+//! extend what this member knows to be committed. If the member cannot read enough of its files to
+//! tell, a second member must have the same entries as the peer.
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::peers::Peers;
+use super::peers::RepairPeers;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::api::coraclepb::{LogId, Past, PeerResponse, Vote, VoteRequest};
+use crate::api::coraclepb::{LineageSummary, LogId, PeerResponse, Vote, VoteRequest};
 use crate::lineage::LineageState;
 use crate::lineage::compare::compare;
 
-/// How often a member asks for a second member's confirmation, which may lag.
+/// Maximum attempts to get a confirmation from a second member, which may be lagging.
 const CONFIRMATION_ROUNDS: u32 = 8;
 
-/// What a damaged member can still read of its past.
+/// What a corrupt member can still read of its own lineage.
 #[derive(Default)]
-pub(super) struct OwnPast {
-    /// From the database.
+pub(super) struct LocalLineage {
+    /// The applied lineage, if the database is readable.
     pub applied: Option<LineageState>,
-    /// From an intact log.
+    /// The last committed entry, if the log is intact.
     pub committed: Option<LogId>,
-    /// From the file `members`. It lacks the latest entries, so it can only show a difference.
-    pub noted: LineageState,
+    /// The lineage from the file `members`. It lacks the latest entries, so it can prove a
+    /// divergence but not continuity.
+    pub from_member_file: LineageState,
 }
 
 /// A state that a peer offers.
 #[derive(Clone, Copy)]
-pub(super) struct Offer<'a> {
+pub(super) struct StateOffer<'a> {
     pub applied: LogId,
-    /// `None` from an older release.
-    pub past: Option<&'a Past>,
+    /// The peer's lineage summary; `None` from an older release.
+    pub summary: Option<&'a LineageSummary>,
     /// Whether the member keeps its log, which then has to match the state.
     pub keeps_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Continuity {
-    /// The state, with the log if that is kept, has all that the member knows to be committed.
-    Continues,
+    /// The state, together with the log if it is kept, contains every entry that the member knows
+    /// to be committed.
+    Verified,
     /// Nothing contradicts the state, but a second member must confirm it.
     Unknown,
 }
 
-impl OwnPast {
-    /// The past that the member tells its peers.
-    pub(super) fn told(&self) -> Past {
-        self.applied.as_ref().unwrap_or(&self.noted).past_for(0)
+impl LocalLineage {
+    /// The lineage summary that the member sends to its peers.
+    pub(super) fn summary(&self) -> LineageSummary {
+        self.applied.as_ref().unwrap_or(&self.from_member_file).summary_for(0)
     }
 
-    /// The error is for the operator.
-    pub(super) fn judge(&self, offer: Offer<'_>) -> Result<Continuity, String> {
-        let only_last = LineageState::only(offer.applied).past_for(0);
-        let theirs = offer.past.unwrap_or(&only_last);
-        let logged = self.committed.map(LineageState::only);
+    /// Checks whether `offer` extends this member's lineage. The error is a message for the
+    /// operator.
+    pub(super) fn check_offer(&self, offer: StateOffer<'_>) -> Result<Continuity, String> {
+        let only_last = LineageState::from_last_entry(offer.applied).summary_for(0);
+        let theirs = offer.summary.unwrap_or(&only_last);
+        let logged = self.committed.map(LineageState::from_last_entry);
         let readable = || self.applied.iter().chain(&logged);
-        offer.check(&self.noted, theirs)?;
-        let mut is_shown = readable().next().is_some();
+        offer.check(&self.from_member_file, theirs)?;
+        let mut is_proven = readable().next().is_some();
         for own in readable() {
-            is_shown &= offer.check(own, theirs)?;
+            is_proven &= offer.check(own, theirs)?;
         }
-        // An older release cannot tell more than the last entry of its state.
-        let is_older_with_log = offer.past.is_none() && offer.keeps_log;
-        Ok(if is_shown || is_older_with_log { Continuity::Continues } else { Continuity::Unknown })
+        // An older release reports only the last entry of its state.
+        let is_older_with_log = offer.summary.is_none() && offer.keeps_log;
+        Ok(if is_proven || is_older_with_log { Continuity::Verified } else { Continuity::Unknown })
     }
 }
 
-impl Offer<'_> {
-    /// Fails if this state, which has the past `theirs`, contradicts `own`. Otherwise returns
-    /// whether it is known to continue it.
-    fn check(&self, own: &LineageState, theirs: &Past) -> Result<bool, String> {
+impl StateOffer<'_> {
+    /// Fails if the offered state, whose lineage summary is `theirs`, contradicts `own`. Otherwise
+    /// returns whether it is known to extend `own`.
+    fn check(&self, own: &LineageState, theirs: &LineageSummary) -> Result<bool, String> {
         let agreement = compare(own, theirs).map_err(|finding| {
             format!("its data differs from this member's: {}", finding.describe())
         })?;
         match own.applied > self.applied.index {
-            // The repair compares a log that it keeps with a state that is behind it.
+            // If the log is kept and the state is behind it, the repair compares the two later.
             true if self.keeps_log => Ok(true),
             true => Err(format!(
                 "its data ends at entry {}, and this member has the committed entry {}",
@@ -87,38 +90,40 @@ impl Offer<'_> {
     }
 }
 
-/// Whether another member than `source` has the entries of `offer`. `own_id` asks.
+/// Whether a member other than `source` confirms that it has the entries of `offer`. `own_id` is
+/// the requesting member.
 pub(super) async fn is_confirmed(
-    peers: &Peers,
+    peers: &RepairPeers,
     own_id: u64,
     source: u64,
-    offer: Offer<'_>,
+    offer: StateOffer<'_>,
 ) -> bool {
-    // A pre-vote for term 0 changes nothing, and every release answers with the end of its log.
+    // A pre-vote for term 0 changes nothing, and every release responds with its last log id.
     let vote = Some(Vote { node_id: own_id, ..Vote::default() });
-    let question = Request::PreVote(VoteRequest { vote, ..VoteRequest::default() });
+    let request = Request::PreVote(VoteRequest { vote, ..VoteRequest::default() });
     for _ in 0..CONFIRMATION_ROUNDS {
         let others = peers.targets.iter().filter(|target| target.id != source);
-        let mut answers: FuturesUnordered<_> =
-            others.map(|target| peers.call(target, question.clone(), peers.patience)).collect();
-        while let Some(answer) = answers.next().await {
-            if answer.is_ok_and(|answer| confirms(&answer, offer)) {
+        let mut responses: FuturesUnordered<_> =
+            others.map(|target| peers.call(target, request.clone(), peers.timeout)).collect();
+        while let Some(response) = responses.next().await {
+            if response.is_ok_and(|response| confirms(&response, offer)) {
                 return true;
             }
         }
-        peers.runtime.sleep(peers.patience / CONFIRMATION_ROUNDS).await;
+        peers.runtime.sleep(peers.timeout / CONFIRMATION_ROUNDS).await;
     }
     false
 }
 
-fn confirms(answer: &PeerResponse, offer: Offer<'_>) -> bool {
-    let Some(Response::PreVote(log)) = &answer.response else { return false };
+fn confirms(response: &PeerResponse, offer: StateOffer<'_>) -> bool {
+    let Some(Response::PreVote(log)) = &response.response else { return false };
     let LogId { term, index, .. } = offer.applied;
-    let Some(second) = &answer.past else {
+    let Some(second) = &response.past else {
         return log.last_log_id.is_some_and(|last| last.term == term && last.index >= index);
     };
-    let offered =
-        offer.past.map_or_else(|| LineageState::only(offer.applied), LineageState::of_past);
+    let offered = offer
+        .summary
+        .map_or_else(|| LineageState::from_last_entry(offer.applied), LineageState::from_summary);
     compare(&offered, second).is_ok_and(|agreement| agreement.entries >= Some(index))
 }
 
@@ -131,35 +136,44 @@ mod tests {
         LogId { term, index, node_id: 0 }
     }
 
-    /// Term 1 begins at entry 1, and term 2 at entry `second`.
-    fn past(origin: u64, second: u64, applied: u64) -> Past {
+    /// A lineage summary in which term 1 starts at entry 1, and term 2 at entry `second`.
+    fn summary(origin: u64, second: u64, applied: u64) -> LineageSummary {
         let start = |term, index| TermStart { term, index, ..TermStart::default() };
-        Past { origin, applied, terms: vec![start(1, 1), start(2, second)], ..Past::default() }
+        LineageSummary {
+            origin,
+            applied,
+            terms: vec![start(1, 1), start(2, second)],
+            ..LineageSummary::default()
+        }
     }
 
     #[test]
-    fn a_state_must_continue_what_the_member_can_read() {
+    fn an_offered_state_must_extend_the_readable_lineage() {
         use Continuity::*;
-        let own = || LineageState::of_past(&past(7, 10, 20));
-        let database = OwnPast { applied: Some(own()), ..OwnPast::default() };
-        let log = OwnPast { committed: Some(entry(2, 20)), ..OwnPast::default() };
-        let note = OwnPast { noted: LineageState::of_record(own().record), ..OwnPast::default() };
+        let own = || LineageState::from_summary(&summary(7, 10, 20));
+        let database = LocalLineage { applied: Some(own()), ..LocalLineage::default() };
+        let log = LocalLineage { committed: Some(entry(2, 20)), ..LocalLineage::default() };
+        let note = LocalLineage {
+            from_member_file: LineageState::from_record(own().record),
+            ..LocalLineage::default()
+        };
         for (case, own, theirs, index, expected) in [
-            ("the same cluster", &database, Some(past(7, 10, 30)), 30, Some(Continues)),
-            ("another cluster", &database, Some(past(8, 10, 30)), 30, None),
-            ("a rolled-back majority", &database, Some(past(7, 9, 30)), 30, None),
-            ("fewer entries", &database, Some(past(7, 10, 15)), 15, None),
+            ("the same cluster", &database, Some(summary(7, 10, 30)), 30, Some(Verified)),
+            ("another cluster", &database, Some(summary(8, 10, 30)), 30, None),
+            ("a rolled-back majority", &database, Some(summary(7, 9, 30)), 30, None),
+            ("fewer entries", &database, Some(summary(7, 10, 15)), 15, None),
             ("an older release", &database, None, 30, Some(Unknown)),
             ("an older release with fewer entries", &database, None, 15, None),
-            ("the log has the rest", &log, Some(past(7, 10, 15)), 15, Some(Continues)),
-            ("another term at its commit", &log, Some(past(7, 25, 30)), 30, None),
-            ("the log and an older release", &log, None, 30, Some(Continues)),
-            ("nothing is readable", &note, Some(past(7, 10, 30)), 30, Some(Unknown)),
-            ("the note shows another cluster", &note, Some(past(8, 10, 30)), 30, None),
+            ("the log has the rest", &log, Some(summary(7, 10, 15)), 15, Some(Verified)),
+            ("another term at its commit", &log, Some(summary(7, 25, 30)), 30, None),
+            ("the log and an older release", &log, None, 30, Some(Verified)),
+            ("nothing is readable", &note, Some(summary(7, 10, 30)), 30, Some(Unknown)),
+            ("the note shows another cluster", &note, Some(summary(8, 10, 30)), 30, None),
         ] {
             let keeps_log = own.committed.is_some();
-            let offer = Offer { applied: entry(2, index), past: theirs.as_ref(), keeps_log };
-            assert_eq!(own.judge(offer).ok(), expected, "{case}");
+            let offer =
+                StateOffer { applied: entry(2, index), summary: theirs.as_ref(), keeps_log };
+            assert_eq!(own.check_offer(offer).ok(), expected, "{case}");
         }
     }
 }

@@ -1,24 +1,24 @@
-//! A copy of what a repair must know when the database cannot be read.
+//! The member file: a copy of the metadata that a repair needs when the database is unreadable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Peers;
+use super::RepairPeers;
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::Member;
-use crate::backend::{Backend, BackendOptions, Restorer, own};
+use crate::backend::{Backend, BackendOptions, Restorer, local_records};
 use crate::cluster::{MemberIdentity, Members};
-use crate::error::{Damage, Explanation, Fatal};
+use crate::error::{Corruption, Diagnosis, Fatal};
 use crate::lineage::LineageState;
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
 use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
 use crate::raft::storage::log::{LogOwner, StoppedLog};
 use crate::record_file;
 
-/// The file's name.
+/// The name of the member file.
 pub const MEMBER_FILE: &str = "members";
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -29,27 +29,28 @@ pub(in crate::node) struct MemberFile {
     pub others: Vec<Member>,
     #[prost(uint32, tag = "3")]
     pub protocol: u32,
-    /// The database's [`own`] records, with the lease promise.
+    /// The database's member-local records, including the lease promise.
     #[prost(btree_map = "string, bytes", tag = "4")]
     own: BTreeMap<String, Vec<u8>>,
     /// Whether the database must stay in format 1.
     #[prost(bool, tag = "5")]
     is_one_file: bool,
-    /// The entries that the member has applied, up to the first command of the last term.
+    /// The member's lineage: the entries that it has applied, up to the first command of the last
+    /// term.
     #[prost(message, required, tag = "6")]
     pub lineage: pb::Lineage,
 }
 
 impl MemberFile {
-    pub(in crate::node) fn of(
+    pub(in crate::node) fn from_backend(
         identity: MemberIdentity,
         backend: &Backend,
         members: &Members,
     ) -> Result<MemberFile, Fatal> {
         let MemberIdentity { cluster_id, member_id } = identity;
-        let mut own = own::records(backend)?;
-        // A start stores the identity only when it has accepted the log.
-        own.retain(|(key, _)| key != own::IDENTITY);
+        let mut own = local_records::records(backend)?;
+        // Startup stores the identity only after it has validated the log.
+        own.retain(|(key, _)| key != local_records::IDENTITY);
         let own = own.into_iter().chain([identity.record()]);
         Ok(MemberFile {
             owner: LogOwner { cluster_id, member_id },
@@ -58,7 +59,7 @@ impl MemberFile {
             own: own
                 .map(|(key, value)| (String::from_utf8_lossy(&key).into(), value.into()))
                 .collect(),
-            is_one_file: backend.same_format().large_value_bytes == usize::MAX,
+            is_one_file: backend.same_format_options().large_value_bytes == usize::MAX,
             lineage: LineageState::load(backend)?.record,
         })
     }
@@ -67,7 +68,7 @@ impl MemberFile {
         record_file::read(disk, MEMBER_FILE)
     }
 
-    /// Writes the file with the current `members`, unless it has this content.
+    /// Writes the file with the current `members`, unless it is already up to date.
     pub(in crate::node) fn store(
         mut self,
         members: &Members,
@@ -85,7 +86,7 @@ impl MemberFile {
     }
 
     pub(super) fn write(&self, disk: &dyn Disk) -> Result<(), Fatal> {
-        record_file::unless_full(record_file::store(disk, MEMBER_FILE, self))
+        record_file::ignore_disk_full(record_file::store(disk, MEMBER_FILE, self))
             .map_err(|source| Fatal::Io { action: "write", file: MEMBER_FILE.to_owned(), source })
     }
 
@@ -99,10 +100,10 @@ impl MemberFile {
             return Ok(());
         }
         if !Backend::has_files(&*disk)? {
-            let cause = format!("the database in {} is missing", disk.folder_of(MEMBER_FILE));
+            let cause = format!("the database in {} is missing", disk.directory_of(MEMBER_FILE));
             let advice = "Put its newest copy back. If it is lost, remove the member from the \
                           cluster, delete its data and add it again";
-            return Err(Fatal::Lost(Damage::Database, Explanation::new(cause, advice)));
+            return Err(Fatal::Lost(Corruption::Database, Diagnosis::new(cause, advice)));
         }
         self.log(config, disk).check_exists()
     }
@@ -116,23 +117,23 @@ impl MemberFile {
         config: &NodeConfig,
         platform: &Arc<dyn Platform>,
         runtime: Runtime,
-    ) -> Peers {
+    ) -> RepairPeers {
         let target = |it: &Member| PeerTarget {
             id: it.id,
             urls: it.peer_ur_ls.clone(),
             protocol: self.protocol,
         };
         let targets = self.others.iter().map(target).collect();
-        Peers {
+        RepairPeers {
             platform: platform.clone(),
             targets,
-            patience: config.election_timeout * 2,
-            past: None,
+            timeout: config.election_timeout * 2,
+            summary: None,
             runtime,
         }
     }
 
-    /// Begins a database with this member's identity and format.
+    /// Starts restoring a new database with this member's identity and format.
     pub(super) fn restorer(
         &self,
         disk: Arc<dyn Disk>,
@@ -142,39 +143,39 @@ impl MemberFile {
             options.large_value_bytes = usize::MAX;
         }
         let own = self.own.clone().into_iter().map(|(key, value)| (key.into(), value.into()));
-        Ok(Restorer::create(disk, options)?.keeping(own.collect()))
+        Ok(Restorer::create(disk, options)?.with_local_records(own.collect()))
     }
 }
 
-/// Keeps the file of a running member current.
+/// Keeps the member file up to date while the member runs.
 #[derive(Clone)]
-pub(in crate::node) struct MemberFileKeeper {
+pub(in crate::node) struct MemberFileUpdater {
     pub identity: MemberIdentity,
     pub backend: Arc<Backend>,
     pub members: Arc<Members>,
     pub worker: Arc<dyn Worker>,
-    pub healing: Arc<Healing>,
+    pub failure_policy: Arc<StorageFailurePolicy>,
     pub interval: Duration,
     pub runtime: Runtime,
 }
 
-impl MemberFileKeeper {
+impl MemberFileUpdater {
     pub(super) fn current(&self) -> Result<MemberFile, Fatal> {
-        MemberFile::of(self.identity, &self.backend, &self.members)
+        MemberFile::from_backend(self.identity, &self.backend, &self.members)
     }
 
-    /// Writes the file again when it is outdated or damaged.
+    /// Rewrites the member file whenever it is outdated or corrupt.
     pub(in crate::node) async fn run(&self) {
-        let platform = &self.healing.platform;
+        let platform = &self.failure_policy.platform;
         loop {
-            *self.healing.worker_seen.lock() = Some(self.healing.clock.now());
+            *self.failure_policy.worker_alive_at.lock() = Some(self.failure_policy.clock.now());
             let changed = self.members.changed.notified();
             let _ = self.runtime.timeout(self.interval, changed).await;
             let (file, disk) = (self.current(), platform.disk());
             let members = self.members.clone();
             let store = move || file?.store(&members, &*disk);
             if let Err(fatal) = on_worker(&self.worker, store).await {
-                return self.healing.fail(fatal);
+                return self.failure_policy.fail(fatal);
             }
         }
     }

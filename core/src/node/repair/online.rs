@@ -1,57 +1,60 @@
-//! Repairs by a node that keeps running.
+//! Online repair: fixes corruption while the node keeps running.
 //!
-//! It often still has in memory, or no longer needs, what its files have lost. It then writes new
-//! files by itself. That also works for a cluster's only member, and without risking a quorum that
-//! needs this member.
+//! A node often still has in memory, or no longer needs, what its files have lost. It can then
+//! rewrite them without help from peers. That also works in a single-member cluster, and does not
+//! risk a quorum that needs this member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{MemberFileKeeper, values};
-use crate::error::{Damage, Fatal};
+use super::{MemberFileUpdater, values};
+use crate::error::{Corruption, Fatal};
 use crate::journal::{self, Action};
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
-use crate::node::leader::transfer::HandOver;
-use crate::node::space::{Defragmenter, HeldHistory};
+use crate::node::failure::storage::StorageFailurePolicy;
+use crate::node::leader::transfer::LeaderTransfer;
+use crate::node::space::{Defragmenter, PinnedHistory};
 use crate::platform::Runtime;
 use crate::raft::LogStore;
 
-/// How often it asks for damaged values, before it stops to fetch a whole state.
+/// Maximum attempts to fetch corrupt values before the node stops to fetch a whole state.
 const VALUE_ATTEMPTS: u32 = 3;
-/// For how many election timeouts it waits until the entries of a damaged log are applied.
+/// How long to wait for the entries of a corrupt log to be applied, in election timeouts.
 const LOG_TIMEOUTS: u32 = 10;
 
-pub(in crate::node) struct Healer {
-    pub healing: Arc<Healing>,
-    pub member_file: MemberFileKeeper,
-    /// Also has the backend and its worker.
+pub(in crate::node) struct OnlineRepair {
+    pub failure_policy: Arc<StorageFailurePolicy>,
+    pub member_file: MemberFileUpdater,
+    /// Rewrites the database. Also provides the backend and its worker.
     pub defragmenter: Defragmenter,
-    /// Also has Raft.
-    pub hand_over: Arc<HandOver>,
+    /// Transfers leadership before a repair. Also provides the Raft handle.
+    pub leader_transfer: Arc<LeaderTransfer>,
     pub log: LogStore,
     pub config: Arc<NodeConfig>,
     pub runtime: Runtime,
 }
 
-impl Healer {
-    /// Acts on the damage that reads and scrubs report.
+impl OnlineRepair {
+    /// Repairs the corruption that reads and scrubs report.
     pub(in crate::node) async fn run(&self) {
         loop {
-            self.healing.wake.notified().await;
-            let Some(fatal) = self.healing.found.lock().take() else { continue };
-            assert!(self.healing.is_on, "without --self-healing, damage stops the member");
-            assert!(fatal.damage().is_some(), "any other failure stops the member");
-            let repaired = match fatal.damage() {
-                Some(Damage::Values) => self.fetch_values(fatal).await,
+            self.failure_policy.wake.notified().await;
+            let Some(fatal) = self.failure_policy.pending_failure.lock().take() else { continue };
+            assert!(
+                self.failure_policy.is_enabled,
+                "without --self-healing, damage stops the member"
+            );
+            assert!(fatal.corruption().is_some(), "any other failure stops the member");
+            let repaired = match fatal.corruption() {
+                Some(Corruption::Values) => self.fetch_values(fatal).await,
                 _ => self.rewrite(fatal).await,
             };
             if let Err(fatal) = repaired {
-                self.hand_over.to_any_voter().await;
-                return self.healing.fail(fatal);
+                self.leader_transfer.to_any_voter().await;
+                return self.failure_policy.fail(fatal);
             }
-            let found = self.healing.found.lock();
-            self.healing.is_repairing.store(found.is_some(), Ordering::Relaxed);
+            let found = self.failure_policy.pending_failure.lock();
+            self.failure_policy.is_repairing.store(found.is_some(), Ordering::Relaxed);
         }
     }
 
@@ -59,10 +62,10 @@ impl Healer {
         for attempt in 0..VALUE_ATTEMPTS {
             let peers = self.member_file.current()?.peers(
                 &self.config,
-                &self.healing.platform,
+                &self.failure_policy.platform,
                 self.runtime,
             );
-            if peers.targets.is_empty() || fatal.damage() != Some(Damage::Values) {
+            if peers.targets.is_empty() || fatal.corruption() != Some(Corruption::Values) {
                 break;
             }
             self.runtime.sleep(self.config.election_timeout * attempt).await;
@@ -77,44 +80,47 @@ impl Healer {
     }
 
     async fn rewrite(&self, fatal: Fatal) -> Result<(), Fatal> {
-        if !journal::allow_repair(&*self.healing.platform) {
+        if !journal::allow_repair(&*self.failure_policy.platform) {
             return Err(fatal);
         }
-        // Reading the damaged part would stop the node at once.
-        self.hand_over.to_any_voter().await;
-        let (action, what) = match fatal.damage() {
-            Some(Damage::Log) if self.leave_segments().await => {
+        // Transfers leadership first, because reading the corrupt part would stop the node at once.
+        self.leader_transfer.to_any_voter().await;
+        let (action, what) = match fatal.corruption() {
+            Some(Corruption::Log) if self.replace_wal_segments().await => {
                 (Action::RepairLog, "began a new log")
             }
-            Some(Damage::Database) if self.copy_database().await => {
+            Some(Corruption::Database) if self.copy_database().await => {
                 (Action::RepairDatabase, "wrote its database again")
             }
             _ => return Err(fatal),
         };
         let cause = fatal.without_advice();
-        journal::record_repair(&*self.healing.platform, action, what.to_owned(), cause);
+        journal::record_repair(&*self.failure_policy.platform, action, what.to_owned(), cause);
         Ok(())
     }
 
-    /// Continues in a new segment, which begins with the vote, and removes the others once the
-    /// database has their entries.
-    async fn leave_segments(&self) -> bool {
-        let deadline = self.healing.clock.now() + self.config.election_timeout * LOG_TIMEOUTS;
-        let Some(damaged) = self.log.rotate().await else { return false };
-        while self.healing.clock.now() < deadline {
-            self.hand_over.consensus.purge_applied().await;
+    /// Rotates the WAL to a new segment, which starts with the vote, and removes the older segments
+    /// once the database has their entries.
+    async fn replace_wal_segments(&self) -> bool {
+        let deadline =
+            self.failure_policy.clock.now() + self.config.election_timeout * LOG_TIMEOUTS;
+        let Some(corrupt) = self.log.rotate().await else { return false };
+        while self.failure_policy.clock.now() < deadline {
+            self.leader_transfer.consensus.purge_applied().await;
             self.runtime.sleep(self.config.heartbeat_interval).await;
-            if self.log.segments().oldest() > Some(damaged) {
+            if self.log.segments().oldest() > Some(corrupt) {
                 return true;
             }
         }
         false
     }
 
-    /// Succeeds if the damaged pages are unused or cached. The copy checks all that it reads.
+    /// Repairs the database by defragmenting it. Succeeds if the corrupt pages are unused or
+    /// cached. The copy verifies everything that it reads.
     async fn copy_database(&self) -> bool {
-        let (backend, damaged) = (&self.defragmenter.backend, self.defragmenter.backend.number());
-        self.defragmenter.run(backend.same_format(), HeldHistory::Copy).await.is_ok()
-            && backend.number() > damaged
+        let (backend, corrupt) =
+            (&self.defragmenter.backend, self.defragmenter.backend.file_number());
+        self.defragmenter.run(backend.same_format_options(), PinnedHistory::Copy).await.is_ok()
+            && backend.file_number() > corrupt
     }
 }

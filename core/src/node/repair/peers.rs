@@ -1,4 +1,4 @@
-//! Requests of a damaged member to the members from which it can fetch data.
+//! Requests from a corrupt member to the peers from which it can fetch data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,36 +7,37 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select};
 use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt};
 
-use super::ANSWER_TIME;
+use super::FETCH_TIMEOUT;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::api::coraclepb::{Past, PeerRequest, PeerResponse};
+use crate::api::coraclepb::{LineageSummary, PeerRequest, PeerResponse};
 use crate::error::{Code, Error};
-use crate::node::failure::peer_status::status;
+use crate::node::failure::peer_status::to_wire_status;
 use crate::platform::Runtime;
 use crate::platform::{PeerTarget, Platform, TransportError};
 use crate::raft::PeerError;
-use crate::raft::ask::ask_until_answered;
+use crate::raft::hedge::hedged_request;
 
-pub(super) struct Peers {
+pub(super) struct RepairPeers {
     pub platform: Arc<dyn Platform>,
     pub targets: Vec<PeerTarget>,
-    /// The time limit for a short answer.
-    pub patience: Duration,
-    /// Sent with each request, so that the answer has the peer's past.
-    pub past: Option<Box<Past>>,
+    /// The timeout for a request with a small response.
+    pub timeout: Duration,
+    /// This member's lineage summary. Sent with each request, so that the peer responds with its
+    /// own.
+    pub summary: Option<Box<LineageSummary>>,
     pub runtime: Runtime,
 }
 
-pub(super) struct Answer {
+pub(super) struct RepairResponse {
     pub response: Response,
-    /// `None` from an older release.
-    pub past: Option<Box<Past>>,
+    /// The peer's lineage summary; `None` from an older release.
+    pub summary: Option<Box<LineageSummary>>,
 }
 
-/// Why a peer provides no data that this member can use. The texts are for the operator.
+/// Why a peer provides no usable data. The messages are for the operator.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum FetchError {
     #[error("it does not respond")]
     Silent,
     #[error(transparent)]
@@ -52,62 +53,62 @@ pub(super) enum Refusal {
     Corrupt,
     #[error("it has no state")]
     NoState,
-    /// Its state does not continue this member's past.
+    /// The peer's state does not extend this member's lineage.
     #[error("{0}")]
-    OtherPast(String),
+    Diverged(String),
     #[error("no second member confirms its state")]
     Unconfirmed,
 }
 
-impl Peers {
+impl RepairPeers {
     pub(super) fn call(
         &self,
         target: &PeerTarget,
         request: Request,
         limit: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
-        let request = PeerRequest { past: self.past.clone(), ..PeerRequest::of(request) };
+        let request = PeerRequest { past: self.summary.clone(), ..PeerRequest::new(request) };
         self.platform.transport().call(target.clone(), request, limit)
     }
 
-    /// Those that answer, the nearest first.
+    /// The peers that respond to a ping, fastest first.
     pub(super) fn reachable(&self) -> BoxStream<'static, PeerTarget> {
         let ping = |target: PeerTarget| {
-            let answer = self.call(&target, Request::Ping(Default::default()), self.patience);
-            async move { answer.await.ok().map(|_| target) }.boxed()
+            let reply = self.call(&target, Request::Ping(Default::default()), self.timeout);
+            async move { reply.await.ok().map(|_| target) }.boxed()
         };
         let pings: FuturesUnordered<_> = self.targets.iter().cloned().map(ping).collect();
         pings.filter_map(std::future::ready).boxed()
     }
 
-    /// Repeats `request` until `target` answers, or no longer answers pings.
-    pub(super) async fn ask(
+    /// Retries `request` until `target` responds, or stops responding to pings.
+    pub(super) async fn call_with_retry(
         &self,
         target: &PeerTarget,
         request: Request,
-    ) -> Result<Answer, Refusal> {
-        let answer = ask_until_answered(self.runtime, self.patience, ANSWER_TIME, || {
-            self.call(target, request.clone(), ANSWER_TIME)
+    ) -> Result<RepairResponse, FetchError> {
+        let reply = hedged_request(self.runtime, self.timeout, FETCH_TIMEOUT, || {
+            self.call(target, request.clone(), FETCH_TIMEOUT)
         });
         let silence = async {
             loop {
-                self.runtime.sleep(self.patience).await;
+                self.runtime.sleep(self.timeout).await;
                 let ping =
-                    || self.call(target, Request::Ping(Default::default()), self.patience * 4);
-                ask_until_answered(self.runtime, self.patience / 2, self.patience, ping).await?;
+                    || self.call(target, Request::Ping(Default::default()), self.timeout * 4);
+                hedged_request(self.runtime, self.timeout / 2, self.timeout, ping).await?;
             }
         };
-        let answer = select(answer.boxed(), silence.boxed()).await.factor_first().0;
-        let PeerResponse { response, past } = answer.map_err(Refusal::Transport)?;
+        let reply = select(reply.boxed(), silence.boxed()).await.factor_first().0;
+        let PeerResponse { response, past: summary } = reply.map_err(FetchError::Transport)?;
         match response {
-            Some(Response::Error(error)) if error == status(&Error::Corrupt) => {
-                Err(Refusal::Corrupt)
+            Some(Response::Error(error)) if error == to_wire_status(&Error::Corrupt) => {
+                Err(FetchError::Corrupt)
             }
             Some(Response::Error(status)) if status.code != Code::InvalidArgument as u32 => {
-                Err(Refusal::Peer(PeerError::from_wire(&status)))
+                Err(FetchError::Peer(PeerError::from_wire(&status)))
             }
-            Some(Response::Error(_)) | None => Err(Refusal::OlderRelease),
-            Some(response) => Ok(Answer { response, past }),
+            Some(Response::Error(_)) | None => Err(FetchError::OlderRelease),
+            Some(response) => Ok(RepairResponse { response, summary }),
         }
     }
 }

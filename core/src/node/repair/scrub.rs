@@ -1,4 +1,5 @@
-//! Reads all files regularly, so that damage is found while the other members still have the data.
+//! The scrub: reads all files periodically, so that corruption is found while the other members
+//! still have the data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +12,17 @@ use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_RATE;
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
 use crate::platform::{Worker, on_worker};
 use crate::raft::LogStore;
 use crate::trace::{Event, Note};
 
-/// Checks some bytes, and returns their number; 0 at the end.
-type Step = Box<dyn FnMut() -> Result<usize, Fatal> + Send>;
+/// One step of a scrub: verifies some data, and returns the number of bytes read, or 0 at the end.
+type ScrubStep = Box<dyn FnMut() -> Result<usize, Fatal> + Send>;
 
 pub(in crate::node) struct Scrubber {
-    pub healing: Arc<Healing>,
+    pub failure_policy: Arc<StorageFailurePolicy>,
     pub backend: Arc<Backend>,
     pub log: LogStore,
     pub worker: Arc<dyn Worker>,
@@ -31,19 +32,20 @@ pub(in crate::node) struct Scrubber {
 
 impl Scrubber {
     pub(in crate::node) async fn run(&self) {
-        let platform = &*self.healing.platform;
+        let platform = &*self.failure_policy.platform;
         let interval = self.config.scrub_interval;
         if interval.is_zero() {
             return;
         }
-        // The start has just read everything. Members that started together scrub at other times.
+        // Startup has just read everything. Jitter keeps members that started together from
+        // scrubbing at the same time.
         let mut pause = interval / 2_000 * (1_000 + (platform.random() % 1_000) as u32);
         loop {
             self.runtime.sleep(pause).await;
-            while self.healing.is_repairing() {
+            while self.failure_policy.is_repairing() {
                 self.runtime.sleep(self.config.heartbeat_interval).await;
             }
-            let begun = self.healing.clock.now();
+            let started = self.failure_policy.clock.now();
             pause = match self.scrub().await {
                 Ok(bytes) => {
                     let text = format!(
@@ -52,10 +54,10 @@ impl Scrubber {
                     );
                     journal::record(platform, Action::Scrub, text);
                     platform.trace().emit(|| Event::Note(Note::Scrubbed));
-                    interval.saturating_sub(self.healing.clock.since(begun))
+                    interval.saturating_sub(self.failure_policy.clock.since(started))
                 }
                 Err(fatal) => {
-                    self.healing.report(fatal);
+                    self.failure_policy.report(fatal);
                     // The remaining files are checked after the repair.
                     interval.min(self.config.election_timeout * 60)
                 }
@@ -63,13 +65,14 @@ impl Scrubber {
         }
     }
 
-    /// Returns the number of bytes. Values come last, because their repair checks all of them.
+    /// Scrubs the WAL, the pages and the values, and returns the number of bytes read. Values come
+    /// last, because their repair checks all of them.
     async fn scrub(&self) -> Result<u64, Fatal> {
         let (segments, mut at) = (self.log.segments(), (0, 0));
-        let (listed, disk) = (segments.clone(), self.healing.platform.disk());
+        let (listed, disk) = (segments.clone(), self.failure_policy.platform.disk());
         let measure = move || listed.check_listed(&*disk).and_then(|()| listed.size());
         let (_, log_bytes) = on_worker(&self.worker, measure).await?;
-        self.log.renew_end_file();
+        self.log.rewrite_end_file();
         let log = self
             .scrub_in_steps(
                 log_bytes + self.config.wal.segment_bytes,
@@ -90,10 +93,11 @@ impl Scrubber {
         Ok(log + pages + self.scrub_in_steps(self.backend.size(), Box::new(values)).await?)
     }
 
-    /// Ends after `most` bytes, because clients may write faster than this reads.
-    async fn scrub_in_steps(&self, most: u64, mut step: Step) -> Result<u64, Fatal> {
+    /// Runs `step` at a limited rate. Stops after `max_bytes`, because clients may write faster
+    /// than the scrub reads.
+    async fn scrub_in_steps(&self, max_bytes: u64, mut step: ScrubStep) -> Result<u64, Fatal> {
         let mut total = 0;
-        while total <= most {
+        while total <= max_bytes {
             let bytes;
             (bytes, step) = on_worker(&self.worker, move || Ok((step()? as u64, step))).await?;
             if bytes == 0 {

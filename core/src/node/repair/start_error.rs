@@ -3,7 +3,7 @@
 use super::MissingState;
 use crate::api::etcdserverpb::Member;
 use crate::cluster::MemberIdentity;
-use crate::error::Damage;
+use crate::error::Corruption;
 use crate::raft::ConsensusError;
 
 /// Why a node did not start.
@@ -11,16 +11,17 @@ use crate::raft::ConsensusError;
 pub enum StartError {
     #[error(transparent)]
     Storage(#[from] crate::error::Fatal),
-    /// The configuration contradicts itself or the stored state; the sentence says what to do.
+    /// The configuration contradicts itself or the stored state; the message says what to do.
     #[error("{0}")]
     Config(String),
     /// A joining member could not reach the cluster, or the cluster does not list it yet.
     #[error("{0}")]
     JoinUnconfirmed(String),
-    /// The cluster lists a joining member, but its name or version does not fit.
+    /// The cluster lists a joining member, but its name or version does not match.
     #[error("{0}")]
     Join(String),
-    /// The member would form a cluster, but the one with these `members` knows that it has run.
+    /// The member would bootstrap a cluster, but a running cluster with these `members` knows that
+    /// it has run before.
     #[error(
         "member {:x} has already been bootstrapped: a member whose data is lost must be removed \
          and added again, or started with --initial-cluster-state=existing",
@@ -32,11 +33,11 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// What a [`Repair`](super::Repair) would have to replace.
-    pub fn damage(&self) -> Option<Damage> {
+    /// The corruption that a [`Repair`](super::Repair) would have to fix, if any.
+    pub fn corruption(&self) -> Option<Corruption> {
         match self {
-            StartError::Storage(fatal) => fatal.damage(),
-            StartError::MissingState(_) => Some(Damage::Log),
+            StartError::Storage(fatal) => fatal.corruption(),
+            StartError::MissingState(_) => Some(Corruption::Log),
             _ => None,
         }
     }

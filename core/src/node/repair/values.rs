@@ -1,39 +1,39 @@
-//! Replaces damaged large values by another member's. A revision has the same bytes on every
-//! member, and the database has their checksum, so this needs neither a leader nor trust in the
-//! sender.
+//! Replaces corrupt large values with another member's copies. A revision has the same bytes on
+//! every member, and the database has their checksum, so this needs neither a leader nor trust in
+//! the sender.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-use super::peers::{Answer, Peers};
+use super::peers::{RepairPeers, RepairResponse};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{FetchValues, FetchedValues};
-use crate::backend::{Backend, Bucket, DamagedValues};
+use crate::backend::{Backend, Bucket, CorruptValues};
 use crate::error::Fatal;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_STEP_BYTES;
 use crate::platform::{Worker, on_worker};
 
-/// Checks all large values, and repairs the damaged ones. Fails at one that no peer has.
+/// Verifies all large values, and repairs the corrupt ones. Fails if no peer has one of them.
 pub(super) async fn repair(
     backend: &Arc<Backend>,
     worker: &Arc<dyn Worker>,
-    peers: &Peers,
+    peers: &RepairPeers,
 ) -> Result<(), Fatal> {
     let (mut from, mut count, mut first) = (Bytes::new(), 0, None);
     loop {
         let backend = backend.clone();
-        let Some(damaged) = on_worker(worker, move || backend.scrub_values(&from)).await? else {
+        let Some(corrupt) = on_worker(worker, move || backend.scrub_values(&from)).await? else {
             break;
         };
-        from = damaged.next.clone();
-        if let Some(cause) = &damaged.cause {
+        from = corrupt.next.clone();
+        if let Some(cause) = &corrupt.cause {
             first.get_or_insert_with(|| cause.to_string());
-            count += damaged.keys().len();
-            fetch(damaged, worker, peers).await?;
+            count += corrupt.keys().len();
+            fetch(corrupt, worker, peers).await?;
         }
     }
     if let Some(cause) = first {
@@ -44,25 +44,26 @@ pub(super) async fn repair(
 }
 
 async fn fetch(
-    mut damaged: DamagedValues,
+    mut corrupt: CorruptValues,
     worker: &Arc<dyn Worker>,
-    peers: &Peers,
+    peers: &RepairPeers,
 ) -> Result<(), Fatal> {
     let mut reachable = peers.reachable();
-    while damaged.cause.is_some()
+    while corrupt.cause.is_some()
         && let Some(peer) = reachable.next().await
     {
-        let request = Request::FetchValues(FetchValues { revisions: damaged.keys() });
-        if let Ok(Answer { response: Response::FetchValues(fetched), .. }) =
-            peers.ask(&peer, request).await
+        let request = Request::FetchValues(FetchValues { revisions: corrupt.keys() });
+        if let Ok(RepairResponse { response: Response::FetchValues(fetched), .. }) =
+            peers.call_with_retry(&peer, request).await
         {
-            damaged = on_worker(worker, move || damaged.repair(fetched.values)).await?;
+            corrupt = on_worker(worker, move || corrupt.repair(fetched.values)).await?;
         }
     }
-    damaged.cause.map_or(Ok(()), Err)
+    corrupt.cause.map_or(Ok(()), Err)
 }
 
-/// Answers another member. `report` receives the errors for values that are damaged here too.
+/// Serves a peer's request for values. `report` receives the errors for values that are corrupt
+/// here too.
 pub(super) fn serve(
     backend: &Backend,
     request: &FetchValues,

@@ -1,10 +1,9 @@
-//! A follower's side of AppendEntries. It also detects that this member's log went back: an old
-//! copy of its data directory was restored, or the log was cut off.
+//! The follower's side of AppendEntries. It also detects that this member's log was rolled back: an
+//! old copy of its data directory was restored, or the log was truncated.
 //!
 //! Such a member has acknowledged entries that it no longer has. With its vote, a leader could be
-//! elected that lacks them too, and writes would be lost that clients were told are safe. So the
-//! member stops as soon as it detects this. `raft/election/recovery.rs` keeps it from voting before
-//! that.
+//! elected that lacks them too, and acknowledged writes would be lost. So the member stops as soon
+//! as it detects this. `raft/election/recovery.rs` keeps it from voting before that.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,13 +11,13 @@ use std::sync::atomic::Ordering;
 use super::commit_stall::CommitMonitor;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::peers::leader_reachability::LeaderLink;
 use crate::node::request_path::RequestPath;
 use crate::platform::Clock;
-use crate::raft::{LogStore, PeerError, RaftGroup, StateMachineShared};
+use crate::raft::{LogStore, PeerError, RaftGroup, StateMachineContext};
 
 /// Passes the leader's messages to Raft, and records what they say about the leader.
 pub(in crate::node) struct AppendReceiver {
@@ -26,10 +25,10 @@ pub(in crate::node) struct AppendReceiver {
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
     leader_link: Arc<LeaderLink>,
-    healing: Arc<Healing>,
+    failure_policy: Arc<StorageFailurePolicy>,
 }
 
 impl AppendReceiver {
@@ -44,63 +43,66 @@ impl AppendReceiver {
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             leader_link: path.leader_link.clone(),
-            healing: handles.healing.clone(),
+            failure_policy: handles.failure_policy.clone(),
         })
     }
 
-    /// Has Raft answer a leader's message, and stops this member if the message proves that its log
-    /// lacks entries.
+    /// Passes an AppendEntries message to Raft, and stops this member if the message proves that
+    /// its log has lost entries.
     ///
-    /// The proof is a message without entries whose previous entry is not here. A leader sends such
-    /// messages (heartbeats and news of a commit) with the last entry that the receiver has
-    /// acknowledged. While it looks for the last entry that both logs have, it sends entries.
+    /// The proof is a message without entries whose previous entry is missing here. A leader sends
+    /// such messages (heartbeats and commit notices) with the last entry that the receiver has
+    /// acknowledged. While it searches for the point where the logs match, it always sends entries.
     async fn append_entries(
         &self,
         leader: u64,
         message: pb::AppendEntries,
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let acknowledged = message.prev_log_id.filter(|_| message.entries.is_empty());
-        let answer = self.consensus.append_entries(message).await?;
+        let response = self.consensus.append_entries(message).await?;
         match acknowledged {
-            Some(entry) if answer.kind() == Kind::Conflict => {
+            Some(entry) if response.kind() == Kind::Conflict => {
                 crate::log!(
                     warn,
                     "leader {leader:x} has an acknowledgement of entry {}",
                     entry.index
                 );
-                let fatal = self.log.lacks(entry).await;
+                let fatal = self.log.record_missing_entry(entry).await;
                 if self.shared.applied.get() >= entry.index {
-                    // While that was recorded, a snapshot brought the missing entries.
-                    return Ok(answer);
+                    // A snapshot has delivered the missing entries while the loss was being
+                    // recorded.
+                    return Ok(response);
                 }
                 let error = PeerError::failed(&fatal);
-                self.healing.fail(fatal);
+                self.failure_policy.fail(fatal);
                 Err(error)
             }
-            _ => Ok(answer),
+            _ => Ok(response),
         }
     }
 
-    pub(in crate::node) async fn hear_leader(
+    pub(in crate::node) async fn handle_append_entries(
         &self,
         from: u64,
         message: pb::AppendEntries,
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
         if message.call_back {
-            self.leader_link.call_back();
+            self.leader_link.request_checks();
         }
-        let answer = self.append_entries(from, message).await;
-        if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
-            self.commit_monitor.note_leaders_stall(cannot_commit);
+        let response = self.append_entries(from, message).await;
+        if response.as_ref().is_ok_and(|response| response.kind() != Kind::HigherVote) {
+            self.commit_monitor.record_leader_stall(cannot_commit);
             let now = self.clock.now().as_millis() as u64;
-            self.leadership.heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
+            self.leader_state
+                .quorum_ack_millis
+                .store(now.saturating_sub(silence), Ordering::Relaxed);
         }
         Ok(pb::AppendEntriesResponse {
-            cannot_call_leader: self.leader_link.cannot_call(from),
-            ..answer?
+            cannot_call_leader: self.leader_link.cannot_reach(from),
+            ..response?
         })
     }
 }

@@ -11,23 +11,24 @@ use crate::api::coraclepb::{Propose, ProposeResponse, ProposeResult};
 use crate::apply;
 use crate::error::Error;
 use crate::node::config::NodeConfig;
-use crate::node::failure::peer_status::status;
+use crate::node::failure::peer_status::to_wire_status;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::member_change::{MemberChange, MemberChanges};
 use crate::node::request_path::primary_lessor::PrimaryLessor;
-use crate::node::request_path::propose::{Pending, Proposer, check_backlog};
+use crate::node::request_path::propose::{PendingGuard, Proposer, check_backlog};
 use crate::platform::{Clock, Runtime};
-use crate::raft::{Awaited, ProposeError};
+use crate::raft::{ProposeError, WaitFor};
 use crate::sync::Mutex;
 
-/// Behind this many unapplied entries, the leader responds to a forwarded command at its commit.
-/// Waiting messages would otherwise use up the connection, which also carries renewals.
+/// With more unapplied entries than this, the leader responds to a forwarded command at commit
+/// instead of after apply. Pending messages would otherwise saturate the connection, which also
+/// carries lease renewals.
 const EARLY_RESPONSE_BACKLOG: u64 = 256;
 
-/// Answers the `Propose` messages of followers.
+/// Handles the `Propose` messages of followers.
 pub(in crate::node) struct ForwardReceiver {
     leader: Arc<LeaderTracker>,
     member_changes: Arc<MemberChanges>,
@@ -36,11 +37,11 @@ pub(in crate::node) struct ForwardReceiver {
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     /// When another member last forwarded commands to this one.
     received_at: Mutex<Option<Duration>>,
-    /// Messages with forwarded writes that this member has not answered yet.
-    unanswered: AtomicU64,
+    /// The number of `Propose` messages that this member has not responded to yet.
+    in_flight: AtomicU64,
 }
 
 impl ForwardReceiver {
@@ -53,24 +54,24 @@ impl ForwardReceiver {
             config: handles.config.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             received_at: Mutex::default(),
-            unanswered: AtomicU64::new(0),
+            in_flight: AtomicU64::new(0),
         })
     }
 
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(in crate::node) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
         *self.received_at.lock() = Some(self.clock.now());
-        // Throttled grants must leave most of each follower's messages to other writes.
-        let handled = &self.unanswered;
+        // Throttled lease grants must leave most of a follower's message slots to other writes.
+        let handled = &self.in_flight;
         let may_wait =
             handled.load(Ordering::Relaxed) < self.config.limits.forwarded_messages as u64 / 3;
-        let _handled = Pending::count(handled);
+        let _handled = PendingGuard::new(handled);
         let proposals = message.commands.into_iter().map(|command| async move {
             match self.propose_forwarded(command, may_wait).await {
                 Ok(index) => ProposeResult { index, error: None },
-                Err(error) => ProposeResult { index: 0, error: Some(status(&error)) },
+                Err(error) => ProposeResult { index: 0, error: Some(to_wire_status(&error)) },
             }
         });
         ProposeResponse { results: futures_util::future::join_all(proposals).await }
@@ -79,18 +80,18 @@ impl ForwardReceiver {
     /// Proposes a command that another member forwarded; returns its log index.
     ///
     /// A leader accepts no proposals just after its election, and while it changes the voters. The
-    /// command waits here, because a refusal would cost another round trip. `may_wait` says whether
-    /// a grant may also wait for the throttle.
+    /// command waits here, because a rejection would cost another round trip. `may_wait` says
+    /// whether a grant may also wait for the throttle.
     async fn propose_forwarded(&self, command: Bytes, may_wait: bool) -> Result<u64, Error> {
-        let Forwarded { change, is_grant } = self.check_on_leader(&command)?;
+        let ForwardedCommand { change, is_grant } = self.check_on_leader(&command)?;
         if is_grant {
             Box::pin(self.primary.admit_grant(may_wait)).await?;
         }
         let backlog = self.proposer.backlog();
         check_backlog(backlog, self.config.limits.commit_apply_gap)?;
         let awaited =
-            if backlog > EARLY_RESPONSE_BACKLOG { Awaited::Commit } else { Awaited::Apply };
-        let begun = self.clock.now();
+            if backlog > EARLY_RESPONSE_BACKLOG { WaitFor::Commit } else { WaitFor::Apply };
+        let started = self.clock.now();
         loop {
             match self.member_changes.submit(command.clone(), change, awaited).await {
                 // If applying it fails, the member that forwarded it gets the same error from its
@@ -100,10 +101,10 @@ impl ForwardReceiver {
                 Err(ProposeError::Stopped) => return Err(Error::NotLeader),
                 Err(ProposeError::NotAccepted) => {}
             }
-            let gives_up = self.clock.since(begun) >= self.config.election_timeout;
+            let gives_up = self.clock.since(started) >= self.config.election_timeout;
             if gives_up
-                || !self.leadership.role().is_leader
-                || self.leader.pause_for_leader().await.is_err()
+                || !self.leader_state.role().is_leader
+                || self.leader.wait_before_retry().await.is_err()
             {
                 // The command is in no log, so it may be forwarded to the next leader.
                 return Err(Error::NotLeader);
@@ -111,30 +112,31 @@ impl ForwardReceiver {
         }
     }
 
-    /// Makes the checks that only the leader can make: that the command can be decoded, and whether
-    /// a learner has caught up enough to be promoted.
-    fn check_on_leader(&self, command: &Bytes) -> Result<Forwarded, Error> {
-        if !self.leadership.role().is_leader {
+    /// Runs the checks that only the leader can: that the command can be decoded, and that a
+    /// learner has caught up enough to be promoted.
+    fn check_on_leader(&self, command: &Bytes) -> Result<ForwardedCommand, Error> {
+        if !self.leader_state.role().is_leader {
             return Err(Error::NotLeader);
         }
         let request = apply::decode(command.clone())?.request;
         if let Some(CommandRequest::MemberPromote(request)) = &request {
             self.member_changes.check_learner_ready(request.id)?;
         }
-        Ok(Forwarded {
-            change: request.as_ref().and_then(MemberChange::of),
+        Ok(ForwardedCommand {
+            change: request.as_ref().and_then(MemberChange::from_request),
             is_grant: matches!(request, Some(CommandRequest::LeaseGrant(_))),
         })
     }
 
-    /// Before a stop: waits until forwarded writes no longer arrive, for an election timeout at
-    /// most. A follower sends a refused write to the next leader, but must fail an unanswered one.
-    pub(in crate::node) async fn refuse_last_writes(&self) {
+    /// Before shutdown: keeps rejecting forwarded writes until no more arrive, for at most an
+    /// election timeout. A follower retries a rejected write on the next leader, but must fail one
+    /// that got no response.
+    pub(in crate::node) async fn drain_forwarded_writes(&self) {
         let (limit, quiet) = (self.config.election_timeout, self.config.heartbeat_interval * 3);
         let received_at = || *self.received_at.lock();
-        let (begun, mut last) = (self.clock.now(), received_at());
+        let (started, mut last) = (self.clock.now(), received_at());
         while last.is_some_and(|at| self.clock.since(at) < limit * 2)
-            && self.clock.since(begun) + quiet <= limit
+            && self.clock.since(started) + quiet <= limit
         {
             self.runtime.sleep(quiet).await;
             last = received_at().filter(|at| Some(*at) != last);
@@ -143,7 +145,7 @@ impl ForwardReceiver {
 }
 
 /// What the leader must know about a forwarded command.
-struct Forwarded {
+struct ForwardedCommand {
     change: Option<MemberChange>,
     is_grant: bool,
 }

@@ -1,14 +1,14 @@
 //! Receiving a raft snapshot: one at a time, chunk by chunk, as fast as this member's disk allows.
 //!
-//! A leader that gets no answer to a chunk asks again. It then gets the answer, or learns that this
-//! member is still writing: a slow disk takes minutes to install a large state. The transfer fails
-//! only when the disk has done nothing at all for [`STANDSTILL`].
+//! A leader that gets no response to a chunk retries. It then gets the response, or learns that
+//! this member is still writing: a slow disk takes minutes to install a large state. The transfer
+//! fails only when the disk has made no progress for [`STALL_TIMEOUT`].
 //!
 //! Chunks within the advertised window may arrive early, and in any order. Their requests wait
 //! until all earlier bytes are written.
 //!
-//! A leader does not announce that it gives a transfer up. The unfinished file takes space and
-//! prevents defragmentation, so it is removed when there is a newer leader or no more chunks come.
+//! A leader does not announce that it abandons a transfer. The partial file takes space and blocks
+//! defragmentation, so it is removed when there is a newer leader or no more chunks arrive.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -21,92 +21,95 @@ use crate::backend::{Backend, Restorer};
 use crate::cluster::MemberIdentity;
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
-use crate::meters::{Meters, PeerMeters};
+use crate::metrics::{NodeMetrics, PeerMetrics};
 use crate::node::failure::stop::Spawner;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::platform::{Clock, Worker, on_worker};
 use crate::raft::{PeerError, RaftGroup};
 use crate::sync::Mutex;
 
-/// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
-/// take to arrive.
-const STANDSTILL: Duration = Duration::from_secs(300);
-/// How long an early chunk waits. After that, the leader sends it again when its turn has come.
-const EARLY_WAIT: Duration = Duration::from_secs(25);
-/// Early chunks that may wait. It leaves room for a leader with smaller chunks.
-const MOST_EARLY: usize = 2 * SNAPSHOT_WINDOW_CHUNKS as usize;
-const NOT_CONTINUED: PeerError =
+/// How long the disk may make no progress on a chunk, and how long the next chunk may take to
+/// arrive.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long an out-of-order chunk waits for its predecessors. After that, the leader resends it in
+/// order.
+const EARLY_CHUNK_TIMEOUT: Duration = Duration::from_secs(25);
+/// Maximum number of buffered out-of-order chunks. Allows for a leader with a smaller chunk size.
+const MAX_EARLY_CHUNKS: usize = 2 * SNAPSHOT_WINDOW_CHUNKS as usize;
+const UNEXPECTED_CHUNK: PeerError =
     PeerError::SnapshotAborted("this chunk does not continue the transfer in progress");
 
 /// The current transfer, or the last one.
 #[derive(Default)]
-struct IncomingSnapshot(Mutex<Option<Transfer>>);
+struct IncomingSnapshot(Mutex<Option<SnapshotTransfer>>);
 
-/// While a chunk is being written, both `restorer` and `installed` are `None`.
-struct Transfer {
-    key: Key,
-    begun: Duration,
-    /// Offsets of the last chunk that was taken, and of the next one.
+/// The state of one snapshot transfer. While a chunk is being written, both `restorer` and
+/// `installed` are `None`.
+struct SnapshotTransfer {
+    key: TransferKey,
+    started: Duration,
+    /// The offsets of the last accepted chunk and of the next expected one.
     offset: u64,
-    next: u64,
+    next_offset: u64,
     restorer: Option<Box<Restorer>>,
-    /// The early chunks by offset. Dropping a sender wakes its request.
-    early: BTreeMap<u64, Early>,
-    /// The answer to the last chunk, once the state is installed.
+    /// Out-of-order chunks, by offset. Dropping a sender wakes the chunk's request.
+    early_chunks: BTreeMap<u64, EarlyChunk>,
+    /// The response to the last chunk, once the state is installed.
     installed: Option<pb::Vote>,
-    /// The disk's operations when they were last counted, and when the transfer last advanced.
+    /// The disk's operation count at the last check, and when the transfer last made progress.
     operations: u64,
-    moved: Duration,
-    /// `None` once the state is installed.
-    in_flight: Option<InFlight>,
+    progressed_at: Duration,
+    /// Counts the transfer in the metrics. `None` once the state is installed.
+    in_flight: Option<InFlightGuard>,
 }
 
-struct Early {
+struct EarlyChunk {
     bytes: u64,
     wake: oneshot::Sender<()>,
 }
 
 /// Counts a transfer in the metrics until it is dropped.
-struct InFlight(Arc<PeerMeters>);
+struct InFlightGuard(Arc<PeerMetrics>);
 
-impl InFlight {
-    fn new(peer: Arc<PeerMeters>) -> InFlight {
+impl InFlightGuard {
+    fn new(peer: Arc<PeerMetrics>) -> InFlightGuard {
         peer.snapshots_receiving.add(1);
-        InFlight(peer)
+        InFlightGuard(peer)
     }
 }
 
-impl Drop for InFlight {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.0.snapshots_receiving.subtract(1);
     }
 }
 
-/// Identifies a transfer: a leader numbers its own, and has another vote after a restart.
+/// Identifies a transfer. Each leader numbers its own transfers, and has a different vote after a
+/// restart.
 #[derive(Clone, Copy, PartialEq)]
-struct Key {
+struct TransferKey {
     from: u64,
     vote: Option<pb::Vote>,
     id: u64,
 }
 
 /// What to do with a chunk.
-enum Step {
-    /// Write it, in the transfer that began at this time. For the first chunk there is no restorer
-    /// yet.
-    Take(Option<Box<Restorer>>, Duration),
-    Answer(pb::Vote),
+enum ChunkAction {
+    /// Write the chunk, as part of the transfer that started at the given time. The first chunk has
+    /// no restorer yet.
+    Write(Option<Box<Restorer>>, Duration),
+    Respond(pb::Vote),
     /// Decide again when the chunks before it are written.
     Wait(oneshot::Receiver<()>),
 }
 
-/// The work on a chunk. If it is dropped before [`Work::end`], the transfer ends.
-struct Work<'a> {
+/// Guards the write of one chunk. Dropping it before [`ChunkGuard::finish`] aborts the transfer.
+struct ChunkGuard<'a> {
     incoming: &'a IncomingSnapshot,
-    key: Key,
-    /// Tells apart two transfers to which a leader of the first release gave the same key.
-    begun: Duration,
+    key: TransferKey,
+    /// Distinguishes two transfers to which a leader of the first release gave the same key.
+    started: Duration,
 }
 
 /// Writes a leader's snapshot to disk, and has Raft install it.
@@ -116,8 +119,8 @@ pub(in crate::node) struct SnapshotReceiver {
     identity: MemberIdentity,
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
-    leadership: Arc<Leadership>,
-    meters: Arc<Meters>,
+    leader_state: Arc<LeaderState>,
+    meters: Arc<NodeMetrics>,
     spawner: Spawner,
     window_bytes: u64,
     incoming: IncomingSnapshot,
@@ -131,7 +134,7 @@ impl SnapshotReceiver {
             identity: handles.identity,
             clock: handles.clock.clone(),
             consensus: handles.consensus.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             meters: handles.meters.clone(),
             spawner: handles.spawner.clone(),
             window_bytes: handles.config.snapshot_window_bytes(),
@@ -139,7 +142,7 @@ impl SnapshotReceiver {
         })
     }
 
-    /// Takes one chunk. After the last one the received state replaces this member's own.
+    /// Receives one chunk. After the last chunk, the received state replaces this member's own.
     pub(in crate::node) async fn receive_snapshot(
         self: &Arc<Self>,
         from: u64,
@@ -148,8 +151,8 @@ impl SnapshotReceiver {
         if self.window_bytes == 0 {
             return self.receive_chunk(from, chunk).await;
         }
-        // With a window, some chunk is almost always being written. That must outlive its request,
-        // or each broken connection would end the transfer.
+        // With a window, a chunk is almost always being written. The write must outlive its
+        // request, or every broken connection would abort the transfer.
         let (sender, taken) = oneshot::channel();
         self.spawner.spawn_on(self, |receiver| async move {
             _ = sender.send(receiver.receive_chunk(from, chunk).await);
@@ -169,11 +172,11 @@ impl SnapshotReceiver {
                 info,
                 local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
-                incoming_snapshot_index = index_of(&chunk),
+                incoming_snapshot_index = snapshot_index(&chunk),
                 "receiving database snapshot"
             );
         }
-        let taken = self.take_chunk(from, chunk).await;
+        let taken = self.process_chunk(from, chunk).await;
         match &taken {
             Ok(_) if !done => {}
             Ok(_) => peer.snapshots_received.add(1),
@@ -192,13 +195,13 @@ impl SnapshotReceiver {
         taken
     }
 
-    /// Ends a transfer whose next chunk is no longer expected.
+    /// Aborts a transfer whose next chunk is no longer expected.
     pub(in crate::node) fn discard_abandoned_snapshot(&self) {
-        let role = self.leadership.role();
-        let is_abandoned = |transfer: &mut Transfer| {
+        let role = self.leader_state.role();
+        let is_abandoned = |transfer: &mut SnapshotTransfer| {
             let is_earlier = transfer.key.vote.is_some_and(|vote| vote.term < role.term);
             let is_stale = is_earlier && role.leader.is_some();
-            let is_silent = self.clock.since(transfer.moved) >= STANDSTILL;
+            let is_silent = self.clock.since(transfer.progressed_at) >= STALL_TIMEOUT;
             transfer.restorer.is_some() && (is_stale || is_silent)
         };
         let Some(transfer) = self.incoming.lock().take_if(is_abandoned) else { return };
@@ -206,19 +209,23 @@ impl SnapshotReceiver {
         self.worker.submit(Box::new(move || drop(transfer)));
     }
 
-    async fn take_chunk(&self, from: u64, chunk: pb::SnapshotChunk) -> Result<pb::Vote, PeerError> {
-        let key = Key { from, vote: chunk.vote, id: chunk.transfer };
-        let (restorer, begun) = loop {
-            match self.next_step(key, &chunk)? {
-                Step::Take(restorer, begun) => break (restorer, begun),
-                Step::Answer(vote) => return Ok(vote),
-                Step::Wait(turn) => {
-                    let waited = self.spawner.runtime.timeout(EARLY_WAIT, turn).await;
+    async fn process_chunk(
+        &self,
+        from: u64,
+        chunk: pb::SnapshotChunk,
+    ) -> Result<pb::Vote, PeerError> {
+        let key = TransferKey { from, vote: chunk.vote, id: chunk.transfer };
+        let (restorer, started) = loop {
+            match self.chunk_action(key, &chunk)? {
+                ChunkAction::Write(restorer, started) => break (restorer, started),
+                ChunkAction::Respond(vote) => return Ok(vote),
+                ChunkAction::Wait(ready) => {
+                    let waited = self.spawner.runtime.timeout(EARLY_CHUNK_TIMEOUT, ready).await;
                     _ = waited.map_err(|_| PeerError::ChunkInProgress)?;
                 }
             }
         };
-        let work = Work { incoming: &self.incoming, key, begun };
+        let guard = ChunkGuard { incoming: &self.incoming, key, started };
         let sender = chunk.vote.unwrap_or_default();
         if chunk.done {
             let restorer = restorer.ok_or(PeerError::SnapshotAborted("a snapshot of nothing"))?;
@@ -226,15 +233,16 @@ impl SnapshotReceiver {
                 info,
                 local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
-                incoming_snapshot_index = index_of(&chunk),
+                incoming_snapshot_index = snapshot_index(&chunk),
                 incoming_snapshot_size_bytes = chunk.offset,
                 incoming_snapshot_size = humanize_bytes(chunk.offset),
-                download_took = humanize_duration(self.clock.since(begun)),
+                download_took = humanize_duration(self.clock.since(started)),
                 "received and saved database snapshot"
             );
             let vote = self.consensus.install_received(chunk, *restorer).await?;
-            work.end(|transfer| (transfer.installed, transfer.in_flight) = (Some(vote), None))?;
-            self.meters.peer(from).snapshot_receive.took(self.clock.since(begun));
+            guard
+                .finish(|transfer| (transfer.installed, transfer.in_flight) = (Some(vote), None))?;
+            self.meters.peer(from).snapshot_receive.observe_duration(self.clock.since(started));
             return Ok(vote);
         }
         let next = chunk.offset + chunk.data.len() as u64;
@@ -246,87 +254,93 @@ impl SnapshotReceiver {
             Ok(restorer)
         });
         let restorer = written.await.map_err(PeerError::failed)?;
-        work.end(|transfer| {
-            (transfer.next, transfer.restorer) = (next, Some(restorer));
-            transfer.moved = self.clock.now();
-            transfer.early.retain(|offset, _| *offset > next);
+        guard.finish(|transfer| {
+            (transfer.next_offset, transfer.restorer) = (next, Some(restorer));
+            transfer.progressed_at = self.clock.now();
+            transfer.early_chunks.retain(|offset, _| *offset > next);
         })?;
         Ok(sender)
     }
 
-    /// Decides what to do with `chunk`. A first chunk begins a transfer and ends any other.
-    fn next_step(&self, key: Key, chunk: &pb::SnapshotChunk) -> Result<Step, PeerError> {
-        let (now, operations) = (self.clock.now(), self.backend.operations());
-        let mut place = self.incoming.lock();
-        let known = place.as_mut().filter(|transfer| transfer.key == key);
+    /// Decides what to do with `chunk`. A first chunk starts a new transfer and aborts any other.
+    fn chunk_action(
+        &self,
+        key: TransferKey,
+        chunk: &pb::SnapshotChunk,
+    ) -> Result<ChunkAction, PeerError> {
+        let (now, operations) = (self.clock.now(), self.backend.io_operations());
+        let mut current = self.incoming.lock();
+        let known = current.as_mut().filter(|transfer| transfer.key == key);
         let Some(transfer) = known.filter(|_| chunk.offset > 0 || chunk.again) else {
             if chunk.offset > 0 {
-                return Err(NOT_CONTINUED);
+                return Err(UNEXPECTED_CHUNK);
             }
-            let former = place.replace(Transfer {
+            let former = current.replace(SnapshotTransfer {
                 key,
-                begun: now,
+                started: now,
                 offset: 0,
-                next: 0,
+                next_offset: 0,
                 restorer: None,
-                early: BTreeMap::new(),
+                early_chunks: BTreeMap::new(),
                 installed: None,
                 operations,
-                moved: now,
-                in_flight: Some(InFlight::new(self.meters.peer(key.from))),
+                progressed_at: now,
+                in_flight: Some(InFlightGuard::new(self.meters.peer(key.from))),
             });
             // The worker drops the former transfer, since removing its file takes a while.
             self.worker.submit(Box::new(move || drop(former)));
-            return Ok(Step::Take(None, now));
+            return Ok(ChunkAction::Write(None, now));
         };
         let has_window = self.window_bytes > 0;
         if (chunk.again || has_window) && transfer.offset == chunk.offset {
-            return transfer.became(chunk, operations, now).map(Step::Answer);
+            return transfer.duplicate_response(chunk, operations, now).map(ChunkAction::Respond);
         }
         if has_window && !chunk.done {
             // The response was lost, and later chunks have been written since.
             if chunk.offset < transfer.offset {
-                return Ok(Step::Answer(chunk.vote.unwrap_or_default()));
+                return Ok(ChunkAction::Respond(chunk.vote.unwrap_or_default()));
             }
-            if chunk.offset > transfer.next {
-                return transfer.queue(chunk, self.window_bytes).map(Step::Wait);
+            if chunk.offset > transfer.next_offset {
+                return transfer.queue(chunk, self.window_bytes).map(ChunkAction::Wait);
             }
         }
-        let is_next = transfer.next == chunk.offset;
-        let restorer = transfer.restorer.take_if(|_| is_next).ok_or(NOT_CONTINUED)?;
-        (transfer.offset, transfer.operations, transfer.moved) = (chunk.offset, operations, now);
-        Ok(Step::Take(Some(restorer), transfer.begun))
+        let is_next = transfer.next_offset == chunk.offset;
+        let restorer = transfer.restorer.take_if(|_| is_next).ok_or(UNEXPECTED_CHUNK)?;
+        (transfer.offset, transfer.operations, transfer.progressed_at) =
+            (chunk.offset, operations, now);
+        Ok(ChunkAction::Write(Some(restorer), transfer.started))
     }
 }
 
-/// The log index up to which the snapshot of `chunk` goes.
-fn index_of(chunk: &pb::SnapshotChunk) -> u64 {
+/// The last log index in the snapshot that `chunk` belongs to.
+fn snapshot_index(chunk: &pb::SnapshotChunk) -> u64 {
     chunk.last_log_id.as_ref().map_or(0, |id| id.index)
 }
 
-impl Transfer {
-    /// Lets `chunk` wait for the earlier ones, if it is within the window.
+impl SnapshotTransfer {
+    /// Queues an out-of-order `chunk` until the earlier ones are written, if it is within the
+    /// window.
     fn queue(
         &mut self,
         chunk: &pb::SnapshotChunk,
         window_bytes: u64,
     ) -> Result<oneshot::Receiver<()>, PeerError> {
-        if chunk.offset - self.next > window_bytes {
-            return Err(NOT_CONTINUED);
+        if chunk.offset - self.next_offset > window_bytes {
+            return Err(UNEXPECTED_CHUNK);
         }
-        self.early.retain(|_, early| !early.wake.is_canceled());
-        let waiting: u64 = self.early.values().map(|early| early.bytes).sum();
-        let is_full = waiting > window_bytes || self.early.len() >= MOST_EARLY;
-        if is_full || self.early.contains_key(&chunk.offset) {
+        self.early_chunks.retain(|_, early| !early.wake.is_canceled());
+        let waiting: u64 = self.early_chunks.values().map(|early| early.bytes).sum();
+        let is_full = waiting > window_bytes || self.early_chunks.len() >= MAX_EARLY_CHUNKS;
+        if is_full || self.early_chunks.contains_key(&chunk.offset) {
             return Err(PeerError::ChunkInProgress);
         }
-        let (wake, turn) = oneshot::channel();
-        self.early.insert(chunk.offset, Early { bytes: chunk.data.len() as u64, wake });
-        Ok(turn)
+        let (wake, ready) = oneshot::channel();
+        self.early_chunks.insert(chunk.offset, EarlyChunk { bytes: chunk.data.len() as u64, wake });
+        Ok(ready)
     }
 
-    /// The answer to `chunk`, which was received before, or the reason why there is none yet.
-    fn became(
+    /// The response to a retransmitted `chunk`, or the reason why there is none yet.
+    fn duplicate_response(
         &mut self,
         chunk: &pb::SnapshotChunk,
         operations: u64,
@@ -336,10 +350,10 @@ impl Transfer {
             return Ok(self.installed.or(chunk.vote).unwrap_or_default());
         }
         if self.operations != operations {
-            (self.operations, self.moved) = (operations, now);
+            (self.operations, self.progressed_at) = (operations, now);
         }
-        match now.saturating_sub(self.moved) {
-            still if still < STANDSTILL => Err(PeerError::ChunkInProgress),
+        match now.saturating_sub(self.progressed_at) {
+            still if still < STALL_TIMEOUT => Err(PeerError::ChunkInProgress),
             still => Err(PeerError::Failed(format!(
                 "the disk has done nothing for {} seconds",
                 still.as_secs()
@@ -349,27 +363,27 @@ impl Transfer {
 }
 
 impl IncomingSnapshot {
-    fn lock(&self) -> MutexGuard<'_, Option<Transfer>> {
+    fn lock(&self) -> MutexGuard<'_, Option<SnapshotTransfer>> {
         self.0.lock()
     }
 }
 
-impl Work<'_> {
-    /// Records the chunk's outcome in the transfer. Fails if another transfer has taken its place.
-    fn end(self, note: impl FnOnce(&mut Transfer)) -> Result<(), PeerError> {
-        let mut place = self.incoming.lock();
-        note(place.as_mut().filter(|transfer| self.is_for(transfer)).ok_or(NOT_CONTINUED)?);
+impl ChunkGuard<'_> {
+    /// Records the chunk's outcome in the transfer. Fails if another transfer has replaced it.
+    fn finish(self, update: impl FnOnce(&mut SnapshotTransfer)) -> Result<(), PeerError> {
+        let mut current = self.incoming.lock();
+        update(current.as_mut().filter(|transfer| self.is_for(transfer)).ok_or(UNEXPECTED_CHUNK)?);
         Ok(())
     }
 
-    fn is_for(&self, transfer: &Transfer) -> bool {
-        (transfer.key, transfer.begun) == (self.key, self.begun)
+    fn is_for(&self, transfer: &SnapshotTransfer) -> bool {
+        (transfer.key, transfer.started) == (self.key, self.started)
     }
 }
 
-impl Drop for Work<'_> {
+impl Drop for ChunkGuard<'_> {
     fn drop(&mut self) {
-        let is_unfinished = |transfer: &mut Transfer| {
+        let is_unfinished = |transfer: &mut SnapshotTransfer| {
             self.is_for(transfer) && transfer.restorer.is_none() && transfer.installed.is_none()
         };
         drop(self.incoming.lock().take_if(is_unfinished));

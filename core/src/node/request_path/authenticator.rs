@@ -1,44 +1,44 @@
 //! Authentication of callers.
 //!
 //! The member that receives a request turns the client's token into an [`Identity`]. A write
-//! carries the identity through the log, and its rights are checked when the write is applied.
+//! carries the identity through the log, and its permissions are checked when the write is applied.
 
 use std::sync::Arc;
 
-use super::read_index::Reader;
-use crate::apply::Permit;
-use crate::auth::{AuthStore, Caller, Credentials, Identity, Lookup, SimpleTokens};
+use super::read_index::ReadIndexBatcher;
+use crate::apply::Authorizer;
+use crate::auth::{AuthStore, Caller, Credentials, Identity, SimpleTokens, TokenLookup};
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
+use crate::node::divergence::DivergenceDetector;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Platform};
-use crate::raft::StateMachineShared;
+use crate::raft::StateMachineContext;
 
 /// Identifies callers, and checks their permissions.
 pub struct Authenticator {
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     auth: Arc<AuthStore>,
     lessor: Arc<Lessor>,
     config: Arc<NodeConfig>,
     platform: Arc<dyn Platform>,
     clock: Clock,
-    shared: Arc<StateMachineShared>,
-    comparison: Arc<Comparison>,
+    shared: Arc<StateMachineContext>,
+    divergence: Arc<DivergenceDetector>,
 }
 
 impl Authenticator {
-    pub(in crate::node) fn new(handles: &Handles, reader: &Arc<Reader>) -> Arc<Self> {
+    pub(in crate::node) fn new(handles: &Handles, read_index: &Arc<ReadIndexBatcher>) -> Arc<Self> {
         Arc::new(Authenticator {
-            reader: reader.clone(),
+            read_index: read_index.clone(),
             auth: handles.state.auth.clone(),
             lessor: handles.state.lessor.clone(),
             config: handles.config.clone(),
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
             shared: handles.shared.clone(),
-            comparison: handles.comparison.clone(),
+            divergence: handles.divergence.clone(),
         })
     }
 
@@ -47,15 +47,16 @@ impl Authenticator {
     }
 
     /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
-    /// expired, and for every client while this member may have the wrong data.
+    /// expired, and for every client while this member's data may have diverged.
     pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
         if matches!(by, Caller::Client(_)) {
-            self.comparison.admit().await?;
+            self.divergence.admit().await?;
         }
         self.identify_for_status(by).await
     }
 
-    /// The same for a request about the member itself, which it also answers with the wrong data.
+    /// Like [`Self::identify`], for a status request about the member itself, which is served even
+    /// if the member's data has diverged.
     pub(in crate::node) async fn identify_for_status(
         &self,
         by: &Caller,
@@ -65,20 +66,20 @@ impl Authenticator {
             Caller::Client(_) if !self.auth.is_enabled() => return Ok(Identity::Anonymous),
             Caller::Client(credentials) => credentials,
         };
-        match self.identify_here(credentials) {
+        match self.identify_locally(credentials) {
             Ok(Some(identity)) => Ok(identity),
             Ok(None) => {
                 // This member may not have applied the entry that issued the token yet.
-                self.reader.linearize().await?;
-                self.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)
+                self.read_index.linearize().await?;
+                self.identify_locally(credentials)?.ok_or(Error::InvalidAuthToken)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// As [`Self::identify`], without waiting. `None` if the token was issued by an entry that this
-    /// member has not applied yet.
-    pub(in crate::node) fn identify_here(
+    /// Like [`Self::identify`], but never waits. Returns `None` if the token was issued by an entry
+    /// that this member has not applied yet.
+    pub(in crate::node) fn identify_locally(
         &self,
         credentials: &Credentials,
     ) -> Result<Option<Identity>, Error> {
@@ -94,9 +95,9 @@ impl Authenticator {
                     Ok(Some(Identity::User { name, revision }))
                 }
                 None => match self.look_up_token(token) {
-                    Lookup::User(name) => user(name),
-                    Lookup::Unknown => Err(Error::InvalidAuthToken),
-                    Lookup::Ahead => Ok(None),
+                    TokenLookup::User(name) => user(name),
+                    TokenLookup::Unknown => Err(Error::InvalidAuthToken),
+                    TokenLookup::NotYetApplied => Ok(None),
                 },
             },
             (None, Some(name)) if self.config.client_cert_auth && !name.is_empty() => {
@@ -106,15 +107,15 @@ impl Authenticator {
         }
     }
 
-    fn look_up_token(&self, token: &str) -> Lookup {
+    fn look_up_token(&self, token: &str) -> TokenLookup {
         let applied = self.shared.applied.get();
         let now = self.clock.now();
         self.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
     }
 
-    /// The rights of `who`.
-    pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Permit<'a> {
-        Permit { auth: &self.auth, leases: &*self.lessor, who }
+    /// Returns a permission checker for `who`.
+    pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Authorizer<'a> {
+        Authorizer { auth: &self.auth, leases: &*self.lessor, who }
     }
 
     /// Rejects callers without the role root. AUTH-06.
@@ -131,24 +132,24 @@ impl Authenticator {
         Ok(who)
     }
 
-    /// The same for a request about the member itself; see
-    /// [`Node::refusal`](crate::node::Node::refusal).
+    /// Rejects unauthenticated callers of a status request, which is served even while the member
+    /// [rejects clients](super::Node::client_rejection).
     pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify_for_status(by).await?;
         self.auth.check_user(&who)?;
         Ok(who)
     }
 
-    /// The caller's user, if this member can tell it without waiting.
+    /// The caller's user name, if this member can determine it without waiting.
     pub fn user_of(&self, by: &Caller) -> Option<String> {
         let Caller::Client(credentials) = by else { return None };
-        match self.auth.is_enabled().then(|| self.identify_here(credentials)) {
+        match self.auth.is_enabled().then(|| self.identify_locally(credentials)) {
             Some(Ok(Some(Identity::User { name, .. }))) => Some(name),
             _ => None,
         }
     }
 
-    /// Whether authentication is enabled, and there is such a user.
+    /// Whether authentication is enabled and the user `name` exists.
     pub fn has_user(&self, name: &str) -> bool {
         !matches!(self.auth.password_hash(name), Err(Error::AuthFailed | Error::AuthNotEnabled))
     }

@@ -1,4 +1,5 @@
-//! A follower's writes: sends them to the leader, those that arrive together in one message.
+//! Forwards a follower's writes to the leader, batching those that arrive together into one
+//! message.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 
-use super::propose::Attempt;
+use super::propose::ProposeAttempt;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{Propose, Status};
@@ -15,39 +16,40 @@ use crate::error::Error;
 use crate::node::config::NodeConfig;
 use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::peers::client::PeerClient;
 use crate::node::peers::leader_reachability::LeaderLink;
 use crate::notify::Notify;
 use crate::platform::{Runtime, TransportError};
-use crate::raft::{RaftGroup, StateMachineShared};
+use crate::raft::{RaftGroup, StateMachineContext};
 use crate::sync::Mutex;
 
-/// Commands share a message up to this size, in bytes. Larger messages would save little work.
+/// Maximum size of a batch of forwarded commands, in bytes. Larger batches would save little work.
 const BATCH_BYTES: usize = 16 * 1024;
 
-struct Queued {
+struct QueuedCommand {
     leader: u64,
     command: Bytes,
-    /// Dropped without a value if only applying the command can end the attempt.
-    failed: oneshot::Sender<Attempt>,
+    /// Reports a failed attempt. Dropped without a value if the outcome will come from applying the
+    /// command.
+    failed: oneshot::Sender<ProposeAttempt>,
 }
 
-/// Counts the unanswered messages to the newest leader. Those to a former one, which may be dead,
-/// must not hold up writes.
+/// Counts the messages in flight to the current leader. Messages to a former leader, which may be
+/// dead, must not block writes.
 #[derive(Default)]
-struct Unanswered {
+struct InFlightMessages {
     leader: u64,
-    slots: Slot,
+    slots: MessageSlot,
 }
 
-/// Each unanswered message holds a clone.
-type Slot = Arc<()>;
+/// A reference-counted slot. Each message in flight holds a clone.
+type MessageSlot = Arc<()>;
 
-impl Unanswered {
-    fn take(&mut self, leader: u64, limit: usize) -> Option<Slot> {
+impl InFlightMessages {
+    fn try_acquire(&mut self, leader: u64, limit: usize) -> Option<MessageSlot> {
         if leader != self.leader {
-            *self = Unanswered { leader, slots: Slot::default() };
+            *self = InFlightMessages { leader, slots: MessageSlot::default() };
         }
         (Arc::strong_count(&self.slots) <= limit).then(|| self.slots.clone())
     }
@@ -59,12 +61,12 @@ pub(in crate::node) struct Forwarder {
     config: Arc<NodeConfig>,
     runtime: Runtime,
     consensus: Arc<dyn RaftGroup>,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
     leader_link: Arc<LeaderLink>,
     stop: Arc<StopSignal>,
     /// The commands that have arrived since the node's thread last ran.
-    waiting: Mutex<Vec<Queued>>,
+    waiting: Mutex<Vec<QueuedCommand>>,
     arrived: Notify,
 }
 
@@ -80,7 +82,7 @@ impl Forwarder {
             runtime: handles.runtime,
             consensus: handles.consensus.clone(),
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             leader_link: leader_link.clone(),
             stop: handles.stop.clone(),
             waiting: Mutex::default(),
@@ -89,28 +91,33 @@ impl Forwarder {
     }
 
     /// Forwards the command to the leader and waits until it is applied on *this* member, so that
-    /// the client can read its own write here. The outcome is this member's own.
-    pub(in crate::node) async fn forward(&self, leader: u64, id: u64, command: Bytes) -> Attempt {
+    /// the client can read its own write here. The result comes from the local apply.
+    pub(in crate::node) async fn forward(
+        &self,
+        leader: u64,
+        id: u64,
+        command: Bytes,
+    ) -> ProposeAttempt {
         if self.stop.reason().is_some() {
-            return Attempt::Done(Err(Error::Stopped));
+            return ProposeAttempt::Done(Err(Error::Stopped));
         }
         let applied_here = self.shared.forwarded.register(id);
-        let _forgotten = ForgetOnDrop { shared: &self.shared, id };
+        let _forgotten = UnregisterOnDrop { shared: &self.shared, id };
         let (failed, failure) = oneshot::channel();
-        self.waiting.lock().push(Queued { leader, command, failed });
+        self.waiting.lock().push(QueuedCommand { leader, command, failed });
         self.arrived.notify();
         let outcome = match select(applied_here, failure).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right((Ok(attempt), _)) => return attempt,
             Either::Right((Err(_), applied_here)) => applied_here.await,
         };
-        Attempt::Done(outcome.unwrap_or(Err(Error::TimeoutDueToConnectionLost)))
+        ProposeAttempt::Done(outcome.unwrap_or(Err(Error::TimeoutDueToConnectionLost)))
     }
 
-    /// Sends the queued commands until the node stops. No message waits for an earlier one. If too
-    /// many are unanswered, further commands are refused, and their callers retry.
+    /// Sends the queued commands until the node stops. Messages are pipelined. If too many are in
+    /// flight, further commands are rejected, and their callers retry.
     pub(in crate::node) async fn forward_batches(self: Arc<Self>) {
-        let mut unanswered = Unanswered::default();
+        let mut in_flight = InFlightMessages::default();
         loop {
             self.arrived.notified().await;
             let mut queued = std::mem::take(&mut *self.waiting.lock()).into_iter().peekable();
@@ -123,22 +130,25 @@ impl Forwarder {
                     bytes += next.command.len();
                     batch.push(next);
                 }
-                let Some(slot) = unanswered.take(leader, self.config.limits.forwarded_messages)
+                let Some(slot) =
+                    in_flight.try_acquire(leader, self.config.limits.forwarded_messages)
                 else {
                     // Sending fails if the caller has given up.
-                    batch.into_iter().for_each(|queued| _ = queued.failed.send(Attempt::Refused));
+                    batch
+                        .into_iter()
+                        .for_each(|queued| _ = queued.failed.send(ProposeAttempt::Rejected));
                     continue;
                 };
-                // `Spawner::spawn` takes time for each task that is running, and these are many.
+                // Avoids `Spawner::spawn`, whose cost grows with the number of running tasks.
                 let this = self.clone();
                 self.runtime.spawn(async move { this.forward_batch(leader, batch, slot).await });
             }
         }
     }
 
-    async fn forward_batch(&self, leader: u64, batch: Vec<Queued>, slot: Slot) {
+    async fn forward_batch(&self, leader: u64, batch: Vec<QueuedCommand>, slot: MessageSlot) {
         assert!(batch.iter().all(|queued| queued.leader == leader), "a batch has one receiver");
-        let term = self.leadership.term();
+        let term = self.leader_state.term();
         let (commands, callers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|queued| (queued.command, queued.failed)).unzip();
         let bytes = commands.iter().map(Bytes::len).sum();
@@ -146,38 +156,38 @@ impl Forwarder {
         let call = pin!(self.peers.call_peer(leader, message, self.config.request_timeout()));
         let silent = pin!(async {
             self.wait_for_successor(term).await;
-            // After a transfer, the former leader's refusal may still be on its way.
+            // After a leadership transfer, the former leader's rejection may still be in flight.
             self.runtime.sleep(self.config.election_timeout).await;
             Err(TransportError::Timeout(self.config.election_timeout))
         });
-        let answer = select(call, silent).await.factor_first().0;
+        let response = select(call, silent).await.factor_first().0;
         drop(slot);
-        self.leader_link.note_forwarded(bytes, answer.is_ok());
+        self.leader_link.record_forwarded(bytes, response.is_ok());
 
-        // Sending to a caller fails if it has its outcome, or has given up.
+        // Sending to a caller fails if it already has its result, or has given up.
         let mut unknown = Vec::new();
-        for (place, caller) in callers.into_iter().enumerate() {
-            match leaders_error(&answer, place) {
+        for (index, caller) in callers.into_iter().enumerate() {
+            match command_error(&response, index) {
                 None => {}
-                Some(Error::NotLeader) => _ = caller.send(Attempt::Refused),
+                Some(Error::NotLeader) => _ = caller.send(ProposeAttempt::Rejected),
                 Some(Error::TimeoutDueToLeaderFail | Error::Stopped) => unknown.push(caller),
-                Some(error) => _ = caller.send(Attempt::Done(Err(error))),
+                Some(error) => _ = caller.send(ProposeAttempt::Done(Err(error))),
             }
         }
         // The leader may have appended these commands, so they are never sent again. If the next
         // leader has them, they are applied before its first entry, or come with a snapshot.
         for mut caller in unknown {
             select(caller.cancellation(), pin!(self.wait_for_successor(term))).await;
-            _ = caller.send(Attempt::Done(Err(Error::TimeoutDueToLeaderFail)));
+            _ = caller.send(ProposeAttempt::Done(Err(Error::TimeoutDueToLeaderFail)));
         }
     }
 
-    /// Waits until an entry of a later leader than that of `term` is applied here.
+    /// Waits until this member has applied an entry from a term after `term`.
     async fn wait_for_successor(&self, term: u64) {
         // Unlike the applied index, the role rarely changes.
         loop {
-            let changed = self.leadership.changed();
-            if self.leadership.term() > term {
+            let changed = self.leader_state.changed();
+            if self.leader_state.term() > term {
                 return self.consensus.wait_applied_after(term).await;
             }
             changed.await;
@@ -185,12 +195,13 @@ impl Forwarder {
     }
 }
 
-/// What the answer means for the command at `place`. `None` if it is committed.
-fn leaders_error(answer: &Result<Response, TransportError>, place: usize) -> Option<Error> {
+/// Extracts the error for the command at `index` from the leader's response. `None` if the command
+/// is committed.
+fn command_error(response: &Result<Response, TransportError>, index: usize) -> Option<Error> {
     let decode = |status: &Status| Error::from_wire(status.code, status.message.clone());
-    match answer {
-        Ok(Response::Propose(answer)) if place < answer.results.len() => {
-            answer.results[place].error.as_ref().map(decode)
+    match response {
+        Ok(Response::Propose(response)) if index < response.results.len() => {
+            response.results[index].error.as_ref().map(decode)
         }
         Ok(Response::Error(status)) => Some(decode(status)),
         Err(
@@ -203,12 +214,12 @@ fn leaders_error(answer: &Result<Response, TransportError>, place: usize) -> Opt
 }
 
 /// Unregisters a forwarded proposal when its caller gives up waiting.
-struct ForgetOnDrop<'a> {
-    shared: &'a StateMachineShared,
+struct UnregisterOnDrop<'a> {
+    shared: &'a StateMachineContext,
     id: u64,
 }
 
-impl Drop for ForgetOnDrop<'_> {
+impl Drop for UnregisterOnDrop<'_> {
     fn drop(&mut self) {
         self.shared.forwarded.forget(self.id);
     }

@@ -1,30 +1,33 @@
-//! The header of a response.
+//! Response headers.
 
 use std::sync::Arc;
 
 use crate::api::etcdserverpb::ResponseHeader;
 use crate::cluster::MemberIdentity;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 
-/// Creates the headers of this member.
-pub(in crate::node) struct Headers {
+/// Builds this member's response headers.
+pub(in crate::node) struct HeaderBuilder {
     identity: MemberIdentity,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
 }
 
-impl Headers {
+impl HeaderBuilder {
     pub(in crate::node) fn new(handles: &Handles) -> Arc<Self> {
-        Arc::new(Headers { identity: handles.identity, leadership: handles.leadership.clone() })
+        Arc::new(HeaderBuilder {
+            identity: handles.identity,
+            leader_state: handles.leader_state.clone(),
+        })
     }
 
-    /// A reply's header, with the term of this moment.
-    pub(in crate::node) fn at(&self, revision: i64) -> ResponseHeader {
+    /// A response header with `revision` and the current term.
+    pub(in crate::node) fn at_revision(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.identity.cluster_id,
             member_id: self.identity.member_id,
             revision,
-            raft_term: self.leadership.term(),
+            raft_term: self.leader_state.term(),
         }
     }
 }

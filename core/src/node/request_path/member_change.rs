@@ -1,23 +1,24 @@
-//! How the leader adds, promotes and removes members, so that Raft counts the listed voters.
+//! How the leader adds, promotes and removes members, keeping Raft's voters in sync with the member
+//! table.
 //!
 //! The member table decides who votes, and Raft's membership is derived from it. One entry cannot
 //! change both: openraft commits a membership with its *new* majority, but as in etcd, adding a
 //! second member must succeed before that member runs. So a change of one voter takes two entries,
-//! the table's command and Raft's membership, under two rules:
+//! a member table command and a Raft membership entry, under two rules:
 //!
-//! 1. **Between the two, Raft has the odd set of voters and the table the even one.** Every
-//!    majority of the even set contains a majority of the odd one. So a majority of the listed
-//!    voters can elect a leader, whenever the previous one fails.
-//! 2. **The leader accepts no write between the two.** So every write is stored by a majority of
-//!    the listed voters.
+//! 1. **Between the two entries, Raft has the odd-sized set of voters and the table the even-sized
+//!    one.** Every majority of the even set contains a majority of the odd set. So a majority of
+//!    the listed voters can elect a leader whenever the previous leader fails.
+//! 2. **The leader accepts no write between the two entries.** So every write is stored by a
+//!    majority of the listed voters.
 //!
 //! | voters | first | then |
 //! |---|---|---|
 //! | 1 → 2, 3 → 2, 3 → 4 | table | Raft |
 //! | 2 → 1, 2 → 3, 4 → 3 | Raft | table |
 //!
-//! A new leader first derives Raft's membership again, which finishes or undoes a half-made change.
-//! One task makes all changes, so a client that gives up does not interrupt one.
+//! A new leader first derives Raft's membership again, which finishes or rolls back a partial
+//! change. One task makes all changes, so a client that gives up does not interrupt one.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,17 +33,17 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::node::handles::{Handles, LostCluster};
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
-use crate::node::leader::transfer::HandOver;
+use crate::node::leader::transfer::LeaderTransfer;
 use crate::node::peers::cluster_clock::ClusterClock;
 use crate::node::peers::probe::Prober;
 use crate::notify::Notify;
-use crate::raft::{Awaited, Evidence, LogStore, ProposeError, RaftGroup, RaftStatus};
+use crate::raft::{LeadershipEvidence, LogStore, ProposeError, RaftGroup, RaftStatus, WaitFor};
 use crate::sync::Mutex;
 
 /// A command's log index and outcome.
-type Proposed = Result<(u64, Outcome), ProposeError>;
+type ProposeOutcome = Result<(u64, Outcome), ProposeError>;
 
 /// What a command does to a member, if it succeeds.
 #[derive(Clone, Copy)]
@@ -53,7 +54,7 @@ pub(in crate::node) enum MemberChange {
 }
 
 impl MemberChange {
-    pub(in crate::node) fn of(request: &CommandRequest) -> Option<MemberChange> {
+    pub(in crate::node) fn from_request(request: &CommandRequest) -> Option<MemberChange> {
         match request {
             CommandRequest::MemberAdd(add) => match add.member.as_ref()? {
                 member if member.is_learner => Some(MemberChange::Learner),
@@ -66,16 +67,16 @@ impl MemberChange {
     }
 }
 
-struct Queued {
+struct QueuedChange {
     command: Bytes,
     change: MemberChange,
-    done: oneshot::Sender<Proposed>,
+    done: oneshot::Sender<ProposeOutcome>,
 }
 
-/// A learner may be promoted when it has stored this share of the leader's log, in percent. CL-04.
+/// A learner may be promoted when it has stored this percentage of the leader's log. CL-04.
 const LEARNER_READY_PERCENT: u64 = 90;
 
-/// Admits the leader's proposals to Raft, and serializes those that change the members.
+/// Admits the leader's proposals to Raft, and serializes membership changes.
 pub(in crate::node) struct MemberChanges {
     leader: Arc<LeaderTracker>,
     cluster_clock: Arc<ClusterClock>,
@@ -84,14 +85,15 @@ pub(in crate::node) struct MemberChanges {
     identity: MemberIdentity,
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
-    leadership: Arc<Leadership>,
-    hand_over: Arc<HandOver>,
+    leader_state: Arc<LeaderState>,
+    leader_transfer: Arc<LeaderTransfer>,
     lost_cluster: Arc<LostCluster>,
     /// The changes that wait for the membership task.
-    queue: Mutex<VecDeque<Queued>>,
+    queue: Mutex<VecDeque<QueuedChange>>,
     /// Notified when a change is queued, and when this member becomes the leader.
     wake: Notify,
-    /// The term in which this leader accepts writes; 0 while Raft's voters may not be the table's.
+    /// The term in which this leader accepts writes; 0 while Raft's voters may not match the member
+    /// table.
     writable_term: AtomicU64,
 }
 
@@ -110,8 +112,8 @@ impl MemberChanges {
             identity: handles.identity,
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
-            leadership: handles.leadership.clone(),
-            hand_over: handles.hand_over.clone(),
+            leader_state: handles.leader_state.clone(),
+            leader_transfer: handles.leader_transfer.clone(),
             lost_cluster: handles.lost_cluster.clone(),
             queue: Mutex::default(),
             wake: Notify::default(),
@@ -119,18 +121,18 @@ impl MemberChanges {
         })
     }
 
-    /// Proposes a command on the leader. `change` is what it does to the members; such a command is
-    /// always awaited until it is applied.
+    /// Proposes a command on the leader. `change` is its effect on the membership, if any; a
+    /// membership change is always awaited until it is applied.
     pub(in crate::node) async fn submit(
         &self,
         command: Bytes,
         change: Option<MemberChange>,
-        awaited: Awaited,
-    ) -> Proposed {
+        awaited: WaitFor,
+    ) -> ProposeOutcome {
         if !self.is_writable() {
             return Err(ProposeError::NotAccepted);
         }
-        let command = self.cluster_clock.stamped(command);
+        let command = self.cluster_clock.with_timestamp(command);
         let Some(change) = change else { return self.consensus.propose(command, awaited).await };
         let (done, outcome) = oneshot::channel();
         {
@@ -138,7 +140,7 @@ impl MemberChanges {
             if queue.len() >= MAX_QUEUED_MEMBER_CHANGES {
                 return Err(ProposeError::NotAccepted);
             }
-            queue.push_back(Queued { command, change, done });
+            queue.push_back(QueuedChange { command, change, done });
         }
         self.wake.notify();
         outcome.await.unwrap_or(Err(ProposeError::Unknown))
@@ -146,20 +148,21 @@ impl MemberChanges {
 
     pub(in crate::node) fn is_writable(&self) -> bool {
         let term = self.writable_term.load(Ordering::Acquire);
-        term != 0 && term == self.leadership.term()
+        term != 0 && term == self.leader_state.term()
     }
 
-    pub(in crate::node) fn refuse_writes(&self) {
+    pub(in crate::node) fn reject_writes(&self) {
         self.writable_term.store(0, Ordering::Release);
     }
 
-    /// One round of the leader of `term`: derives Raft's membership, and makes one waiting change.
-    pub(in crate::node) async fn lead_membership(&self, term: u64) {
+    /// Runs one reconciliation round as the leader of `term`: syncs Raft's membership with the
+    /// member table, and executes one queued change.
+    pub(in crate::node) async fn reconcile_once(&self, term: u64) {
         if !self.is_writable() {
-            self.prober.compare_clocks().await;
+            self.prober.ensure_clock_reading().await;
         }
-        self.leader.while_leading(term, self.follow_table(term, false)).await;
-        let Some(Queued { command, change, done }) = self.queue.lock().pop_front() else {
+        self.leader.while_leading(term, self.sync_with_table(term, false)).await;
+        let Some(QueuedChange { command, change, done }) = self.queue.lock().pop_front() else {
             return;
         };
         if done.is_canceled() {
@@ -169,13 +172,14 @@ impl MemberChanges {
         let changing = async {
             if let Some(is_raft_first) = self.prepare_change(change).await {
                 outcome = Err(ProposeError::Unknown);
-                outcome = self.consensus.propose_in_term(term, command, Awaited::Apply).await;
+                outcome = self.consensus.propose_in_term(term, command, WaitFor::Apply).await;
                 // A removed member stays a learner for now, so that it learns of its removal.
-                self.follow_table(term, true).await;
+                self.sync_with_table(term, true).await;
                 if is_raft_first {
                     // Tells a majority that the command is committed, so that a new member can join
-                    // through them if this one fails now. The outcome stands if that fails.
-                    let _ = self.consensus.read_index(Evidence::default()).await;
+                    // through them if this one fails now. A failure here does not change the
+                    // result.
+                    let _ = self.consensus.read_index(LeadershipEvidence::default()).await;
                 }
             }
         };
@@ -184,14 +188,14 @@ impl MemberChanges {
         let _ = done.send(outcome);
     }
 
-    /// Does what has to precede the table's command. Returns whether that changed Raft's voters, or
-    /// `None` if the command must not be proposed now.
+    /// Runs the steps that must precede the member table command. Returns whether they changed
+    /// Raft's voters, or `None` if the command must not be proposed now.
     async fn prepare_change(&self, change: MemberChange) -> Option<bool> {
         let status = self.consensus.status();
-        if !self.is_writable() || !status.membership_settled {
+        if !self.is_writable() || !status.membership_committed {
             return None;
         }
-        if self.must_record_first_members(change, &status) {
+        if self.must_record_initial_members(change, &status) {
             return None;
         }
         let mut voters = status.voters.clone();
@@ -206,10 +210,10 @@ impl MemberChanges {
         }
         if !voters.contains(&self.identity.member_id) {
             // The next leader removes this member.
-            self.hand_over.to_any_voter().await;
+            self.leader_transfer.to_any_voter().await;
             return None;
         }
-        self.refuse_writes();
+        self.reject_writes();
         let is_raft_first = voters.len() % 2 == 1;
         if is_raft_first {
             self.append_membership(voters, &status.voters | &status.learners).await?;
@@ -218,9 +222,9 @@ impl MemberChanges {
         Some(is_raft_first)
     }
 
-    /// Whether `change` adds a further member although the log still lacks one of the first voters.
-    /// The new member knows only the log, so its list would lack that voter.
-    fn must_record_first_members(&self, change: MemberChange, status: &RaftStatus) -> bool {
+    /// Whether `change` adds a new member while the log still lacks one of the initial voters. The
+    /// new member knows only the log, so its member table would lack that voter.
+    fn must_record_initial_members(&self, change: MemberChange, status: &RaftStatus) -> bool {
         let is_further = match change {
             MemberChange::Voter(id) => !status.voters.contains(&id),
             MemberChange::Learner => true,
@@ -230,8 +234,9 @@ impl MemberChanges {
         is_further && unrecorded.iter().any(|first| status.voters.contains(&first.id))
     }
 
-    /// Moves Raft's membership to the table's, and accepts writes once their voters are equal.
-    async fn follow_table(&self, term: u64, keeps_removed: bool) {
+    /// Syncs Raft's membership with the member table, and accepts writes once both have the same
+    /// voters.
+    async fn sync_with_table(&self, term: u64, keeps_removed: bool) {
         if !self.is_writable() {
             self.apply_whole_log().await;
             if !self.consensus.has_applied_this_term() {
@@ -239,7 +244,7 @@ impl MemberChanges {
             }
         }
         if self.members.is_removed(self.identity.member_id) {
-            return self.refuse_writes();
+            return self.reject_writes();
         }
         let status = self.consensus.status();
         let (voters, mut members) = self.listed_membership(&status);
@@ -249,19 +254,19 @@ impl MemberChanges {
         }
         let has_voters = |status: &RaftStatus| !status.membership_joint && status.voters == voters;
         if !has_voters(&status) {
-            self.refuse_writes();
+            self.reject_writes();
         }
         // After a restart, this member must know from its log that the second member is listed,
         // because it cannot commit anything without that member.
         if status.voters.len() == 1 && voters.len() > 1 && self.log.flush().await.is_err() {
             return;
         }
-        if status.membership_settled && (!has_voters(&status) || in_raft != members) {
+        if status.membership_committed && (!has_voters(&status) || in_raft != members) {
             self.append_membership(voters.clone(), members).await;
         }
         if has_voters(&self.consensus.status()) && !self.is_writable() {
             self.writable_term.store(term, Ordering::Release);
-            self.leadership.wake();
+            self.leader_state.wake();
         }
     }
 
@@ -269,7 +274,7 @@ impl MemberChanges {
     fn listed_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
         let in_raft = &status.voters | &status.learners;
         let mut listed = self.members.list();
-        // A member that has joined knows first members that the log has not recorded yet.
+        // A member that joined later knows initial members that the log has not recorded yet.
         listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
         let voters = listed.iter().filter(|member| !member.is_learner);
         let voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
@@ -303,15 +308,16 @@ impl MemberChanges {
         Ok(())
     }
 
-    /// Tells the callers of all waiting changes to try again.
-    pub(in crate::node) fn refuse_all(&self) {
+    /// Rejects all queued changes, so that their callers retry.
+    pub(in crate::node) fn reject_all(&self) {
         for queued in self.queue.lock().drain(..) {
             // Fails if the caller has given up.
             let _ = queued.done.send(Err(ProposeError::NotAccepted));
         }
     }
 
-    /// Has the membership task start a round, because this member has become the leader.
+    /// Wakes the membership task for a reconciliation round, because this member has become the
+    /// leader.
     pub(in crate::node) fn request_round(&self) {
         self.wake.notify();
     }

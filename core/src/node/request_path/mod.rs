@@ -1,4 +1,4 @@
-//! The parts through which the services and tasks read, write and call peers.
+//! The components through which the services and tasks read, write and call peers.
 
 pub(super) mod authenticator;
 pub(super) mod forwarder;
@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use self::authenticator::Authenticator;
 use self::forwarder::Forwarder;
-use self::header::Headers;
+use self::header::HeaderBuilder;
 use self::member_change::MemberChanges;
 use self::primary_lessor::PrimaryLessor;
 use self::propose::Proposer;
-use self::read_index::Reader;
+use self::read_index::ReadIndexBatcher;
 use crate::node::handles::Handles;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
@@ -25,17 +25,17 @@ use crate::node::peers::contacts::Contacts;
 use crate::node::peers::leader_reachability::LeaderLink;
 use crate::node::peers::probe::Prober;
 
-/// Each part holds only parts that are created before it, so there is no reference cycle, which
-/// would keep the data directory locked after a shutdown.
+/// The components shared by all requests. Each holds only components that are created before it, so
+/// there is no reference cycle, which would keep the data directory locked after shutdown.
 pub(super) struct RequestPath {
-    pub headers: Arc<Headers>,
+    pub headers: Arc<HeaderBuilder>,
     pub leader: Arc<LeaderTracker>,
     pub leader_link: Arc<LeaderLink>,
     pub peers: Arc<PeerClient>,
     pub cluster_clock: Arc<ClusterClock>,
     pub contacts: Arc<Contacts>,
     pub prober: Arc<Prober>,
-    pub reader: Arc<Reader>,
+    pub read_index: Arc<ReadIndexBatcher>,
     pub member_changes: Arc<MemberChanges>,
     pub forwarder: Arc<Forwarder>,
     pub primary: Arc<PrimaryLessor>,
@@ -45,29 +45,29 @@ pub(super) struct RequestPath {
 
 impl RequestPath {
     pub(super) fn new(handles: &Handles) -> RequestPath {
-        let Handles { config, runtime, clock, consensus, leadership, stop, .. } = handles;
-        let leader = LeaderTracker::new(config, *runtime, clock, consensus, leadership, stop);
+        let Handles { config, runtime, clock, consensus, leader_state, stop, .. } = handles;
+        let leader = LeaderTracker::new(config, *runtime, clock, consensus, leader_state, stop);
         let leader_link = Arc::default();
         let peers = PeerClient::new(handles, &leader_link);
         let cluster_clock = ClusterClock::new(handles);
         let contacts = Contacts::new(handles);
         let prober = Prober::new(handles, &peers, &cluster_clock, &contacts);
-        let reader = Reader::new(handles, &leader, &peers);
+        let read_index = ReadIndexBatcher::new(handles, &leader, &peers);
         let member_changes = MemberChanges::new(handles, &leader, &cluster_clock, &prober);
         let forwarder = Forwarder::new(handles, &peers, &leader_link);
         let proposer =
             Proposer::new(handles, &leader, &peers, &cluster_clock, &member_changes, &forwarder);
         RequestPath {
-            headers: Headers::new(handles),
+            headers: HeaderBuilder::new(handles),
             primary: PrimaryLessor::new(handles),
-            authenticator: Authenticator::new(handles, &reader),
+            authenticator: Authenticator::new(handles, &read_index),
             leader,
             leader_link,
             peers,
             cluster_clock,
             contacts,
             prober,
-            reader,
+            read_index,
             member_changes,
             forwarder,
             proposer,

@@ -1,17 +1,18 @@
-//! What the leader's lessor, the primary in etcd's terms, does besides renewals: it starts the
-//! lease clock, and throttles grants while expiry is late.
+//! The duties of the leader's lessor (the primary, in etcd's terms) other than renewals: it starts
+//! the lease clock, and throttles grants while lease expiry is behind schedule.
 
 use std::sync::Arc;
 
 use crate::error::Error;
-use crate::lease::{Admission, GrantThrottle, LeaseView, Lessor};
+use crate::lease::{GrantAdmission, GrantThrottle, LeaseView, Lessor};
 use crate::limits;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Runtime};
 use crate::trace::{Event, Note, Trace};
 
-/// Has no effect on a follower, whose lessor has no clock.
+/// The leader's lease clock and grant throttle. Has no effect on a follower, whose lessor has no
+/// clock.
 pub(in crate::node) struct PrimaryLessor {
     lessor: Arc<Lessor>,
     config: Arc<NodeConfig>,
@@ -33,21 +34,22 @@ impl PrimaryLessor {
         })
     }
 
-    /// Gives every lease its full time again, because the former leader's clock is not known
-    /// (LEASE-08). An entry of `term` must be applied. Further calls for that term do nothing.
+    /// Resets every lease to its full TTL, because the former leader's clock is unknown (LEASE-08).
+    /// An entry of `term` must have been applied. Further calls for the same term do nothing.
     pub(in crate::node) fn start_lease_clock(&self, term: u64) {
         if self.lessor.promote(term, self.clock.now(), self.config.election_timeout) {
             self.trace_leases();
         }
     }
 
-    /// Traces how much time each lease has under this new leader.
+    /// Emits a trace event with each lease's remaining TTL under this new leader.
     fn trace_leases(&self) {
-        let leases = match self.trace.listens() {
-            true => self.lessor.look(self.clock.now()),
+        let leases = match self.trace.is_enabled() {
+            true => self.lessor.inspect(self.clock.now()),
             false => return,
         };
-        let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
+        let left =
+            |lease: LeaseView| (lease.id, lease.remaining.unwrap_or_default().as_millis() as u64);
         if !leases.is_empty() {
             let leases = leases.into_iter().map(left).collect();
             self.trace.emit(|| Event::Note(Note::LeasesPassedOn { leases }));
@@ -55,29 +57,32 @@ impl PrimaryLessor {
     }
 
     pub(in crate::node) fn is_expiry_late(&self) -> bool {
-        self.lessor.expiry_lag(self.clock.now()) > limits::LATE_EXPIRY
+        self.lessor.expiry_lag(self.clock.now()) > limits::MAX_LEASE_EXPIRY_LAG
     }
 
-    /// Throttles a grant on a leader whose expiry is late. A rejected grant has had no effect.
+    /// Throttles a lease grant while lease expiry is behind schedule. A rejected grant has had no
+    /// effect.
     pub(in crate::node) async fn admit_grant(&self, may_wait: bool) -> Result<(), Error> {
         if !self.is_expiry_late() {
             return Ok(());
         }
         let is_admitted = match self.grant_throttle.admit(may_wait) {
-            Admission::Proceed => true,
-            Admission::Wait(turn) => self.runtime.timeout(limits::GRANT_WAIT, turn).await.is_ok(),
-            Admission::Reject => false,
+            GrantAdmission::Proceed => true,
+            GrantAdmission::Wait(admitted) => {
+                self.runtime.timeout(limits::GRANT_THROTTLE_TIMEOUT, admitted).await.is_ok()
+            }
+            GrantAdmission::Reject => false,
         };
         is_admitted.then_some(()).ok_or(Error::RequestTooManyRequests)
     }
 
     pub(in crate::node) fn admit_grants_if_on_time(&self) {
         if !self.is_expiry_late() {
-            self.grant_throttle.open();
+            self.grant_throttle.admit_all();
         }
     }
 
-    pub(in crate::node) fn note_revocation(&self) {
-        self.grant_throttle.note_revocation();
+    pub(in crate::node) fn record_revocation(&self) {
+        self.grant_throttle.record_revocation();
     }
 }

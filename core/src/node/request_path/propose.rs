@@ -13,7 +13,7 @@ use super::forwarder::Forwarder;
 use super::member_change::{MemberChange, MemberChanges};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::api::coraclepb::{Command, ComparisonMark, Members};
 use crate::apply::{Outcome, Reply};
 use crate::audit::{Auditor, PendingAudit};
@@ -24,23 +24,23 @@ use crate::humanize::humanize_bytes;
 use crate::limits::PORTABLE_MESSAGE_BYTES;
 use crate::lineage::Lineage;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::{self, Comparison};
+use crate::node::divergence::{self, DivergenceDetector};
 use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
 use crate::node::leader::proposals::Propose;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::node::peers::cluster_clock::ClusterClock;
 use crate::platform::Runtime;
-use crate::raft::{Awaited, ProposeError, RaftGroup, StateMachineShared};
+use crate::raft::{ProposeError, RaftGroup, StateMachineContext, WaitFor};
 use crate::trace::{Event, Note, Trace};
 
-/// The outcome of one attempt.
-pub(in crate::node) enum Attempt {
+/// The result of one attempt to propose a command.
+pub(in crate::node) enum ProposeAttempt {
     Done(Outcome),
-    /// The command is certainly in no log: try again.
-    Refused,
+    /// The command is definitely not in any log, so it is safe to retry.
+    Rejected,
 }
 
 /// The entry point for every command that this member adds to the log.
@@ -55,12 +55,12 @@ pub(in crate::node) struct Proposer {
     identity: MemberIdentity,
     runtime: Runtime,
     consensus: Arc<dyn RaftGroup>,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
-    comparison: Arc<Comparison>,
+    divergence: Arc<DivergenceDetector>,
     trace: Trace,
-    /// For the cluster's own commands.
+    /// Audits the cluster's internal commands.
     auditor: Option<Arc<dyn Auditor>>,
     pending: AtomicU64,
     failed: AtomicU64,
@@ -87,9 +87,9 @@ impl Proposer {
             runtime: handles.runtime,
             consensus: handles.consensus.clone(),
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             stop: handles.stop.clone(),
-            comparison: handles.comparison.clone(),
+            divergence: handles.divergence.clone(),
             trace: handles.trace.clone(),
             auditor: handles.platform.auditor(),
             pending: AtomicU64::new(0),
@@ -111,18 +111,18 @@ impl Proposer {
         self.propose_for(&Caller::Internal, who, request)
     }
 
-    /// As [`Proposer::propose`], for a call of `by`, whose auditor is told the outcome.
+    /// Like [`Proposer::propose`], but reports the outcome to the auditor of the caller `by`.
     pub(in crate::node) fn propose_for(
         &self,
         by: &Caller,
         who: &Identity,
         request: CommandRequest,
     ) -> impl Future<Output = Outcome> {
-        self.propose_up_to(self.config.max_request_bytes, by, who, request)
+        self.propose_with_limit(self.config.max_request_bytes, by, who, request)
     }
 
-    /// As [`Proposer::propose_for`], with another limit for the size of the command.
-    pub(in crate::node) async fn propose_up_to(
+    /// Like [`Proposer::propose_for`], but with `max_bytes` as the size limit of the command.
+    pub(in crate::node) async fn propose_with_limit(
         &self,
         max_bytes: usize,
         by: &Caller,
@@ -130,25 +130,25 @@ impl Proposer {
         request: CommandRequest,
     ) -> Outcome {
         let id = self.shared.command_ids.next();
-        let change = MemberChange::of(&request);
+        let change = MemberChange::from_request(&request);
         let encoded = self.encode(id, who, request, max_bytes)?;
         check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
         if encoded.len() > PORTABLE_MESSAGE_BYTES {
             Box::pin(self.check_large_command()).await?;
         }
-        let refused = AtomicBool::new(false);
-        let leaders = self.leadership.changes_seen();
+        let rejected = AtomicBool::new(false);
+        let leaders = self.leader_state.changes_seen();
         let own_auditor = || self.auditor.as_ref().filter(|_| *who == Identity::Internal);
         let auditor = by.auditor().or_else(own_auditor);
         let audit = auditor.map(|auditor| PendingAudit::new(&**auditor, who, &encoded));
-        let proposed = self.propose_until_accepted(id, encoded, change, &refused);
+        let proposed = self.propose_until_accepted(id, encoded, change, &rejected);
         let outcome = self.await_outcome(proposed).await;
-        let is_in_no_log = refused.into_inner();
+        let is_in_no_log = rejected.into_inner();
         let outcome = match outcome {
             Err(Error::Timeout) if is_in_no_log => {
                 Err(Error::Other(Code::DeadlineExceeded, "context deadline exceeded".to_owned()))
             }
-            Err(Error::Timeout) if self.leadership.changes_seen() != leaders => {
+            Err(Error::Timeout) if self.leader_state.changes_seen() != leaders => {
                 Err(Error::TimeoutDueToLeaderFail)
             }
             outcome => outcome,
@@ -159,28 +159,29 @@ impl Proposer {
         outcome
     }
 
-    /// Replicates and applies `request` for the cluster itself, if this member leads in `term` when
-    /// Raft receives the request. It is tried once and not forwarded, because it follows from what
-    /// only the leader of that term knows.
+    /// Replicates and applies an internal `request`, if this member leads in `term` when Raft
+    /// receives it. It is neither retried nor forwarded, because it is based on state that only the
+    /// leader of that term has.
     pub(in crate::node) async fn propose_as_leader(
         &self,
         term: u64,
         request: CommandRequest,
     ) -> Outcome {
-        self.propose_encoded_as_leader(term, self.encode_own(request)?, Awaited::Apply).await
+        self.propose_encoded_as_leader(term, self.encode_internal(request)?, WaitFor::Apply).await
     }
 
-    /// The same, but it returns when the entry is committed.
+    /// Like `propose_as_leader`, but returns as soon as the entry is committed.
     pub(in crate::node) async fn commit_as_leader(
         &self,
         term: u64,
         request: CommandRequest,
     ) -> Outcome {
-        self.propose_encoded_as_leader(term, self.encode_own(request)?, Awaited::Commit).await
+        self.propose_encoded_as_leader(term, self.encode_internal(request)?, WaitFor::Commit).await
     }
 
-    /// The leader's own commands have a higher limit, so that clients cannot crowd them out.
-    fn encode_own(&self, request: CommandRequest) -> Result<Bytes, Error> {
+    /// Encodes an internal command of the leader. These have a higher backlog limit, so that
+    /// clients cannot starve them.
+    fn encode_internal(&self, request: CommandRequest) -> Result<Bytes, Error> {
         let id = self.shared.command_ids.next();
         let encoded =
             self.encode(id, &Identity::Internal, request, self.config.max_request_bytes)?;
@@ -197,22 +198,22 @@ impl Proposer {
         &self,
         term: u64,
         encoded: Bytes,
-        awaited: Awaited,
+        awaited: WaitFor,
     ) -> Outcome {
         let auditor = self.auditor.as_deref();
         let audit = auditor.map(|it| PendingAudit::new(it, &Identity::Internal, &encoded));
         let proposed = async {
-            // Like a client's write, it waits for the end of a change of the voters.
+            // Like a client's write, the command waits until a change of the voters is complete.
             while !self.member_changes.is_writable() {
-                let role = self.leadership.role();
+                let role = self.leader_state.role();
                 if !role.is_leader || role.term != term {
                     return Err(Error::NotLeader);
                 }
-                self.leader.pause_for_leader().await?;
+                self.leader.wait_before_retry().await?;
             }
             match self
                 .consensus
-                .propose_in_term(term, self.cluster_clock.stamped(encoded), awaited)
+                .propose_in_term(term, self.cluster_clock.with_timestamp(encoded), awaited)
                 .await
             {
                 Ok((_, outcome)) => outcome,
@@ -229,7 +230,7 @@ impl Proposer {
     }
 
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while
-    /// this member may have the wrong data.
+    /// this member's data may have diverged.
     fn encode(
         &self,
         id: u64,
@@ -237,12 +238,13 @@ impl Proposer {
         request: CommandRequest,
         max_bytes: usize,
     ) -> Result<Bytes, Error> {
-        // This also stops the expiry of leases and compactions, which would destroy evidence.
-        if self.comparison.has_stopped_serving() {
-            return Err(divergence::refusal());
+        // This also blocks lease expiry and compaction, which would destroy evidence of the
+        // divergence.
+        if self.divergence.has_stopped_serving() {
+            return Err(divergence::rejection());
         }
         let command =
-            Command { id, request: Some(request), asker: who.to_asker(), ..Command::default() };
+            Command { id, request: Some(request), asker: who.to_requester(), ..Command::default() };
         if command.encoded_len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
@@ -250,12 +252,12 @@ impl Proposer {
         Ok(Command { offers_origin, ..command }.encode_to_vec().into())
     }
 
-    /// Waits for a proposal's outcome, at most for the request timeout.
+    /// Waits for a proposal's outcome, up to the request timeout.
     pub(in crate::node) async fn await_outcome(
         &self,
         proposed: impl Future<Output = Outcome> + Send,
     ) -> Outcome {
-        let _pending = Pending::count(&self.pending);
+        let _pending = PendingGuard::new(&self.pending);
         let outcome = self.runtime.timeout(self.config.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
             self.failed.fetch_add(1, Ordering::Relaxed);
@@ -263,14 +265,14 @@ impl Proposer {
         })
     }
 
-    /// Tries until a leader accepts the command. `change` is what it does to the members.
-    /// `refused` is set while the command is certainly in no log.
+    /// Retries until a leader accepts the command. `change` is its effect on the membership.
+    /// `rejected` is set while the command is definitely not in any log.
     pub(in crate::node) async fn propose_until_accepted(
         &self,
         id: u64,
         command: Bytes,
         change: Option<MemberChange>,
-        refused: &AtomicBool,
+        rejected: &AtomicBool,
     ) -> Outcome {
         loop {
             let leader = self.leader.live_leader();
@@ -279,51 +281,56 @@ impl Proposer {
             }
             let attempt = match leader {
                 Some(leader) if leader == self.identity.member_id => {
-                    self.propose_here(command.clone(), change).await
+                    self.propose_locally(command.clone(), change).await
                 }
                 Some(leader) => self.forwarder.forward(leader, id, command.clone()).await,
-                // Raft may still name a leader that lost its quorum. A command that it accepts
-                // waits for that quorum, and is dropped if another leader comes first.
-                None => Attempt::Refused,
+                // Raft may still report a leader that has lost its quorum. A command that it
+                // accepted would wait for that quorum, and be dropped if another leader is elected
+                // first.
+                None => ProposeAttempt::Rejected,
             };
             match attempt {
-                Attempt::Done(outcome) => return outcome,
-                Attempt::Refused => {
-                    refused.store(true, Ordering::Relaxed);
-                    self.leader.pause_for_leader().await?;
-                    refused.store(false, Ordering::Relaxed);
+                ProposeAttempt::Done(outcome) => return outcome,
+                ProposeAttempt::Rejected => {
+                    rejected.store(true, Ordering::Relaxed);
+                    self.leader.wait_before_retry().await?;
+                    rejected.store(false, Ordering::Relaxed);
                 }
             }
         }
     }
 
-    async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
-        match self.member_changes.submit(command, change, Awaited::Apply).await {
-            Ok((_, outcome)) => Attempt::Done(outcome),
-            Err(ProposeError::NotAccepted) => Attempt::Refused,
+    async fn propose_locally(
+        &self,
+        command: Bytes,
+        change: Option<MemberChange>,
+    ) -> ProposeAttempt {
+        match self.member_changes.submit(command, change, WaitFor::Apply).await {
+            Ok((_, outcome)) => ProposeAttempt::Done(outcome),
+            Err(ProposeError::NotAccepted) => ProposeAttempt::Rejected,
             Err(ProposeError::Unknown) if self.stop.reason().is_none() => {
-                Attempt::Done(Err(Error::TimeoutDueToLeaderFail))
+                ProposeAttempt::Done(Err(Error::TimeoutDueToLeaderFail))
             }
             Err(ProposeError::Unknown | ProposeError::Stopped) => {
-                Attempt::Done(Err(Error::Stopped))
+                ProposeAttempt::Done(Err(Error::Stopped))
             }
         }
     }
 
-    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
-    /// cannot would never get past its entry.
+    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. A member
+    /// that cannot would be stuck at that entry forever.
     pub(in crate::node) async fn check_large_command(&self) -> Result<(), Error> {
-        let ask = |id| {
+        let query = |id| {
             self.peers.call_peer(
                 id,
                 PeerMessage::Members(Members {}),
                 self.config.request_timeout(),
             )
         };
-        let answers = join_all(self.peers.others().into_iter().map(ask)).await;
-        if answers
+        let responses = join_all(self.peers.peer_ids().into_iter().map(query)).await;
+        if responses
             .iter()
-            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
+            .all(|it| matches!(it, Ok(PeerReply::Members(it)) if it.takes_large_messages))
         {
             return Ok(());
         }
@@ -335,49 +342,56 @@ impl Proposer {
         Err(Error::Other(Code::FailedPrecondition, text))
     }
 
-    /// As [`Proposer::propose_as_leader`], for a command that only carries `mark`.
-    pub(in crate::node) async fn propose_mark(&self, term: u64, mark: ComparisonMark) -> Outcome {
+    /// Like [`Proposer::propose_as_leader`], for a command that only carries a hash checkpoint.
+    pub(in crate::node) async fn propose_hash_checkpoint(
+        &self,
+        term: u64,
+        checkpoint: ComparisonMark,
+    ) -> Outcome {
         let command = Command {
             id: self.shared.command_ids.next(),
-            // Every release applies this without any effect.
+            // This request is a no-op in every release.
             request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
-            asker: Identity::Internal.to_asker(),
-            comparison_mark: Some(mark),
+            asker: Identity::Internal.to_requester(),
+            comparison_mark: Some(checkpoint),
             ..Command::default()
         };
-        self.propose_encoded_as_leader(term, command.encode_to_vec().into(), Awaited::Apply).await
+        self.propose_encoded_as_leader(term, command.encode_to_vec().into(), WaitFor::Apply).await
     }
 
-    /// Proposes `request` for the cluster itself, if there is a leader at this moment.
-    pub(in crate::node) async fn propose_if_led(&self, request: CommandRequest) -> Outcome {
+    /// Proposes an internal `request`, or fails immediately if there is no leader.
+    pub(in crate::node) async fn propose_if_leader_known(
+        &self,
+        request: CommandRequest,
+    ) -> Outcome {
         match self.leader.has_leader() {
             true => self.propose(&Identity::Internal, request).await,
             false => Err(Error::NoLeader),
         }
     }
 
-    /// The proposals that wait for their outcome.
+    /// The number of proposals that are waiting for their outcome.
     pub(in crate::node) fn pending(&self) -> u64 {
         self.pending.load(Ordering::Relaxed)
     }
 
-    /// The proposals that have timed out since the start.
+    /// The number of proposals that have timed out since startup.
     pub(in crate::node) fn failed(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
 }
 
-/// Counts a proposal or a message as pending until it ends or its caller gives up.
-pub(in crate::node) struct Pending<'a>(&'a AtomicU64);
+/// Counts a proposal or a message as pending until it completes or is cancelled.
+pub(in crate::node) struct PendingGuard<'a>(&'a AtomicU64);
 
-impl<'a> Pending<'a> {
-    pub(in crate::node) fn count(gauge: &'a AtomicU64) -> Pending<'a> {
+impl<'a> PendingGuard<'a> {
+    pub(in crate::node) fn new(gauge: &'a AtomicU64) -> PendingGuard<'a> {
         gauge.fetch_add(1, Ordering::Relaxed);
-        Pending(gauge)
+        PendingGuard(gauge)
     }
 }
 
-impl Drop for Pending<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
         let pending = self.0.fetch_sub(1, Ordering::Relaxed);
         assert!(pending > 0, "the gauge counts this guard");
@@ -398,20 +412,20 @@ impl Propose for Proposer {
     }
 
     fn propose_if_led(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
-        Box::pin(Proposer::propose_if_led(self, request))
+        Box::pin(Proposer::propose_if_leader_known(self, request))
     }
 
     fn propose_as_leader(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome> {
         Box::pin(Proposer::propose_as_leader(self, term, request))
     }
 
-    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome> {
-        Box::pin(Proposer::propose_mark(self, term, mark))
+    fn propose_mark(&self, term: u64, checkpoint: ComparisonMark) -> BoxFuture<'_, Outcome> {
+        Box::pin(Proposer::propose_hash_checkpoint(self, term, checkpoint))
     }
 }
 
 /// Reports that a command got the reply of another kind of command, which is a bug.
-pub(in crate::node) fn mismatch(reply: Reply) -> Error {
+pub(in crate::node) fn unexpected_reply(reply: Reply) -> Error {
     let reply = format!("{:?}", std::mem::discriminant(&reply));
     crate::log!(error, reply, "a command was answered with another command's reply");
     Error::Other(Code::Internal, "mismatched reply of apply".to_owned())

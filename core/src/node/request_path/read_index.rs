@@ -1,6 +1,6 @@
-//! Linearizable reads by read index (Raft dissertation 6.4), in batches: reads that arrive
-//! together share one confirmation, and several confirmations may be under way. A cluster's only
-//! voter needs none. KV-07.
+//! Linearizable reads with ReadIndex (Raft dissertation 6.4). Reads that arrive together are
+//! batched and share one leadership confirmation, and several confirmations may be in flight. A
+//! cluster's only voter needs no confirmation. KV-07.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,42 +12,42 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::api::coraclepb::ReadIndex;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
 use crate::limits::MAX_PIPELINED;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
+use crate::node::divergence::DivergenceDetector;
 use crate::node::failure::stop::{Spawner, StopSignal};
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::notify::Notify;
 use crate::platform::{Clock, Runtime};
-use crate::raft::ask::ask_until_answered;
-use crate::raft::{Evidence, ProposeError, RaftGroup, StateMachineShared, spacing};
+use crate::raft::hedge::hedged_request;
+use crate::raft::{LeadershipEvidence, ProposeError, RaftGroup, StateMachineContext, send_spacing};
 use crate::sync::Mutex;
 use crate::trace::{Event, Note, Trace};
 
-/// A confirmation that takes longer counts as slow, and the leader is asked again, as etcd does.
+/// A ReadIndex request that takes longer than this counts as slow and is retried, as in etcd.
 const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
 
-/// A read that waits for a confirmation.
-struct Waiter {
+/// A read that waits for its read index.
+struct ReadWaiter {
     /// Whether to wait until the confirmed index is applied here.
-    applied: bool,
-    done: oneshot::Sender<Confirmed>,
+    waits_for_apply: bool,
+    done: oneshot::Sender<ReadIndexResult>,
 }
 
-/// The index that was committed when the leader was confirmed.
-type Confirmed = Result<u64, Error>;
+/// The read index: the commit index at the time leadership was confirmed.
+type ReadIndexResult = Result<u64, Error>;
 
-/// The readers that wait for the next confirmation.
+/// The reads that wait for the next ReadIndex batch.
 struct ReadIndexQueue {
-    /// `None` once the node has stopped.
-    waiting: Mutex<Option<Vec<Waiter>>>,
+    /// The queued reads; `None` once the node has stopped.
+    waiting: Mutex<Option<Vec<ReadWaiter>>>,
     /// Notified when a read joins an empty queue.
     arrived: Notify,
     /// When a slow confirmation was last logged.
@@ -63,11 +63,11 @@ impl ReadIndexQueue {
         }
     }
 
-    /// Joins the next confirmation. The receiver is cancelled if the node stops.
-    fn push(&self, applied: bool) -> oneshot::Receiver<Confirmed> {
+    /// Adds a read to the next batch. The receiver is cancelled if the node stops.
+    fn push(&self, waits_for_apply: bool) -> oneshot::Receiver<ReadIndexResult> {
         let (done, receiver) = oneshot::channel();
         let first = self.waiting.lock().as_mut().is_some_and(|waiting| {
-            waiting.push(Waiter { applied, done });
+            waiting.push(ReadWaiter { waits_for_apply, done });
             waiting.len() == 1
         });
         if first {
@@ -76,14 +76,15 @@ impl ReadIndexQueue {
         receiver
     }
 
-    fn take(&self) -> Vec<Waiter> {
+    fn take(&self) -> Vec<ReadWaiter> {
         self.waiting.lock().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Of the slow confirmations that are under way together, only one is logged.
-    fn may_warn(&self, begun: Duration, now: Duration) -> bool {
+    /// Whether to log a slow confirmation. Of those that are in flight together, only one is
+    /// logged.
+    fn may_warn(&self, started: Duration, now: Duration) -> bool {
         let mut warned_at = self.warned_at.lock();
-        let is_first = begun >= *warned_at;
+        let is_first = started >= *warned_at;
         if is_first {
             *warned_at = now;
         }
@@ -91,7 +92,7 @@ impl ReadIndexQueue {
     }
 }
 
-/// Cancels all waiting reads when the confirming task ends, because the node has stopped.
+/// Cancels all waiting reads when the batching task exits because the node has stopped.
 struct CloseOnDrop<'a>(&'a ReadIndexQueue);
 
 impl Drop for CloseOnDrop<'_> {
@@ -100,8 +101,8 @@ impl Drop for CloseOnDrop<'_> {
     }
 }
 
-/// Makes reads linearizable.
-pub(in crate::node) struct Reader {
+/// Makes reads linearizable with batched ReadIndex requests.
+pub(in crate::node) struct ReadIndexBatcher {
     leader: Arc<LeaderTracker>,
     peers: Arc<PeerClient>,
     config: Arc<NodeConfig>,
@@ -109,22 +110,22 @@ pub(in crate::node) struct Reader {
     spawner: Spawner,
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
-    comparison: Arc<Comparison>,
+    divergence: Arc<DivergenceDetector>,
     trace: Trace,
-    meters: Arc<Meters>,
+    meters: Arc<NodeMetrics>,
     queue: ReadIndexQueue,
 }
 
-impl Reader {
+impl ReadIndexBatcher {
     pub(in crate::node) fn new(
         handles: &Handles,
         leader: &Arc<LeaderTracker>,
         peers: &Arc<PeerClient>,
     ) -> Arc<Self> {
-        Arc::new(Reader {
+        Arc::new(ReadIndexBatcher {
             leader: leader.clone(),
             peers: peers.clone(),
             config: handles.config.clone(),
@@ -133,9 +134,9 @@ impl Reader {
             clock: handles.clock.clone(),
             consensus: handles.consensus.clone(),
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             stop: handles.stop.clone(),
-            comparison: handles.comparison.clone(),
+            divergence: handles.divergence.clone(),
             trace: handles.trace.clone(),
             meters: handles.meters.clone(),
             queue: ReadIndexQueue::new(),
@@ -147,21 +148,21 @@ impl Reader {
         let applied = self.shared.applied.get();
         let index = match self.consensus.may_read_alone(applied) && self.stop.reason().is_none() {
             true => applied,
-            false => self.confirmed(true).await?,
+            false => self.await_read_index(true).await?,
         };
-        // The confirmation may have shown a difference.
-        self.comparison.admit().await?;
+        // The ReadIndex exchange may have revealed a divergence.
+        self.divergence.admit().await?;
         self.trace.emit(|| Event::Note(Note::Confirmed { index }));
         Ok(())
     }
 
     /// Waits until a quorum has confirmed the leader. Returns the committed index, which need not
     /// be applied here.
-    pub(in crate::node) async fn confirm_leader(&self) -> Confirmed {
-        self.confirmed(false).await
+    pub(in crate::node) async fn confirm_leader(&self) -> ReadIndexResult {
+        self.await_read_index(false).await
     }
 
-    async fn confirmed(&self, applied: bool) -> Confirmed {
+    async fn await_read_index(&self, applied: bool) -> ReadIndexResult {
         let confirmed = self.queue.push(applied);
         match self.runtime.timeout(self.config.request_timeout(), confirmed).await {
             Ok(Ok(result)) => result,
@@ -170,37 +171,38 @@ impl Reader {
         }
     }
 
-    /// Confirms batch after batch, until the node stops.
+    /// Confirms batches of reads until the node stops.
     pub(in crate::node) async fn confirm_reads(self: Arc<Self>) {
         let _open = CloseOnDrop(&self.queue);
-        let mut under_way = FuturesUnordered::new();
-        let mut last_begun = Duration::ZERO;
+        let mut in_flight = FuturesUnordered::new();
+        let mut last_started = Duration::ZERO;
         loop {
             let mut arrived = pin!(self.queue.arrived.notified());
-            while let Either::Left((ended, _)) = select(under_way.next(), arrived.as_mut()).await {
+            while let Either::Left((ended, _)) = select(in_flight.next(), arrived.as_mut()).await {
                 if ended.is_none() {
                     arrived.await;
                     break;
                 }
             }
-            while under_way.len() >= MAX_PIPELINED {
-                under_way.next().await;
+            while in_flight.len() >= MAX_PIPELINED {
+                in_flight.next().await;
             }
-            // Further reads join the batch during this pause, which ends with the last answer.
-            let pause = spacing(under_way.len()).saturating_sub(self.clock.since(last_begun));
+            // More reads join the batch during this pause, which ends early once none is in flight.
+            let pause =
+                send_spacing(in_flight.len()).saturating_sub(self.clock.since(last_started));
             if !pause.is_zero() {
-                let _ = self.runtime.timeout(pause, under_way.by_ref().count()).await;
+                let _ = self.runtime.timeout(pause, in_flight.by_ref().count()).await;
             }
             let batch = self.queue.take();
             if !batch.is_empty() {
-                assert!(under_way.len() < MAX_PIPELINED, "confirmations in flight are bounded");
-                last_begun = self.clock.now();
-                under_way.push(self.confirm_batch(batch));
+                assert!(in_flight.len() < MAX_PIPELINED, "confirmations in flight are bounded");
+                last_started = self.clock.now();
+                in_flight.push(self.confirm_batch(batch));
             }
         }
     }
 
-    async fn confirm_batch(self: &Arc<Self>, batch: Vec<Waiter>) {
+    async fn confirm_batch(self: &Arc<Self>, batch: Vec<ReadWaiter>) {
         let start = self.clock.now();
         let confirm =
             self.runtime.timeout(self.config.request_timeout(), self.confirm_read_index());
@@ -229,48 +231,48 @@ impl Reader {
             self.meters.read_indexes_failed.add(1);
         }
         let Ok(index) = result else {
-            tell(batch, &result);
+            notify_waiters(batch, &result);
             return;
         };
         if self.shared.applied.get() >= index {
-            self.consensus.note_confirmed();
-            tell(batch, &result);
+            self.consensus.record_read_confirmed();
+            notify_waiters(batch, &result);
             return;
         }
-        let (readers, others) = batch.into_iter().partition(|waiter| waiter.applied);
-        tell(others, &result);
+        let (readers, others) = batch.into_iter().partition(|waiter| waiter.waits_for_apply);
+        notify_waiters(others, &result);
         // The next confirmation need not wait until this index is applied.
         self.spawner.spawn_on(self, |this| async move {
-            // Without a limit, these tasks would pile up on a member that applies nothing.
+            // Without a timeout, these tasks would pile up on a member whose apply is stalled.
             let applied = this.shared.applied.wait(index);
             let applied = this.runtime.timeout(this.config.request_timeout(), applied).await;
-            tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
+            notify_waiters(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
         });
     }
 
-    async fn confirm_read_index(&self) -> Confirmed {
+    async fn confirm_read_index(&self) -> ReadIndexResult {
         loop {
-            self.comparison.admit().await?;
-            let role = self.leadership.role();
+            self.divergence.admit().await?;
+            let role = self.leader_state.role();
             let index = match role.leader {
                 _ if role.is_leader => self
                     .leader
-                    .while_leading(role.term, self.read_index_here())
+                    .while_leading(role.term, self.local_read_index())
                     .await
                     .unwrap_or(Ok(None))?,
-                Some(leader) => self.read_index_of(leader).await,
+                Some(leader) => self.read_index_from(leader).await,
                 None => None,
             };
             match index {
                 Some(index) => return Ok(index),
-                None => self.leader.pause_for_leader().await?,
+                None => self.leader.wait_before_retry().await?,
             }
         }
     }
 
-    /// The index from this member's own Raft; `None` if it does not lead (any more).
-    async fn read_index_here(&self) -> Result<Option<u64>, Error> {
-        let evidence = Evidence { lease: self.config.lease_reads, follower: None };
+    /// Gets the read index from the local Raft instance; `None` if this member is not the leader.
+    async fn local_read_index(&self) -> Result<Option<u64>, Error> {
+        let evidence = LeadershipEvidence { lease: self.config.lease_reads, follower: None };
         match self.consensus.read_index(evidence).await {
             Ok(index) => {
                 self.trace.emit(|| Event::ReadIndex { index });
@@ -281,34 +283,37 @@ impl Reader {
         }
     }
 
-    /// The index from `leader`, unless the leader changes meanwhile. With more than three
-    /// voters it takes two round trips, because the leader asks its quorum.
-    async fn read_index_of(&self, leader: u64) -> Option<u64> {
-        let ask = || -> BoxFuture<'_, _> {
+    /// Gets the read index from `leader`; `None` if the leader changes meanwhile. With more than
+    /// three voters this takes two round trips, because the leader must contact its quorum.
+    async fn read_index_from(&self, leader: u64) -> Option<u64> {
+        let send = || -> BoxFuture<'_, _> {
             let term = self.consensus.term_following(leader).unwrap_or(0);
-            let question = PeerMessage::ReadIndex(ReadIndex { term });
-            Box::pin(self.peers.call_peer(leader, question, self.config.request_timeout()))
+            let message = PeerMessage::ReadIndex(ReadIndex { term });
+            Box::pin(self.peers.call_peer(leader, message, self.config.request_timeout()))
         };
-        let answer = Box::pin(ask_until_answered(
+        let response = Box::pin(hedged_request(
             self.runtime,
             SLOW_READ_INDEX,
             self.config.request_timeout(),
-            ask,
+            send,
         ));
-        match select(answer, Box::pin(self.leadership.changed())).await {
-            Either::Left((Ok(PeerAnswer::ReadIndex(answer)), _)) => Some(answer.index),
+        match select(response, Box::pin(self.leader_state.changed())).await {
+            Either::Left((Ok(PeerReply::ReadIndex(response)), _)) => Some(response.index),
             _ => None,
         }
     }
 
-    /// Answers a follower's question for a linearizable read.
+    /// Handles a follower's ReadIndex request.
     pub(in crate::node) async fn handle_read_index(
         &self,
         from: u64,
-        asked: ReadIndex,
+        request: ReadIndex,
     ) -> Result<u64, Error> {
-        let follower = Some((from, asked.term));
-        match self.consensus.read_index(Evidence { lease: self.config.lease_reads, follower }).await
+        let follower = Some((from, request.term));
+        match self
+            .consensus
+            .read_index(LeadershipEvidence { lease: self.config.lease_reads, follower })
+            .await
         {
             Ok(index) => Ok(index),
             Err(ProposeError::NotAccepted | ProposeError::Unknown) => Err(Error::NotLeader),
@@ -317,7 +322,7 @@ impl Reader {
     }
 }
 
-fn tell(waiters: Vec<Waiter>, confirmed: &Confirmed) {
+fn notify_waiters(waiters: Vec<ReadWaiter>, confirmed: &ReadIndexResult) {
     for waiter in waiters {
         // Fails if the caller has given up.
         let _ = waiter.done.send(confirmed.clone());

@@ -1,9 +1,9 @@
-//! Limits the memory of all long responses together.
+//! Limits the total memory of long responses.
 //!
-//! The size of a response is known only after it is read, so readers take memory step by step. When
-//! the budget is used up they wait, except for the oldest, which could otherwise wait for readers
-//! that wait for it. It waits only for finished responses, which free their memory as their clients
-//! read. So the memory stays below twice the budget plus one response.
+//! The size of a response is known only after it is read, so readers reserve memory incrementally.
+//! When the budget is exhausted they wait, except for the oldest reader, which could otherwise
+//! deadlock with the others. The oldest waits only for finished responses, which free their memory
+//! as their clients read. So memory use stays below twice the budget plus one response.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -11,47 +11,48 @@ use std::time::Duration;
 
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
-use crate::limits::{RESPONSE_STALL, RESPONSE_TURN, UNBUDGETED_BYTES};
+use crate::limits::{RESPONSE_SEND_TIMEOUT, RESPONSE_STALL_TIMEOUT, UNBUDGETED_BYTES};
 use crate::sync::Mutex;
 
 pub(in crate::node) struct ResponseBudget {
     bytes: usize,
-    state: Mutex<State>,
+    state: Mutex<BudgetState>,
 }
 
 #[derive(Default)]
-struct State {
-    /// By their numbers, which grow with time.
-    holders: BTreeMap<u64, Holder>,
-    next: u64,
+struct BudgetState {
+    /// The reservations by ID. IDs increase over time.
+    entries: BTreeMap<u64, BudgetEntry>,
+    last_id: u64,
 }
 
 #[derive(Default)]
-struct Holder {
+struct BudgetEntry {
     bytes: usize,
-    /// Set for a finished response.
-    sending: Option<Sending>,
+    /// Set once the response is complete and is being sent.
+    sending: Option<SendProgress>,
 }
 
-struct Sending {
-    begun: Duration,
-    /// When its client last took a piece.
-    read: Duration,
-    /// Frees its memory.
+struct SendProgress {
+    started: Duration,
+    /// When the client last read a piece.
+    last_read: Duration,
+    /// Frees the response's memory.
     evict: Box<dyn FnOnce() + Send>,
 }
 
-impl Sending {
+impl SendProgress {
     fn is_too_slow(&self, now: Duration) -> bool {
-        self.read + RESPONSE_STALL <= now || self.begun + RESPONSE_TURN <= now
+        self.last_read + RESPONSE_STALL_TIMEOUT <= now
+            || self.started + RESPONSE_SEND_TIMEOUT <= now
     }
 }
 
-/// The share of one response, which is returned when this is dropped.
+/// One response's share of the budget, which is released on drop.
 pub(in crate::node) struct Reservation {
     budget: Arc<ResponseBudget>,
-    /// `None` while the response is too small to count.
-    number: Option<u64>,
+    /// The reservation's ID; `None` while the response is too small to be counted.
+    id: Option<u64>,
 }
 
 impl ResponseBudget {
@@ -59,63 +60,63 @@ impl ResponseBudget {
         ResponseBudget { bytes, state: Mutex::default() }
     }
 
-    /// A share of nothing so far.
+    /// Creates an empty reservation.
     pub(in crate::node) fn reserve(self: &Arc<Self>) -> Reservation {
-        Reservation { budget: self.clone(), number: None }
+        Reservation { budget: self.clone(), id: None }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, BudgetState> {
         self.state.lock()
     }
 }
 
 impl Reservation {
-    /// Records that the response takes `bytes` while it is read. Returns whether that is little, or
-    /// more than half of the budget is left.
-    pub(in crate::node) fn is_plentiful(&mut self, bytes: usize) -> bool {
-        if bytes <= UNBUDGETED_BYTES && self.number.is_none() {
+    /// Records that the response uses `bytes` while it is being built. Returns whether the response
+    /// is small, or more than half of the budget is free.
+    pub(in crate::node) fn has_headroom(&mut self, bytes: usize) -> bool {
+        if bytes <= UNBUDGETED_BYTES && self.id.is_none() {
             return true;
         }
         let mut state = self.budget.lock();
-        let number = *self.number.get_or_insert_with(|| {
-            state.next += 1;
-            state.next
+        let id = *self.id.get_or_insert_with(|| {
+            state.last_id += 1;
+            state.last_id
         });
-        state.holders.entry(number).or_default().bytes = bytes;
-        state.holders.values().map(|holder| holder.bytes).sum::<usize>() < self.budget.bytes / 2
+        state.entries.entry(id).or_default().bytes = bytes;
+        state.entries.values().map(|entry| entry.bytes).sum::<usize>() < self.budget.bytes / 2
     }
 
-    /// Records that the response takes `bytes` while it is read; returns whether it may take more.
-    /// If not, a response that its client reads slowly or not at all is ended.
+    /// Records that the response uses `bytes` while it is being built, and returns whether it may
+    /// grow further. If not, evicts a response whose client is slow or stalled.
     pub(in crate::node) fn try_grow(&mut self, bytes: usize, now: Duration) -> bool {
-        let is_plentiful = self.is_plentiful(bytes);
-        let Some(number) = self.number.filter(|_| !is_plentiful) else { return true };
+        let is_plentiful = self.has_headroom(bytes);
+        let Some(id) = self.id.filter(|_| !is_plentiful) else { return true };
         let state = self.budget.lock();
-        let holders = &state.holders;
-        let is_oldest = holders.range(..number).all(|(_, older)| older.sending.is_some());
-        let counted = holders.values().filter(|holder| !is_oldest || holder.sending.is_some());
-        if counted.map(|holder| holder.bytes).sum::<usize>() < self.budget.bytes {
+        let entries = &state.entries;
+        let is_oldest = entries.range(..id).all(|(_, older)| older.sending.is_some());
+        let counted = entries.values().filter(|entry| !is_oldest || entry.sending.is_some());
+        if counted.map(|entry| entry.bytes).sum::<usize>() < self.budget.bytes {
             return true;
         }
         evict_stalled(state, now);
         false
     }
 
-    /// Takes `bytes` at once, for the response to a write, which cannot wait while it is made.
-    /// Fails unless they fit beside all other responses, or there are none.
-    pub(in crate::node) fn try_take(&mut self, bytes: usize, now: Duration) -> bool {
+    /// Reserves all `bytes` up front for the response to a write, which cannot wait while it is
+    /// being built. Fails unless they fit alongside all other responses, or there are none.
+    pub(in crate::node) fn try_acquire(&mut self, bytes: usize, now: Duration) -> bool {
         if bytes <= UNBUDGETED_BYTES {
             return true;
         }
         let mut state = self.budget.lock();
-        let taken: usize = state.holders.values().map(|holder| holder.bytes).sum();
+        let taken: usize = state.entries.values().map(|entry| entry.bytes).sum();
         if taken > UNBUDGETED_BYTES && taken + bytes > self.budget.bytes {
             evict_stalled(state, now);
             return false;
         }
-        state.next += 1;
-        let number = *self.number.insert(state.next);
-        state.holders.insert(number, Holder { bytes, sending: None });
+        state.last_id += 1;
+        let id = *self.id.insert(state.last_id);
+        state.entries.insert(id, BudgetEntry { bytes, sending: None });
         true
     }
 
@@ -125,37 +126,39 @@ impl Reservation {
         now: Duration,
         evict: impl FnOnce() + Send + 'static,
     ) {
-        self.change(|holder| {
-            holder.sending = Some(Sending { begun: now, read: now, evict: Box::new(evict) })
+        self.update_entry(|entry| {
+            entry.sending =
+                Some(SendProgress { started: now, last_read: now, evict: Box::new(evict) })
         });
     }
 
-    /// Records that the client has taken a piece, and that `bytes` of memory are left.
-    pub(in crate::node) fn sent(&self, bytes: usize, now: Duration) {
-        self.change(|holder| {
-            holder.bytes = bytes;
-            if let Some(sending) = &mut holder.sending {
-                sending.read = now;
+    /// Records that the client has read a piece, and that the response still holds `bytes` of
+    /// memory.
+    pub(in crate::node) fn record_sent(&self, bytes: usize, now: Duration) {
+        self.update_entry(|entry| {
+            entry.bytes = bytes;
+            if let Some(sending) = &mut entry.sending {
+                sending.last_read = now;
             }
         });
     }
 
-    fn change(&self, change: impl FnOnce(&mut Holder)) {
-        let Some(number) = self.number else { return };
-        self.budget.lock().holders.get_mut(&number).map(change);
+    fn update_entry(&self, change: impl FnOnce(&mut BudgetEntry)) {
+        let Some(id) = self.id else { return };
+        self.budget.lock().entries.get_mut(&id).map(change);
     }
 }
 
-/// Ends one response that its client reads too slowly, if there is one.
-fn evict_stalled(mut state: MutexGuard<'_, State>, now: Duration) {
-    let is_stalled = |_: &u64, holder: &mut Holder| {
-        holder.bytes > UNBUDGETED_BYTES
-            && holder.sending.as_ref().is_some_and(|sending| sending.is_too_slow(now))
+/// Evicts one response whose client reads too slowly, if there is one.
+fn evict_stalled(mut state: MutexGuard<'_, BudgetState>, now: Duration) {
+    let is_stalled = |_: &u64, entry: &mut BudgetEntry| {
+        entry.bytes > UNBUDGETED_BYTES
+            && entry.sending.as_ref().is_some_and(|sending| sending.is_too_slow(now))
     };
-    let stalled = state.holders.extract_if(.., is_stalled).next();
-    // Ending a response takes its lock, which comes earlier in the lock order.
+    let stalled = state.entries.extract_if(.., is_stalled).next();
+    // Evicting a response takes the response's lock, which comes earlier in the lock order.
     drop(state);
-    if let Some((_, Holder { bytes, sending: Some(sending) })) = stalled {
+    if let Some((_, BudgetEntry { bytes, sending: Some(sending) })) = stalled {
         crate::log!(warn, bytes, "ended a response that its client reads too slowly; others wait");
         (sending.evict)();
     }
@@ -163,13 +166,13 @@ fn evict_stalled(mut state: MutexGuard<'_, State>, now: Duration) {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let holder = self.number.and_then(|number| self.budget.lock().holders.remove(&number));
-        // Dropped without the lock, because it may own the response's memory.
-        drop(holder);
+        let entry = self.id.and_then(|id| self.budget.lock().entries.remove(&id));
+        // Dropped outside the lock, because the entry may own the response's memory.
+        drop(entry);
     }
 }
 
-/// The error for a response that has waited too long.
+/// The error for a response that has timed out waiting for the budget.
 pub(in crate::node) fn budget_exhausted() -> Error {
     let text = "etcdserver: other large responses take all memory for responses; try again, or \
                 read the range in pages with a limit";
@@ -186,7 +189,8 @@ pub(in crate::node) fn too_large(largest: usize) -> Error {
     Error::Other(Code::ResourceExhausted, text)
 }
 
-/// The error in place of the rest of a write's response. The client must not repeat the write.
+/// The error that replaces the rest of a write's evicted response. The client must not retry the
+/// write.
 pub(in crate::node) fn write_read_too_slowly() -> Error {
     let text = "etcdserver: the write was carried out, but its response was ended because the \
                 client read it too slowly";
@@ -213,37 +217,41 @@ mod tests {
         assert!(small.try_grow(MIB, START), "small responses never wait");
         first.begin_sending(START, || unreachable!("its client reads"));
         assert!(!second.try_grow(4 * MIB, START));
-        first.sent(9 * MIB, START);
+        first.record_sent(9 * MIB, START);
         assert!(second.try_grow(40 * MIB, START));
         drop((first, second));
-        assert!(budget.lock().holders.is_empty());
+        assert!(budget.lock().entries.is_empty());
     }
 
     #[test]
-    fn a_response_without_progress_is_ended_only_if_another_one_waits() {
+    fn a_stalled_response_is_evicted_only_if_another_one_waits() {
         let budget = Arc::new(ResponseBudget::new(10 * MIB));
         let (mut stalled, mut other) = (budget.reserve(), budget.reserve());
         let evicted = Arc::new(AtomicBool::new(false));
         let evict = evicted.clone();
         assert!(stalled.try_grow(20 * MIB, START));
         stalled.begin_sending(START, move || evict.store(true, Ordering::Relaxed));
-        stalled.sent(19 * MIB, RESPONSE_STALL);
-        assert!(!other.try_grow(2 * MIB, RESPONSE_STALL) && !evicted.load(Ordering::Relaxed));
-        assert!(!other.try_grow(2 * MIB, RESPONSE_STALL * 2) && evicted.load(Ordering::Relaxed));
-        assert!(other.try_grow(2 * MIB, RESPONSE_STALL * 2));
+        stalled.record_sent(19 * MIB, RESPONSE_STALL_TIMEOUT);
+        assert!(
+            !other.try_grow(2 * MIB, RESPONSE_STALL_TIMEOUT) && !evicted.load(Ordering::Relaxed)
+        );
+        assert!(
+            !other.try_grow(2 * MIB, RESPONSE_STALL_TIMEOUT * 2) && evicted.load(Ordering::Relaxed)
+        );
+        assert!(other.try_grow(2 * MIB, RESPONSE_STALL_TIMEOUT * 2));
     }
 
     #[test]
-    fn a_client_that_reads_steadily_but_slowly_has_a_limited_turn() {
+    fn a_steady_but_slow_client_is_evicted_after_a_time_limit() {
         let budget = Arc::new(ResponseBudget::new(10 * MIB));
         let (mut slow, mut other) = (budget.reserve(), budget.reserve());
         assert!(slow.try_grow(20 * MIB, START));
         slow.begin_sending(START, || ());
         let mut seconds = (0..60).map(Duration::from_secs);
         let admitted = seconds.find(|now| {
-            slow.sent(19 * MIB, *now);
+            slow.record_sent(19 * MIB, *now);
             other.try_grow(2 * MIB, *now)
         });
-        assert_eq!(admitted, Some(RESPONSE_TURN + Duration::from_secs(1)));
+        assert_eq!(admitted, Some(RESPONSE_SEND_TIMEOUT + Duration::from_secs(1)));
     }
 }

@@ -1,7 +1,8 @@
-//! A response that is encoded piece by piece, as its client reads it.
+//! A response that is encoded incrementally, as its client reads it.
 //!
-//! Its length is known beforehand, because gRPC sends that first. Large values stay on the disk
-//! until their piece is made, so a list of any length needs little more memory than their locators.
+//! Its length is known in advance, because gRPC sends the length first. Large values stay on disk
+//! until their piece is encoded, so a list of any length needs little more memory than their
+//! locators.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,80 +20,81 @@ use crate::limits::RANGE_STEP_BYTES;
 use crate::mvcc::encoded::{
     EncodedKvs, EncodedPart, KVS_FIELD, begin_field, begin_key_value, field_length,
 };
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Clock;
 use crate::sync::Mutex;
 
-/// The numbers of `responses` in `TxnResponse`, and of `prev_kvs` in `DeleteRangeResponse`.
+/// The protobuf field numbers of `responses` in `TxnResponse`, and of `prev_kvs` in
+/// `DeleteRangeResponse`.
 const RESPONSES_FIELD: u32 = 3;
 const PREV_KVS_FIELD: u32 = 3;
-/// The numbers of the responses in `ResponseOp`.
+/// The protobuf field numbers of the responses in `ResponseOp`.
 const RANGE_FIELD: u32 = 1;
 const DELETE_FIELD: u32 = 3;
 const TXN_FIELD: u32 = 4;
 
-/// The answer to a request.
+/// A response that is either complete in memory, or encoded incrementally.
 pub enum Response<T> {
     Whole(T),
     Long(Box<LongResponse>),
 }
 
-/// A range that is read: a response, and key-values that follow those in it.
-pub(in crate::node) type Ranged = (RangeResponse, Option<(EncodedKvs, BackendView)>);
+/// The result of a range read: a response, and optionally more key-values that follow those in it.
+pub(in crate::node) type RangeOutput = (RangeResponse, Option<(EncodedKvs, BackendView)>);
 
 pub struct LongResponse {
     clock: Clock,
-    healing: Arc<Healing>,
-    /// `None` if the response was ended to free its memory.
-    unsent: Arc<Mutex<Option<Encoder>>>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    /// The encoder of the unsent parts. `None` if the response was evicted to free its memory.
+    unsent: Arc<Mutex<Option<ResponseEncoder>>>,
     length: usize,
     count: i64,
     reservation: Reservation,
-    /// The error after the response was ended.
-    pub(in crate::node) ended: fn() -> Error,
+    /// Builds the error that is returned after the response was evicted.
+    pub(in crate::node) eviction_error: fn() -> Error,
 }
 
-/// The parts of a message that are not sent yet.
+/// Encodes a message incrementally, and holds the parts that are not sent yet.
 #[derive(Default)]
-pub(in crate::node) struct Encoder {
-    parts: VecDeque<Part>,
-    /// The view for the next values on the disk.
+pub(in crate::node) struct ResponseEncoder {
+    parts: VecDeque<ResponsePart>,
+    /// The backend view from which the next on-disk values are read.
     view: Option<BackendView>,
     length: usize,
-    /// The bytes of `length` that are on the disk.
-    located: usize,
-    /// The number of keys in the ranges or deletions, as their responses say.
+    /// How many of the `length` bytes are still on disk.
+    bytes_on_disk: usize,
+    /// The number of keys in the ranges or deletions, as reported in their responses.
     count: i64,
 }
 
-enum Part {
+enum ResponsePart {
     Bytes(Vec<u8>),
-    Rest(std::vec::IntoIter<EncodedPart>),
-    /// With the number of their field.
+    Encoded(std::vec::IntoIter<EncodedPart>),
+    /// Key-values, with their protobuf field number.
     KeyValues(u32, std::vec::IntoIter<KeyValue>),
     View(BackendView),
 }
 
-impl Encoder {
+impl ResponseEncoder {
     /// The encoder of a `RangeResponse`.
-    pub(in crate::node) fn of_range((response, rest): Ranged) -> Encoder {
-        let mut encoder = Encoder { count: response.count, ..Encoder::default() };
+    pub(in crate::node) fn for_range((response, rest): RangeOutput) -> ResponseEncoder {
+        let mut encoder = ResponseEncoder { count: response.count, ..ResponseEncoder::default() };
         let RangeResponse { header, kvs, more, count } = response;
         encoder.push(RangeResponse { header, ..Default::default() }.encode_to_vec());
         encoder.push_key_values(KVS_FIELD, kvs);
         if let Some((rest, view)) = rest {
             encoder.length += rest.encoded_len();
-            encoder.parts.push_back(Part::View(view));
+            encoder.parts.push_back(ResponsePart::View(view));
             let parts = rest.into_parts();
-            encoder.located += parts.iter().map(EncodedPart::bytes_on_disk).sum::<usize>();
-            encoder.parts.push_back(Part::Rest(parts.into_iter()));
+            encoder.bytes_on_disk += parts.iter().map(EncodedPart::bytes_on_disk).sum::<usize>();
+            encoder.parts.push_back(ResponsePart::Encoded(parts.into_iter()));
         }
         encoder.push(RangeResponse { more, count, ..Default::default() }.encode_to_vec());
         encoder
     }
 
-    pub(in crate::node) fn of_deletion(mut response: DeleteRangeResponse) -> Encoder {
-        let mut encoder = Encoder { count: response.deleted, ..Encoder::default() };
+    pub(in crate::node) fn for_delete_range(mut response: DeleteRangeResponse) -> ResponseEncoder {
+        let mut encoder = ResponseEncoder { count: response.deleted, ..ResponseEncoder::default() };
         let prev_kvs = std::mem::take(&mut response.prev_kvs);
         encoder.push(response.encode_to_vec());
         encoder.push_key_values(PREV_KVS_FIELD, prev_kvs);
@@ -100,20 +102,23 @@ impl Encoder {
     }
 
     /// The encoder of `response`, whose own responses are followed by those of `ranges`.
-    pub(in crate::node) fn of_txn(mut response: TxnResponse, ranges: Vec<Ranged>) -> Encoder {
-        let mut encoder = Encoder::default();
+    pub(in crate::node) fn for_txn(
+        mut response: TxnResponse,
+        ranges: Vec<RangeOutput>,
+    ) -> ResponseEncoder {
+        let mut encoder = ResponseEncoder::default();
         let ops = std::mem::take(&mut response.responses);
         encoder.push(response.encode_to_vec());
         for op in ops {
             match op.response {
                 Some(OpResponse::ResponseRange(range)) => {
-                    encoder.push_op(RANGE_FIELD, Encoder::of_range((range, None)));
+                    encoder.push_op(RANGE_FIELD, ResponseEncoder::for_range((range, None)));
                 }
                 Some(OpResponse::ResponseDeleteRange(deletion)) => {
-                    encoder.push_op(DELETE_FIELD, Encoder::of_deletion(deletion));
+                    encoder.push_op(DELETE_FIELD, ResponseEncoder::for_delete_range(deletion));
                 }
                 Some(OpResponse::ResponseTxn(nested)) => {
-                    encoder.push_op(TXN_FIELD, Encoder::of_txn(nested, Vec::new()));
+                    encoder.push_op(TXN_FIELD, ResponseEncoder::for_txn(nested, Vec::new()));
                 }
                 response => {
                     let responses = vec![ResponseOp { response }];
@@ -121,46 +126,48 @@ impl Encoder {
                 }
             }
         }
-        ranges.into_iter().for_each(|range| encoder.push_op(RANGE_FIELD, Encoder::of_range(range)));
+        ranges
+            .into_iter()
+            .for_each(|range| encoder.push_op(RANGE_FIELD, ResponseEncoder::for_range(range)));
         encoder
     }
 
     /// Adds a `ResponseOp` that has `response` in its field `number`.
-    fn push_op(&mut self, number: u32, mut response: Encoder) {
+    fn push_op(&mut self, number: u32, mut response: ResponseEncoder) {
         let mut beginning = Vec::new();
         begin_field(RESPONSES_FIELD, field_length(response.length), &mut beginning);
         begin_field(number, response.length, &mut beginning);
         self.push(beginning);
         self.parts.append(&mut response.parts);
         self.length += response.length;
-        self.located += response.located;
+        self.bytes_on_disk += response.bytes_on_disk;
         self.count += response.count;
     }
 
     fn push_key_values(&mut self, field: u32, kvs: Vec<KeyValue>) {
         self.length += kvs.iter().map(|kv| field_length(kv.encoded_len())).sum::<usize>();
-        self.parts.push_back(Part::KeyValues(field, kvs.into_iter()));
+        self.parts.push_back(ResponsePart::KeyValues(field, kvs.into_iter()));
     }
 
     fn push(&mut self, bytes: Vec<u8>) {
         self.length += bytes.len();
-        self.parts.push_back(Part::Bytes(bytes));
+        self.parts.push_back(ResponsePart::Bytes(bytes));
     }
 
     /// The approximate memory of the unsent parts, in bytes.
     fn memory(&self) -> usize {
-        self.length - self.located
+        self.length - self.bytes_on_disk
     }
 
     fn next_piece(&mut self) -> Result<Vec<u8>, Fatal> {
-        // The last key-value of a piece usually ends behind its size.
+        // The last key-value usually overshoots the target size of a piece.
         let mut piece = Vec::with_capacity(self.length.min(RANGE_STEP_BYTES * 5 / 4));
         while piece.len() < RANGE_STEP_BYTES
             && let Some(part) = self.parts.pop_front()
         {
             match part {
-                Part::Bytes(bytes) => piece.extend_from_slice(&bytes),
-                Part::KeyValues(field, mut kvs) => {
+                ResponsePart::Bytes(bytes) => piece.extend_from_slice(&bytes),
+                ResponsePart::KeyValues(field, mut kvs) => {
                     while piece.len() < RANGE_STEP_BYTES
                         && let Some(kv) = kvs.next()
                     {
@@ -168,18 +175,18 @@ impl Encoder {
                         kv.encode_raw(&mut piece);
                     }
                     if kvs.len() > 0 {
-                        self.parts.push_front(Part::KeyValues(field, kvs));
+                        self.parts.push_front(ResponsePart::KeyValues(field, kvs));
                     }
                 }
-                Part::View(view) => self.view = Some(view),
-                Part::Rest(mut parts) => {
+                ResponsePart::View(view) => self.view = Some(view),
+                ResponsePart::Encoded(mut parts) => {
                     while piece.len() < RANGE_STEP_BYTES
                         && let Some(part) = parts.next()
                     {
                         self.append(part, &mut piece)?;
                     }
                     if parts.len() > 0 {
-                        self.parts.push_front(Part::Rest(parts));
+                        self.parts.push_front(ResponsePart::Encoded(parts));
                     }
                 }
             }
@@ -190,7 +197,7 @@ impl Encoder {
 
     fn append(&mut self, part: EncodedPart, piece: &mut Vec<u8>) -> Result<(), Fatal> {
         let view = self.view.as_ref().expect("a view precedes its parts");
-        self.located -= part.bytes_on_disk();
+        self.bytes_on_disk -= part.bytes_on_disk();
         let value = match part {
             EncodedPart::Fields(bytes) => {
                 piece.extend_from_slice(&bytes);
@@ -200,7 +207,7 @@ impl Encoder {
                 begin_key_value(locator.length(), piece);
                 return view.read_into(&locator, piece);
             }
-            EncodedPart::Change(change, _) => {
+            EncodedPart::Reread(change, _) => {
                 let missing = || Fatal::Backend(format!("the value of {change} is missing"));
                 view.get(Bucket::Key, change.stored_key().as_ref())?.ok_or_else(missing)?
             }
@@ -214,10 +221,10 @@ impl Encoder {
 
 impl LongResponse {
     pub(in crate::node) fn new(
-        encoder: Encoder,
+        encoder: ResponseEncoder,
         reservation: Reservation,
         clock: Clock,
-        healing: Arc<Healing>,
+        failure_policy: Arc<StorageFailurePolicy>,
     ) -> Self {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
@@ -225,12 +232,12 @@ impl LongResponse {
         reservation.begin_sending(clock.now(), move || drop(evicted.lock().take()));
         LongResponse {
             clock,
-            healing,
+            failure_policy,
             unsent,
             length,
             count,
             reservation,
-            ended: Error::read_too_slowly,
+            eviction_error: Error::read_too_slowly,
         }
     }
 
@@ -244,18 +251,18 @@ impl LongResponse {
         self.count
     }
 
-    /// The next bytes of the encoded message; `None` at its end. Each piece of a `RangeResponse`
-    /// consists of whole fields, so it is such a message too.
+    /// Returns the next piece of the encoded message, or `None` at its end. Each piece of a
+    /// `RangeResponse` consists of whole fields, so it is a valid `RangeResponse` itself.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let mut unsent = self.unsent.lock();
-        let encoder = unsent.as_mut().ok_or_else(self.ended)?;
+        let encoder = unsent.as_mut().ok_or_else(self.eviction_error)?;
         let piece = match encoder.next_piece() {
             Err(_) if encoder.view.as_ref().is_some_and(BackendView::is_revoked) => {
                 return Err(Error::read_too_slowly());
             }
-            piece => self.healing.or_stop(piece)?,
+            piece => self.failure_policy.or_stop(piece)?,
         };
-        self.reservation.sent(encoder.memory(), self.clock.now());
+        self.reservation.record_sent(encoder.memory(), self.clock.now());
         Ok((!piece.is_empty()).then(|| piece.into()))
     }
 }

@@ -10,7 +10,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{AuthCommand, Authenticate};
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
-use crate::auth::{AuthStore, Caller, Identity, SimpleTokens, password_not_possible};
+use crate::auth::{AuthStore, Caller, Identity, SimpleTokens, no_password_user_error};
 use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
 use crate::mvcc::Store;
@@ -18,15 +18,15 @@ use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::header::Headers;
-use crate::node::request_path::propose::{Proposer, mismatch};
-use crate::node::request_path::read_index::Reader;
-use crate::platform::{Passwords, Platform};
+use crate::node::request_path::header::HeaderBuilder;
+use crate::node::request_path::propose::{Proposer, unexpected_reply};
+use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::platform::{PasswordHasher, Platform};
 
 /// Hashes passwords, and proposes changes of the auth store.
 pub(in crate::node) struct AuthService {
-    headers: Arc<Headers>,
-    reader: Arc<Reader>,
+    headers: Arc<HeaderBuilder>,
+    read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
     auth: Arc<AuthStore>,
@@ -39,7 +39,7 @@ impl AuthService {
     pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
         Arc::new(AuthService {
             headers: path.headers.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
             auth: handles.state.auth.clone(),
@@ -55,18 +55,18 @@ impl AuthService {
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
         match self.proposer.propose_for(by, &who, command).await? {
             Reply::AuthChanged => Ok(()),
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
     fn auth_header(&self) -> Option<pb::ResponseHeader> {
-        Some(self.headers.at(self.store.current_revision()))
+        Some(self.headers.at_revision(self.store.current_revision()))
     }
 
-    /// Hashes a password for storage. Hashing is slow on purpose, so the caller's rights are
+    /// Hashes a password for storage. Hashing is slow on purpose, so the caller's permissions are
     /// checked first. AUTH-10.
     async fn hash_password(&self, by: &Caller, password: String) -> Result<String, Error> {
-        self.reader.linearize().await?;
+        self.read_index.linearize().await?;
         self.authenticator.require_admin(by).await?;
         if password.len() > MAX_PASSWORD_BYTES {
             let text = format!("bcrypt: password length exceeds {MAX_PASSWORD_BYTES} bytes");
@@ -76,18 +76,23 @@ impl AuthService {
     }
 
     /// Decodes a password that the client has already hashed (base64).
-    async fn take_hash(&self, by: &Caller, user: &str, hashed: &str) -> Result<String, Error> {
-        self.reader.linearize().await?;
+    async fn decode_password_hash(
+        &self,
+        by: &Caller,
+        user: &str,
+        hashed: &str,
+    ) -> Result<String, Error> {
+        self.read_index.linearize().await?;
         self.authenticator.require_admin(by).await?;
         self.passwords()?;
         match STANDARD.decode(hashed).ok().and_then(|hash| String::from_utf8(hash).ok()) {
             Some(hash) => Ok(hash),
             // An unknown user is reported before a malformed hash.
-            None => self.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
+            None => self.auth.user_roles(user).and_then(|_| Err(no_password_user_error())),
         }
     }
 
-    fn passwords(&self) -> Result<Arc<dyn Passwords>, Error> {
+    fn passwords(&self) -> Result<Arc<dyn PasswordHasher>, Error> {
         self.platform.passwords().ok_or_else(|| {
             let text = "passwords are not available on this host";
             Error::Other(Code::Unimplemented, text.to_owned())
@@ -95,8 +100,8 @@ impl AuthService {
     }
 }
 
-/// Methods that propose their request unchanged and answer with a header.
-macro_rules! changes {
+/// Defines methods that propose their request unchanged and respond with only a header.
+macro_rules! auth_mutations {
     ($($(#[$doc:meta])* $method:ident $command:ident $request:ident $response:ident;)*) => {
         impl AuthService {$(
             $(#[$doc])*
@@ -112,7 +117,7 @@ macro_rules! changes {
     };
 }
 
-changes! {
+auth_mutations! {
     /// Auth.AuthEnable. AUTH-01.
     auth_enable Enable AuthEnableRequest AuthEnableResponse;
     /// Auth.AuthDisable.
@@ -143,7 +148,7 @@ impl AuthService {
         _by: &Caller,
         _request: pb::AuthStatusRequest,
     ) -> Result<pb::AuthStatusResponse, Error> {
-        self.reader.linearize().await?;
+        self.read_index.linearize().await?;
         Ok(pb::AuthStatusResponse {
             header: self.auth_header(),
             enabled: self.auth.is_enabled(),
@@ -161,8 +166,8 @@ impl AuthService {
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
         self.log_in(request).await.map_err(|error| match self.stop.reason() {
-            // etcd's Go client logs in before it reopens a watch. It gives the watch up after one
-            // of etcd's own texts, and tries again after any other with this code.
+            // etcd's Go client logs in before it reopens a watch. It abandons the watch on any of
+            // etcd's own error messages, but retries on other messages with this code.
             Some(_) if error.code() == Code::Unavailable => {
                 Error::Other(Code::Unavailable, "the member is stopping; log in again".to_owned())
             }
@@ -174,11 +179,11 @@ impl AuthService {
         &self,
         request: pb::AuthenticateRequest,
     ) -> Result<pb::AuthenticateResponse, Error> {
-        self.reader.linearize().await?;
+        self.read_index.linearize().await?;
         let passwords = self.passwords()?;
         loop {
             let known = self.auth.password_hash(&request.name);
-            // An unknown name must not be answered faster than a wrong password.
+            // An unknown user must take as long as a wrong password, to avoid a timing leak.
             let hash = match &known {
                 Ok((hash, _)) => Some(hash.clone()),
                 Err(Error::AuthFailed) => None,
@@ -191,7 +196,7 @@ impl AuthService {
             }
             let token = match self.platform.token_signer() {
                 Some(signer) => signer.sign(&request.name, revision)?,
-                None => self.give_out_token(&request.name).await?,
+                None => self.issue_simple_token(&request.name).await?,
             };
             if self.auth.revision() == revision {
                 return Ok(pb::AuthenticateResponse { header: self.auth_header(), token });
@@ -199,13 +204,13 @@ impl AuthService {
         }
     }
 
-    async fn give_out_token(&self, name: &str) -> Result<String, Error> {
-        let letters = SimpleTokens::letters(|| self.platform.random());
+    async fn issue_simple_token(&self, name: &str) -> Result<String, Error> {
+        let letters = SimpleTokens::random_letters(|| self.platform.random());
         let request = AuthRequest::Authenticate(Authenticate { name: name.to_owned(), letters });
         let command = CommandRequest::Auth(AuthCommand { request: Some(request) });
         match self.proposer.propose(&Identity::Anonymous, command).await? {
             Reply::Token(token) => Ok(token.0),
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -235,7 +240,7 @@ impl AuthService {
         // As in etcd, a user with an empty password cannot log in.
         request.hashed_password = match (password.is_empty(), hashed.is_empty()) {
             (true, true) => String::new(),
-            (true, false) => self.take_hash(by, &request.name, &hashed).await?,
+            (true, false) => self.decode_password_hash(by, &request.name, &hashed).await?,
             (false, _) => self.hash_password(by, password).await?,
         };
         self.change_auth(by, AuthRequest::UserChangePassword(request)).await?;
@@ -248,7 +253,7 @@ impl AuthService {
         by: &Caller,
         request: pb::AuthUserGetRequest,
     ) -> Result<pb::AuthUserGetResponse, Error> {
-        let roles = self.ask_auth(by, |who| {
+        let roles = self.query_auth(by, |who| {
             let own = matches!(who, Identity::User { name, .. } if *name == request.name);
             if !own {
                 self.auth.check_admin(who)?;
@@ -265,7 +270,8 @@ impl AuthService {
         by: &Caller,
         _request: pb::AuthUserListRequest,
     ) -> Result<pb::AuthUserListResponse, Error> {
-        let users = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.users()));
+        let users =
+            self.query_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.users()));
         let users = users.await?;
         Ok(pb::AuthUserListResponse { header: self.auth_header(), users })
     }
@@ -277,7 +283,7 @@ impl AuthService {
         by: &Caller,
         request: pb::AuthRoleGetRequest,
     ) -> Result<pb::AuthRoleGetResponse, Error> {
-        let permissions = self.ask_auth(by, |who| {
+        let permissions = self.query_auth(by, |who| {
             let own = matches!(
                 who, Identity::User { name, .. } if self.auth.has_role(name, &request.role)
             );
@@ -296,19 +302,19 @@ impl AuthService {
         by: &Caller,
         _request: pb::AuthRoleListRequest,
     ) -> Result<pb::AuthRoleListResponse, Error> {
-        let roles = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.roles()));
+        let roles =
+            self.query_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.roles()));
         let roles = roles.await?;
         Ok(pb::AuthRoleListResponse { header: self.auth_header(), roles })
     }
 
-    /// Answers a linearizable question about users and roles. (etcd sends such questions through
-    /// its log.)
-    async fn ask_auth<T>(
+    /// Runs a linearizable query on users and roles. (etcd sends such queries through its log.)
+    async fn query_auth<T>(
         &self,
         by: &Caller,
-        answer: impl Fn(&Identity) -> Result<T, Error>,
+        query: impl Fn(&Identity) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.reader.linearize().await?;
-        answer(&self.authenticator.identify(by).await?)
+        self.read_index.linearize().await?;
+        query(&self.authenticator.identify(by).await?)
     }
 }

@@ -1,4 +1,4 @@
-//! The Cluster service: the member table changes through the log, Raft's membership follows it
+//! The Cluster service. The member table changes through the log, and Raft's membership follows it
 //! (see `member_change`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,25 +14,25 @@ use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
 use crate::cluster::{MemberIdentity, Members, member_id};
 use crate::error::Error;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
+use crate::node::divergence::DivergenceDetector;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::header::Headers;
+use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::member_change::MemberChanges;
-use crate::node::request_path::propose::{Proposer, mismatch};
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::propose::{Proposer, unexpected_reply};
+use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::platform::{Platform, parse_peer_url};
 
-/// Checks changes of members as etcd does, and proposes them.
+/// Validates membership changes as etcd does, and proposes them.
 pub(in crate::node) struct ClusterService {
-    headers: Arc<Headers>,
+    headers: Arc<HeaderBuilder>,
     peers: Arc<PeerClient>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     member_changes: Arc<MemberChanges>,
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
@@ -40,9 +40,9 @@ pub(in crate::node) struct ClusterService {
     config: Arc<NodeConfig>,
     identity: MemberIdentity,
     platform: Arc<dyn Platform>,
-    leadership: Arc<Leadership>,
-    comparison: Arc<Comparison>,
-    meters: Arc<Meters>,
+    leader_state: Arc<LeaderState>,
+    divergence: Arc<DivergenceDetector>,
+    meters: Arc<NodeMetrics>,
 }
 
 impl ClusterService {
@@ -50,7 +50,7 @@ impl ClusterService {
         Arc::new(ClusterService {
             headers: path.headers.clone(),
             peers: path.peers.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             member_changes: path.member_changes.clone(),
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
@@ -58,8 +58,8 @@ impl ClusterService {
             config: handles.config.clone(),
             identity: handles.identity,
             platform: handles.platform.clone(),
-            leadership: handles.leadership.clone(),
-            comparison: handles.comparison.clone(),
+            leader_state: handles.leader_state.clone(),
+            divergence: handles.divergence.clone(),
             meters: handles.meters.clone(),
         })
     }
@@ -77,7 +77,7 @@ impl ClusterService {
         request.peer_ur_ls.sort_unstable();
         let who = self.authenticator.require_admin(by).await?;
         self.check_started(&request)?;
-        self.check_quorum_with_one_more(request.is_learner).await?;
+        self.check_quorum_after_add(request.is_learner).await?;
         let added_at = self.platform.unix_millis() / 1000;
         let member = pb::Member {
             id: member_id(&request.peer_ur_ls, "", Some(added_at)),
@@ -92,14 +92,14 @@ impl ClusterService {
         let command = CommandRequest::MemberAdd(add);
         let members = self.propose_member_change(by, &who, command).await?;
         Ok(pb::MemberAddResponse {
-            header: Some(self.headers.at(0)),
+            header: Some(self.headers.at_revision(0)),
             member: Some(member),
             members,
         })
     }
 
-    /// Makes etcd's checks of a new member in etcd's order: its identifier is new, its URLs are
-    /// free, and there are not too many learners.
+    /// Validates a new member in etcd's order: its ID is new, its URLs are unused, and there are
+    /// not too many learners.
     fn check_new(&self, member: &pb::Member) -> Result<(), Error> {
         let members = self.members.list();
         if members.iter().any(|other| other.id == member.id) {
@@ -125,7 +125,7 @@ impl ClusterService {
         }
         let voters: Vec<&pb::Member> = members.iter().filter(|m| !m.is_learner).collect();
         let started = voters.iter().filter(|member| !member.name.is_empty()).count();
-        // The new member counts and has not started. A first member may always get a second.
+        // The new member counts as not started. A single member may always add a second.
         let after = voters.len() + 1;
         let is_second = started == 1 && after == 2;
         if !is_second && started < after / 2 + 1 {
@@ -142,10 +142,10 @@ impl ClusterService {
     ) -> Result<pb::MemberRemoveResponse, Error> {
         let who = self.authenticator.require_admin(by).await?;
         self.check_remove(request.id)?;
-        self.check_quorum_without(request.id).await?;
+        self.check_quorum_after_remove(request.id).await?;
         let command = CommandRequest::MemberRemove(request);
         let members = self.propose_member_change(by, &who, command).await?;
-        Ok(pb::MemberRemoveResponse { header: Some(self.headers.at(0)), members })
+        Ok(pb::MemberRemoveResponse { header: Some(self.headers.at_revision(0)), members })
     }
 
     fn check_remove(&self, id: u64) -> Result<(), Error> {
@@ -160,66 +160,66 @@ impl ClusterService {
         let (total, started) = remaining.fold((0, 0), |(total, started), member| {
             (total + 1, started + usize::from(!member.name.is_empty()))
         });
-        // This also refuses to remove the only member.
+        // This also rejects removing the only member.
         if started < total / 2 + 1 {
             return Err(not_enough_started());
         }
         Ok(())
     }
 
-    /// The voters that answer must still be a quorum while the new member is down. A single member
-    /// may always get a second. etcd checks how long its connections have existed; here each voter
-    /// is asked.
-    async fn check_quorum_with_one_more(&self, is_learner: bool) -> Result<(), Error> {
+    /// Checks that the responding voters are still a quorum while the new member is down. A single
+    /// member may always add a second. etcd checks the age of its connections; here each voter is
+    /// probed.
+    async fn check_quorum_after_add(&self, is_learner: bool) -> Result<(), Error> {
         let voters = self.members.voter_ids();
         if !self.config.strict_reconfig_check || voters.len() == 1 {
             return Ok(());
         }
         let mut reachable = self.reachable(&voters).await;
-        // A learner changes no quorum, so it need not wait until a difference is settled.
-        reachable.retain(|id, _| is_learner || !self.comparison.differs_from(*id));
-        let steady = self.steady(&reachable);
-        if steady < voters.len().div_ceil(2) + 1 { Err(Error::Unhealthy) } else { Ok(()) }
+        // A learner does not affect the quorum, so it need not wait for a divergence to be
+        // resolved.
+        reachable.retain(|id, _| is_learner || !self.divergence.has_diverged_from(*id));
+        let healthy = self.healthy_count(&reachable);
+        if healthy < voters.len().div_ceil(2) + 1 { Err(Error::Unhealthy) } else { Ok(()) }
     }
 
-    /// A voter that answers may be removed only if the others that answer are a quorum of the rest.
-    /// A voter that is down may always be removed.
-    async fn check_quorum_without(&self, id: u64) -> Result<(), Error> {
+    /// A responding voter may be removed only if the other responding voters are a quorum of the
+    /// remaining cluster. A voter that is down may always be removed.
+    async fn check_quorum_after_remove(&self, id: u64) -> Result<(), Error> {
         let voters = self.members.voter_ids();
         if !self.config.strict_reconfig_check || !voters.contains(&id) {
             return Ok(());
         }
         let mut reachable = self.reachable(&voters).await;
-        reachable.retain(|id, _| !self.comparison.differs_from(*id));
+        reachable.retain(|id, _| !self.divergence.has_diverged_from(*id));
         let quorum_left = (voters.len() - 1) / 2 + 1;
-        // Not `steady - 1 < quorum_left`: on a learner `steady` may find 0.
-        if reachable.contains_key(&id) && self.steady(&reachable) <= quorum_left {
+        // Not `healthy_count - 1 < quorum_left`, which underflows if a learner counts 0.
+        if reachable.contains_key(&id) && self.healthy_count(&reachable) <= quorum_left {
             return Err(Error::Unhealthy);
         }
         Ok(())
     }
 
-    /// The members of `ids` that answer now, and how long each has been up. This member always
-    /// counts.
+    /// The members of `ids` that respond now, with their uptimes. This member is always included.
     async fn reachable(&self, ids: &BTreeSet<u64>) -> BTreeMap<u64, Duration> {
-        let asked: Vec<_> = ids.iter().map(|id| self.peers.time_up(*id)).collect();
-        let answers = join_all(asked).await;
-        ids.iter().zip(answers).filter_map(|(id, up)| Some((*id, up?))).collect()
+        let requests: Vec<_> = ids.iter().map(|id| self.peers.uptime(*id)).collect();
+        let responses = join_all(requests).await;
+        ids.iter().zip(responses).filter_map(|(id, up)| Some((*id, up?))).collect()
     }
 
     /// How many of the `reachable` members count as healthy: this one, and those that have been up
-    /// for the health interval, if this one has been up as long. etcd asks the same of its
+    /// for the health interval, if this one has been up as long. etcd requires the same of its
     /// connections (`HealthInterval`).
-    fn steady(&self, reachable: &BTreeMap<u64, Duration>) -> usize {
-        let is_steady =
-            |up: Duration| up.min(self.peers.time_up_here()) >= self.config.health_interval;
+    fn healthy_count(&self, reachable: &BTreeMap<u64, Duration>) -> usize {
+        let is_healthy =
+            |up: Duration| up.min(self.peers.local_uptime()) >= self.config.health_interval;
         reachable
             .iter()
-            .filter(|(id, up)| **id == self.identity.member_id || is_steady(**up))
+            .filter(|(id, up)| **id == self.identity.member_id || is_healthy(**up))
             .count()
     }
 
-    /// Cluster.MemberUpdate: new peer URLs. CL-03. etcd accepts any text as a URL; here malformed
+    /// Cluster.MemberUpdate: new peer URLs. CL-03. etcd accepts any string as a URL; here malformed
     /// ones are rejected, because other members could not reach a member with such a URL.
     pub(in crate::node) async fn member_update(
         &self,
@@ -233,7 +233,7 @@ impl ClusterService {
         check_peer_urls(&request.peer_ur_ls)?;
         let command = CommandRequest::MemberUpdate(request);
         let members = self.propose_member_change(by, &who, command).await?;
-        Ok(pb::MemberUpdateResponse { header: Some(self.headers.at(0)), members })
+        Ok(pb::MemberUpdateResponse { header: Some(self.headers.at_revision(0)), members })
     }
 
     /// Cluster.MemberPromote: a learner that caught up becomes a voter. CL-04.
@@ -248,7 +248,7 @@ impl ClusterService {
             Some(member) if !member.is_learner => return Err(Error::MemberNotLearner),
             Some(_) => {}
         }
-        if self.leadership.role().is_leader
+        if self.leader_state.role().is_leader
             && let Err(error) = self.member_changes.check_learner_ready(request.id)
         {
             self.meters.learner_promotions_failed.add(1);
@@ -256,25 +256,26 @@ impl ClusterService {
         }
         let command = CommandRequest::MemberPromote(request);
         let members = self.propose_member_change(by, &who, command).await?;
-        if self.leadership.role().is_leader {
+        if self.leader_state.role().is_leader {
             self.meters.learner_promotions.add(1);
         }
-        Ok(pb::MemberPromoteResponse { header: Some(self.headers.at(0)), members })
+        Ok(pb::MemberPromoteResponse { header: Some(self.headers.at_revision(0)), members })
     }
 
-    /// Cluster.MemberList: linearizable unless asked otherwise. CL-05.
+    /// Cluster.MemberList: linearizable if the request says so. CL-05.
     pub(in crate::node) async fn member_list(
         &self,
         by: &Caller,
         request: pb::MemberListRequest,
     ) -> Result<pb::MemberListResponse, Error> {
-        // Clients find the other members through this list, so a member that refuses them has it.
-        if request.linearizable && self.comparison.refusal().is_none() {
-            self.reader.linearize().await?;
+        // Clients discover the other members through this list, so even a diverged member serves
+        // it.
+        if request.linearizable && self.divergence.rejection().is_none() {
+            self.read_index.linearize().await?;
         }
         self.authenticator.require_user_for_status(by).await?;
         Ok(pb::MemberListResponse {
-            header: Some(self.headers.at(0)),
+            header: Some(self.headers.at_revision(0)),
             members: self.members.list(),
         })
     }
@@ -287,7 +288,7 @@ impl ClusterService {
     ) -> Result<Vec<pb::Member>, Error> {
         match self.proposer.propose_for(by, who, command).await? {
             Reply::Members(members) => Ok(members),
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 }
@@ -299,7 +300,8 @@ fn check_peer_urls(urls: &[String]) -> Result<(), Error> {
     Ok(())
 }
 
-/// etcd sends this text with code Unknown; clients match the text.
+/// The error for too few started members. etcd sends it with code Unknown, and clients match the
+/// message.
 fn not_enough_started() -> Error {
     let message = Error::MemberNotEnoughStarted.message().to_owned();
     Error::Other(crate::error::Code::Unknown, message)

@@ -1,6 +1,6 @@
-//! The queue behind locks and elections. It consists of keys, in the protocol of etcd's
-//! `concurrency` package, so callers of these services and users of client libraries wait in the
-//! same queue. CC-02.
+//! The wait queue behind locks and elections. It is stored as keys, following the protocol of
+//! etcd's `concurrency` package, so callers of these services and users of client libraries share
+//! the same queue. CC-02.
 //!
 //! ```text
 //!   name/694d7c8c9b6c6b0a   create revision 7    holds the lock, leads
@@ -8,9 +8,9 @@
 //!   name/694d7c8c9b6c6b3f   create revision 12   waits for the one above it, and no other
 //! ```
 //!
-//! A key is deleted when its session's lease ends, or by its owner. A caller that stops waiting
-//! must leave the queue, so a [`Place`] deletes its key when it is dropped, unless [`Place::keep`]
-//! was called (EL-02).
+//! A key is deleted by its owner, or when its session's lease expires. A caller that stops waiting
+//! must leave the queue, so a [`QueueKey`] deletes its key when it is dropped, unless
+//! [`QueueKey::keep`] was called (EL-02).
 
 use std::sync::Arc;
 
@@ -33,43 +33,45 @@ use crate::error::{Code, Error};
 use crate::node::handles::Handles;
 use crate::platform::Runtime;
 
-/// TTL in seconds of the lease for a client that brings none. The server does not renew it. LK-01.
+/// The TTL, in seconds, of the lease granted to a client that specifies none. The server does not
+/// renew it. LK-01.
 const SESSION_TTL: i64 = 60;
 
-/// A key in the queue, which is deleted on drop unless [`Place::keep`] was called.
-pub(in crate::node) struct Place {
+/// A key in the queue, which is deleted on drop unless [`QueueKey::keep`] was called.
+pub(in crate::node) struct QueueKey {
     kv: Arc<KvService>,
     by: Caller,
     runtime: Runtime,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
     pub(in crate::node) revision: i64,
-    /// The key's former value, if the same session had queued up before.
-    pub(in crate::node) former: Option<Bytes>,
+    /// The key's previous value, if the same session was already in the queue.
+    pub(in crate::node) previous_value: Option<Bytes>,
     /// Whether the key is the first in the queue.
     pub(in crate::node) is_first: bool,
     pub(in crate::node) header: Option<pb::ResponseHeader>,
     kept: bool,
 }
 
-impl Place {
-    /// Lets the key stay in the queue.
+impl QueueKey {
+    /// Keeps the key in the queue after this guard is dropped.
     pub(in crate::node) fn keep(mut self) {
         self.kept = true;
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueKey {
     fn drop(&mut self) {
-        // A key that existed before belongs to another call of the same session. The cluster itself
-        // deletes the key, because the client's token may have expired.
-        if self.kept || self.former.is_some() {
+        // A key that existed before belongs to another call of the same session. The key is deleted
+        // with internal permissions, because the client's token may have expired.
+        if self.kept || self.previous_value.is_some() {
             return;
         }
-        let (kv, by, leave) = (self.kv.clone(), self.by.clone(), leave(&self.key, self.revision));
+        let (kv, by, leave) =
+            (self.kv.clone(), self.by.clone(), dequeue_txn(&self.key, self.revision));
         self.runtime.spawn(async move {
-            // If this fails, the key is deleted when its lease ends. It is not tried again: the
-            // session may have queued up again meanwhile, and hold the lock with the same key.
+            // If this fails, the key is deleted when its lease expires. There is no retry: the
+            // session may have re-entered the queue meanwhile, and hold the lock with the same key.
             let _ = kv.clean_up_after(&by, leave).await;
         });
     }
@@ -98,57 +100,61 @@ impl WaitQueue {
         })
     }
 
-    /// The lease of a session: the client's own, or a new one.
-    pub(in crate::node) async fn session(&self, by: &Caller, lease: i64) -> Result<i64, Error> {
+    /// Returns the session's lease: the client's `lease`, or a new one if that is 0.
+    pub(in crate::node) async fn session_lease(
+        &self,
+        by: &Caller,
+        lease: i64,
+    ) -> Result<i64, Error> {
         if lease != 0 {
             return Ok(lease);
         }
         self.grant_session(by, 0).await
     }
 
-    /// With `id` 0, the lease gets a random one.
+    /// Grants a session lease. With `id` 0, the lease gets a random ID.
     pub(in crate::node) async fn grant_session(&self, by: &Caller, id: i64) -> Result<i64, Error> {
         let granted =
             self.lease.lease_grant(by, pb::LeaseGrantRequest { ttl: SESSION_TTL, id }).await;
-        granted.map(|granted| granted.id).map_err(as_its_client_says)
+        granted.map(|granted| granted.id).map_err(to_etcd_client_error)
     }
 
     /// Puts the session's key into the queue `name`, or finds it there.
     ///
-    /// A task of its own makes the proposal, which therefore completes even if the caller goes
-    /// away: only then is it known which key has to be deleted again.
-    pub(in crate::node) async fn queue_up(
+    /// The proposal runs in its own task, so that it completes even if the caller is cancelled.
+    /// Only its result shows which key has to be deleted again.
+    pub(in crate::node) async fn enqueue(
         self: &Arc<Self>,
         by: &Caller,
         name: &[u8],
         value: Bytes,
         lease: i64,
-    ) -> Result<Place, Error> {
+    ) -> Result<QueueKey, Error> {
         let (this, by) = (self.clone(), by.clone());
-        let (key, first) = (session_key(name, lease), first_of(name));
+        let (key, first) = (session_key(name, lease), first_key_request(name));
         let (sender, receiver) = oneshot::channel();
         self.runtime.spawn(async move {
-            // If the caller is gone, sending fails, and the dropped place deletes its key.
-            let _ = sender.send(this.take_place(&by, key, value, lease, first).await);
+            // If the caller is gone, sending fails, and the dropped `QueueKey` deletes its key.
+            let _ = sender.send(this.create_queue_key(&by, key, value, lease, first).await);
         });
         receiver.await.unwrap_or(Err(Error::Stopped))
     }
 
-    async fn take_place(
+    async fn create_queue_key(
         &self,
         by: &Caller,
         key: Bytes,
         value: Bytes,
         lease: i64,
         first: pb::RangeRequest,
-    ) -> Result<Place, Error> {
+    ) -> Result<QueueKey, Error> {
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
-        let first = op(OpRequest::RequestRange(first));
+        let first = request_op(OpRequest::RequestRange(first));
         let request = pb::TxnRequest {
             compare: vec![created_at(&key, 0)],
-            success: vec![op(OpRequest::RequestPut(put)), first.clone()],
-            failure: vec![op(OpRequest::RequestRange(get)), first],
+            success: vec![request_op(OpRequest::RequestPut(put)), first.clone()],
+            failure: vec![request_op(OpRequest::RequestRange(get)), first],
         };
         let response = self.kv.txn(by, request).await?;
         let mut found = response.responses.into_iter().map(only_kv);
@@ -157,54 +163,54 @@ impl WaitQueue {
             Some(kv) => kv.create_revision,
             None => response.header.map_or(0, |header| header.revision),
         };
-        Ok(Place {
+        Ok(QueueKey {
             kv: self.kv.clone(),
             by: by.clone(),
             runtime: self.runtime,
             key,
             revision,
-            former: own.map(|kv| kv.value),
+            previous_value: own.map(|kv| kv.value),
             is_first: owner.is_none_or(|owner| owner.create_revision == revision),
             header: response.header,
             kept: false,
         })
     }
 
-    /// Waits until `place` is the first in the queue. Returns the header of a read that found its
-    /// key, or `None` if the key is gone.
-    pub(in crate::node) async fn wait_turn(
+    /// Waits until `queue_key` is the first in the queue. Returns the header of a read that found
+    /// the key, or `None` if the key is gone.
+    pub(in crate::node) async fn wait_until_first(
         &self,
         by: &Caller,
         name: &[u8],
-        place: &Place,
+        queue_key: &QueueKey,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         loop {
             let before = pb::RangeRequest {
                 sort_order: SortOrder::Descend as i32,
-                max_create_revision: place.revision - 1,
-                ..first_of(name)
+                max_create_revision: queue_key.revision - 1,
+                ..first_key_request(name)
             };
             let response = self.kv.range(by, before).await?;
             let Some(predecessor) = response.kvs.into_iter().next() else { break };
             let from = response.header.map_or(0, |header| header.revision) + 1;
-            self.wait_deleted(by, [predecessor.key, place.key.clone()], from).await?;
-            if self.key_of(by, place).await?.is_none() {
+            self.wait_deleted(by, [predecessor.key, queue_key.key.clone()], from).await?;
+            if self.header_if_exists(by, queue_key).await?.is_none() {
                 return Ok(None);
             }
         }
-        self.key_of(by, place).await
+        self.header_if_exists(by, queue_key).await
     }
 
-    /// The header of a read that finds the key of `place`.
-    async fn key_of(
+    /// Reads `queue_key`, and returns the response header if the key still exists.
+    async fn header_if_exists(
         &self,
         by: &Caller,
-        place: &Place,
+        queue_key: &QueueKey,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
-        let get = pb::RangeRequest { key: place.key.clone(), ..Default::default() };
+        let get = pb::RangeRequest { key: queue_key.key.clone(), ..Default::default() };
         let response = self.kv.range(by, get).await?;
         let kv = response.kvs.first();
-        let is_there = kv.is_some_and(|kv| kv.create_revision == place.revision);
+        let is_there = kv.is_some_and(|kv| kv.create_revision == queue_key.revision);
         Ok(response.header.filter(|_| is_there))
     }
 
@@ -242,7 +248,7 @@ pub(in crate::node) fn watch_key(
     watch.request(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
 }
 
-/// `name/<lease>`; a negative lease has its sign before its digits, as Go prints it.
+/// Formats the key `name/<lease in hex>`. A negative lease ID gets a minus sign, as in Go.
 fn session_key(name: &[u8], lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let digits = format!("/{sign}{:x}", lease.unsigned_abs());
@@ -254,8 +260,8 @@ pub(in crate::node) fn queue_range(name: &[u8]) -> (Bytes, Bytes) {
     ([name, b"/"].concat().into(), [name, b"0"].concat().into())
 }
 
-/// A request for the first of the queue.
-pub(in crate::node) fn first_of(name: &[u8]) -> pb::RangeRequest {
+/// A range request for the first key in the queue `name`.
+pub(in crate::node) fn first_key_request(name: &[u8]) -> pb::RangeRequest {
     let (key, range_end) = queue_range(name);
     pb::RangeRequest {
         key,
@@ -267,17 +273,17 @@ pub(in crate::node) fn first_of(name: &[u8]) -> pb::RangeRequest {
     }
 }
 
-/// Deletes `key` if it is still the one that was created at `revision`.
-pub(in crate::node) fn leave(key: &Bytes, revision: i64) -> pb::TxnRequest {
+/// A transaction that deletes `key` if it still has the create revision `revision`.
+pub(in crate::node) fn dequeue_txn(key: &Bytes, revision: i64) -> pb::TxnRequest {
     let delete = pb::DeleteRangeRequest { key: key.clone(), ..Default::default() };
     pb::TxnRequest {
         compare: vec![created_at(key, revision)],
-        success: vec![op(OpRequest::RequestDeleteRange(delete))],
+        success: vec![request_op(OpRequest::RequestDeleteRange(delete))],
         failure: Vec::new(),
     }
 }
 
-/// Compares whether `key` was created at `revision`; 0 means that it does not exist.
+/// A compare that holds if `key` was created at `revision`; 0 means that it does not exist.
 pub(in crate::node) fn created_at(key: &Bytes, revision: i64) -> pb::Compare {
     pb::Compare {
         result: CompareResult::Equal as i32,
@@ -288,7 +294,7 @@ pub(in crate::node) fn created_at(key: &Bytes, revision: i64) -> pb::Compare {
     }
 }
 
-pub(in crate::node) fn op(request: OpRequest) -> pb::RequestOp {
+pub(in crate::node) fn request_op(request: OpRequest) -> pb::RequestOp {
     pb::RequestOp { request: Some(request) }
 }
 
@@ -300,9 +306,9 @@ fn only_kv(response: pb::ResponseOp) -> Option<KeyValue> {
 }
 
 /// Converts an error as etcd does. etcd serves locks and elections through its own client, which
-/// replaces the errors that it knows by errors of its own, so their callers get only the text.
-/// LK-01. `Stopped` stays as it is: the caller's connection ends as well.
-pub(in crate::node) fn as_its_client_says(error: Error) -> Error {
+/// replaces known errors with its own, so callers get only the message. LK-01. `Stopped` is
+/// unchanged, because the caller's connection closes as well.
+pub(in crate::node) fn to_etcd_client_error(error: Error) -> Error {
     match error {
         Error::Other(..)
         | Error::InvalidClientAPIVersion
@@ -312,12 +318,12 @@ pub(in crate::node) fn as_its_client_says(error: Error) -> Error {
         | Error::Canceled
         | Error::DeadlineExceeded
         | Error::Stopped => error,
-        known => raw(known.message()),
+        known => unknown_error(known.message()),
     }
 }
 
-/// An error with code Unknown and this text.
-pub(in crate::node) fn raw(text: &str) -> Error {
+/// An error with code Unknown and the message `text`.
+pub(in crate::node) fn unknown_error(text: &str) -> Error {
     Error::Other(Code::Unknown, text.to_owned())
 }
 

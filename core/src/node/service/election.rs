@@ -1,5 +1,5 @@
-//! The Election service: the leader is the first in a queue, and the value of its key is what it
-//! proclaims. EL-01, CC-03.
+//! The Election service. The leader is the first in a wait queue, and its key holds the proclaimed
+//! value. EL-01, CC-03.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::concurrency::{
-    WaitQueue, as_its_client_says, created_at, first_of, leave, op, queue_range, raw, watch_key,
+    WaitQueue, created_at, dequeue_txn, first_key_request, queue_range, request_op,
+    to_etcd_client_error, unknown_error, watch_key,
 };
 use super::kv::KvService;
 use super::watch::{NodeWatch, WatchService};
@@ -20,7 +21,7 @@ use crate::error::Error;
 
 const NOT_LEADER: &str = "election: not leader";
 
-/// Has no state of its own: an election consists of keys.
+/// The Election service. It is stateless: an election is stored as keys.
 pub(in crate::node) struct ElectionService {
     kv: Arc<KvService>,
     watch: Arc<WatchService>,
@@ -43,30 +44,33 @@ impl ElectionService {
         by: &Caller,
         request: pb::CampaignRequest,
     ) -> Result<pb::CampaignResponse, Error> {
-        self.win(by, request).await.map_err(as_its_client_says)
+        self.run_campaign(by, request).await.map_err(to_etcd_client_error)
     }
 
-    async fn win(
+    async fn run_campaign(
         &self,
         by: &Caller,
         request: pb::CampaignRequest,
     ) -> Result<pb::CampaignResponse, Error> {
         let pb::CampaignRequest { name, lease, value } = request;
-        let lease = self.queue.session(by, lease).await?;
-        let place = self.queue.queue_up(by, &name, value.clone(), lease).await?;
-        let leader = pb::LeaderKey { name, key: place.key.clone(), rev: place.revision, lease };
-        if place.former.as_ref().is_some_and(|former| *former != value)
-            && let Err(error) = self.announce(by, &leader, value).await
+        let lease = self.queue.session_lease(by, lease).await?;
+        let queue_key = self.queue.enqueue(by, &name, value.clone(), lease).await?;
+        let leader =
+            pb::LeaderKey { name, key: queue_key.key.clone(), rev: queue_key.revision, lease };
+        if queue_key.previous_value.as_ref().is_some_and(|former| *former != value)
+            && let Err(error) = self.put_leader_value(by, &leader, value).await
         {
             // The session must not lead with its former value.
-            let _ = self.kv.txn(by, leave(&leader.key, leader.rev)).await;
+            let _ = self.kv.txn(by, dequeue_txn(&leader.key, leader.rev)).await;
             return Err(error);
         }
-        if !place.is_first && self.queue.wait_turn(by, &leader.name, &place).await?.is_none() {
-            return Err(raw(NOT_LEADER));
+        if !queue_key.is_first
+            && self.queue.wait_until_first(by, &leader.name, &queue_key).await?.is_none()
+        {
+            return Err(unknown_error(NOT_LEADER));
         }
-        let header = place.header;
-        place.keep();
+        let header = queue_key.header;
+        queue_key.keep();
         Ok(pb::CampaignResponse { header, leader: Some(leader) })
     }
 
@@ -77,15 +81,15 @@ impl ElectionService {
         request: pb::ProclaimRequest,
     ) -> Result<pb::ProclaimResponse, Error> {
         let mut leader = request.leader.ok_or_else(missing_leader)?;
-        let announce = async {
-            leader.lease = self.queue.session(by, leader.lease).await?;
-            self.announce(by, &leader, request.value).await
+        let put_leader_value = async {
+            leader.lease = self.queue.session_lease(by, leader.lease).await?;
+            self.put_leader_value(by, &leader, request.value).await
         };
-        let header = announce.await.map_err(as_its_client_says)?;
+        let header = put_leader_value.await.map_err(to_etcd_client_error)?;
         Ok(pb::ProclaimResponse { header })
     }
 
-    async fn announce(
+    async fn put_leader_value(
         &self,
         by: &Caller,
         leader: &pb::LeaderKey,
@@ -95,11 +99,11 @@ impl ElectionService {
         let put = PutRequest { key, value, lease: leader.lease, ..Default::default() };
         let request = TxnRequest {
             compare: vec![created_at(&leader.key, leader.rev)],
-            success: vec![op(OpRequest::RequestPut(put))],
+            success: vec![request_op(OpRequest::RequestPut(put))],
             failure: Vec::new(),
         };
         let response = self.kv.txn(by, request).await?;
-        if response.succeeded { Ok(response.header) } else { Err(raw(NOT_LEADER)) }
+        if response.succeeded { Ok(response.header) } else { Err(unknown_error(NOT_LEADER)) }
     }
 
     /// Election.Leader: the current leader.
@@ -108,21 +112,25 @@ impl ElectionService {
         by: &Caller,
         request: pb::LeaderRequest,
     ) -> Result<pb::LeaderResponse, Error> {
-        let found = self.kv.range(by, first_of(&request.name)).await.map_err(as_its_client_says)?;
+        let found = self
+            .kv
+            .range(by, first_key_request(&request.name))
+            .await
+            .map_err(to_etcd_client_error)?;
         match found.kvs.into_iter().next() {
             Some(kv) => Ok(pb::LeaderResponse { header: found.header, kv: Some(kv) }),
-            None => Err(raw("election: no leader")),
+            None => Err(unknown_error("election: no leader")),
         }
     }
 
-    /// Election.Observe: every leader, and everything that it proclaims, from now on.
+    /// Election.Observe: streams every leader and every proclaimed value from now on.
     pub(in crate::node) fn observe(
         self: &Arc<Self>,
         by: Caller,
         request: pb::LeaderRequest,
     ) -> NodeObserver {
-        let (service, told) = (self.clone(), VecDeque::new());
-        NodeObserver { service, by, name: request.name, leader: None, told }
+        let (service, pending) = (self.clone(), VecDeque::new());
+        NodeObserver { service, by, name: request.name, leader: None, pending }
     }
 
     /// Waits for the first key in an empty queue.
@@ -157,64 +165,66 @@ impl ElectionService {
         request: pb::ResignRequest,
     ) -> Result<pb::ResignResponse, Error> {
         let leader = request.leader.ok_or_else(missing_leader)?;
-        let left =
-            self.kv.txn(by, leave(&leader.key, leader.rev)).await.map_err(as_its_client_says)?;
+        let left = self
+            .kv
+            .txn(by, dequeue_txn(&leader.key, leader.rev))
+            .await
+            .map_err(to_etcd_client_error)?;
         Ok(pb::ResignResponse { header: left.header })
     }
 }
 
 fn missing_leader() -> Error {
-    raw("\"leader\" field must be provided")
+    unknown_error("\"leader\" field must be provided")
 }
 
-/// The leaders of an election, one after the other. It reads on only when the next one is asked
-/// for.
+/// A stream of an election's leaders. It reads ahead only when the next one is requested.
 pub struct NodeObserver {
     service: Arc<ElectionService>,
     by: Caller,
     name: Bytes,
     /// A watch of the leader's key.
     leader: Option<NodeWatch>,
-    told: VecDeque<pb::LeaderResponse>,
+    pending: VecDeque<pb::LeaderResponse>,
 }
 
 impl NodeObserver {
     /// The next leader, or the next value that the current one proclaims.
     pub async fn next(&mut self) -> Result<pb::LeaderResponse, Error> {
         loop {
-            if let Some(told) = self.told.pop_front() {
-                return Ok(told);
+            if let Some(pending) = self.pending.pop_front() {
+                return Ok(pending);
             }
             let Some(watch) = &mut self.leader else {
-                let leader = self.next_leader().await.map_err(as_its_client_says)?;
+                let leader = self.next_leader().await.map_err(to_etcd_client_error)?;
                 return Ok(leader);
             };
-            let response = watch.next().await.ok_or(as_its_client_says(Error::Stopped))?;
-            self.take(response);
+            let response = watch.next().await.ok_or(to_etcd_client_error(Error::Stopped))?;
+            self.handle_watch_response(response);
         }
     }
 
     /// Waits for a leader, then starts to watch its key.
     async fn next_leader(&mut self) -> Result<pb::LeaderResponse, Error> {
-        let found = self.service.kv.range(&self.by, first_of(&self.name)).await?;
+        let found = self.service.kv.range(&self.by, first_key_request(&self.name)).await?;
         let revision = found.header.map_or(0, |header| header.revision);
-        let told = match found.kvs.into_iter().next() {
+        let pending = match found.kvs.into_iter().next() {
             Some(kv) => pb::LeaderResponse { header: found.header, kv: Some(kv) },
             None => self.service.first_put(&self.by, &self.name, revision + 1).await?,
         };
-        let (key, seen) = match (&told.kv, &told.header) {
+        let (key, seen) = match (&pending.kv, &pending.header) {
             (Some(kv), Some(header)) => (kv.key.clone(), header.revision),
             _ => return Err(Error::Stopped),
         };
         let mut watch = self.service.watch.watch(self.by.clone()).await;
         watch_key(&mut watch, key, Bytes::new(), seen + 1);
         self.leader = Some(watch);
-        Ok(told)
+        Ok(pending)
     }
 
-    /// Queues what the leader proclaimed. When its key is deleted, or a compaction cancels the
-    /// watch, the next call looks for the leader again.
-    fn take(&mut self, response: WatchResponse) {
+    /// Queues the values that the leader proclaimed. When its key is deleted, or a compaction
+    /// cancels the watch, the next call looks up the leader again.
+    fn handle_watch_response(&mut self, response: WatchResponse) {
         if response.canceled {
             self.leader = None;
         }
@@ -223,7 +233,7 @@ impl NodeObserver {
                 self.leader = None;
                 return;
             }
-            self.told.push_back(pb::LeaderResponse { header: response.header, kv: event.kv });
+            self.pending.push_back(pb::LeaderResponse { header: response.header, kv: event.kv });
         }
     }
 }

@@ -1,10 +1,12 @@
-//! One stream of Lease.LeaseKeepAlive: its renewals overlap, and are answered in order. LEASE-05.
+//! One Lease.LeaseKeepAlive stream: its renewals run concurrently, and the responses are sent in
+//! order. LEASE-05.
 //!
 //! A client library renews all its leases on one stream, and each renewal takes a round trip to a
-//! majority. One that must wait for the log delays the later answers, but not the later renewals.
+//! majority. A renewal that must wait for the log delays the later responses, but not the later
+//! renewals.
 //!
-//! If it has waited a second for apply, a stream with one lease fails, as in etcd. On a stream with
-//! several, the renewal moves to the end of the queue instead. The other leases must not depend on
+//! If a renewal has waited a second for apply, a stream with one lease fails, as in etcd. On a
+//! stream with several leases, the renewal is requeued instead. The other leases must not depend on
 //! a new stream, which with authentication needs a login, and so waits for apply too.
 
 use std::collections::VecDeque;
@@ -17,174 +19,176 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::lease::{LeaderBehind, LeaseService};
+use super::lease::{LeaseService, OnApplyTimeout};
 use crate::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::auth::Caller;
 use crate::error::Error;
 
-/// For each renewal that a stream may have under way, this many answers may wait behind an earlier
-/// one.
-const ANSWERS_PER_RENEWAL: usize = 16;
+/// For each renewal that a stream may have in flight, this many responses may be queued behind an
+/// earlier one.
+const RESPONSES_PER_RENEWAL: usize = 16;
 
-type Answer = Result<LeaseKeepAliveResponse, Error>;
+type RenewalResult = Result<LeaseKeepAliveResponse, Error>;
 
 pub struct NodeKeepAlive<'a> {
     service: &'a LeaseService,
     by: &'a Caller,
-    running: FuturesUnordered<BoxFuture<'a, Renewed>>,
-    /// One for each unanswered request, in their order.
-    answers: VecDeque<Slot>,
+    running: FuturesUnordered<BoxFuture<'a, CompletedRenewal>>,
+    /// One slot per pending request, in request order.
+    slots: VecDeque<ResponseSlot>,
     first_lease: Option<i64>,
     has_several_leases: bool,
-    /// How many answers were returned.
-    answered: u64,
-    has_last_request: bool,
-    /// Its part of [`Renewing::renewals`].
+    /// The number of slots completed so far.
+    completed: u64,
+    is_input_closed: bool,
+    /// This stream's contribution to [`RenewalCounts::renewals`].
     counted: usize,
 }
 
-/// What all streams of a member have under way.
+/// Counts the renewals in flight across all keep-alive streams of a member.
 #[derive(Default)]
-pub(in crate::node) struct Renewing {
-    /// Those that have any.
+pub(in crate::node) struct RenewalCounts {
+    /// The number of streams with at least one renewal in flight.
     streams: AtomicUsize,
     renewals: AtomicUsize,
 }
 
-struct Slot {
+struct ResponseSlot {
     lease: i64,
-    /// `None` while the renewal is running.
-    answer: Option<Answer>,
+    /// The renewal's result; `None` while it is in flight.
+    result: Option<RenewalResult>,
 }
 
-struct Renewed {
-    /// The number of its request.
+struct CompletedRenewal {
+    /// The sequence number of the request within its stream.
     number: u64,
-    answer: Answer,
+    result: RenewalResult,
 }
 
 /// What [`NodeKeepAlive::next`] has done.
 #[derive(Debug, PartialEq)]
 pub enum KeepAliveStep {
-    /// It has taken the request, or the end of the requests.
-    Read,
-    /// The host must send this.
-    Answer(LeaseKeepAliveResponse),
-    /// The client has finished its side, and has all answers.
+    /// A request, or the end of the request stream, was consumed.
+    RequestRead,
+    /// A response that the host must send.
+    Respond(LeaseKeepAliveResponse),
+    /// The client has closed its side of the stream, and all responses have been sent.
     End,
 }
 
 impl LeaseService {
-    /// Opens a stream of renewals.
+    /// Opens a keep-alive stream.
     pub(in crate::node) fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
         NodeKeepAlive {
             service: self,
             by,
             running: FuturesUnordered::new(),
-            answers: VecDeque::new(),
+            slots: VecDeque::new(),
             first_lease: None,
             has_several_leases: false,
-            answered: 0,
-            has_last_request: false,
+            completed: 0,
+            is_input_closed: false,
             counted: 0,
         }
     }
 }
 
 impl NodeKeepAlive<'_> {
-    /// Waits for the next answer, or for the client's next `request`, which is `None` at the end of
-    /// its side. That future may be dropped unfinished. An error comes after all earlier answers,
-    /// and ends the stream.
+    /// Waits for the next response, or for the client's next `request`, which is `None` once the
+    /// client has closed its side. The `request` future may be dropped before it completes. An
+    /// error is returned after all earlier responses, and closes the stream.
     pub async fn next(
         &mut self,
         request: impl Future<Output = Option<Result<LeaseKeepAliveRequest, Error>>>,
     ) -> Result<KeepAliveStep, Error> {
         let mut request = pin!(request);
-        poll_fn(|cx| match self.poll_answer(cx) {
-            Poll::Pending if self.has_room() => request.as_mut().poll(cx).map(|request| {
-                self.take(request);
-                Ok(KeepAliveStep::Read)
+        poll_fn(|cx| match self.poll_response(cx) {
+            Poll::Pending if self.has_capacity() => request.as_mut().poll(cx).map(|request| {
+                self.accept_request(request);
+                Ok(KeepAliveStep::RequestRead)
             }),
             polled => polled,
         })
         .await
     }
 
-    /// Whether every request has its answer.
+    /// Whether every request has been responded to.
     pub fn is_idle(&self) -> bool {
-        self.answers.is_empty()
+        self.slots.is_empty()
     }
 
-    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<KeepAliveStep, Error>> {
+    fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<KeepAliveStep, Error>> {
         loop {
-            while let Poll::Ready(Some(Renewed { number, answer })) =
+            while let Poll::Ready(Some(CompletedRenewal { number, result })) =
                 self.running.poll_next_unpin(cx)
             {
-                self.answers[(number - self.answered) as usize].answer = Some(answer);
+                self.slots[(number - self.completed) as usize].result = Some(result);
             }
-            assert!(self.running.len() <= self.answers.len(), "each renewal has a slot");
-            self.count(self.running.len());
-            let first = self.answers.pop_front_if(|first| first.answer.is_some());
-            let Some(Slot { lease, answer: Some(answer) }) = first else { break };
-            self.answered += 1;
-            if self.answers.is_empty() {
-                self.answers.shrink_to(ANSWERS_PER_RENEWAL);
+            assert!(self.running.len() <= self.slots.len(), "each renewal has a slot");
+            self.update_counts(self.running.len());
+            let first = self.slots.pop_front_if(|first| first.result.is_some());
+            let Some(ResponseSlot { lease, result: Some(result) }) = first else { break };
+            self.completed += 1;
+            if self.slots.is_empty() {
+                self.slots.shrink_to(RESPONSES_PER_RENEWAL);
             }
-            if !self.has_several_leases || answer != Err(Error::TimeoutWaitAppliedIndex) {
-                return Poll::Ready(answer.map(KeepAliveStep::Answer));
+            if !self.has_several_leases || result != Err(Error::TimeoutWaitAppliedIndex) {
+                return Poll::Ready(result.map(KeepAliveStep::Respond));
             }
-            // A later request for the same lease takes its place, so that retries do not pile up.
-            if self.answers.iter().all(|later| later.lease != lease) {
-                self.take(Some(Ok(LeaseKeepAliveRequest { id: lease })));
+            // A later request for the same lease replaces the retry, so that retries do not pile
+            // up.
+            if self.slots.iter().all(|later| later.lease != lease) {
+                self.accept_request(Some(Ok(LeaseKeepAliveRequest { id: lease })));
             }
         }
-        match self.has_last_request && self.is_idle() {
+        match self.is_input_closed && self.is_idle() {
             true => Poll::Ready(Ok(KeepAliveStep::End)),
             false => Poll::Pending,
         }
     }
 
-    /// The streams with running renewals share the member's limit equally. Each may have one.
-    fn has_room(&self) -> bool {
-        let Renewing { streams, renewals } = &self.service.renewing;
+    /// Whether this stream may start another renewal. Streams with renewals in flight share the
+    /// member's limit equally, and each may always have one.
+    fn has_capacity(&self) -> bool {
+        let RenewalCounts { streams, renewals } = &self.service.renewal_counts;
         let limit = self.service.config.limits.overlapping_renewals;
         let share = (limit / streams.load(Relaxed).max(1)).max(1);
         let may_overlap = self.running.len() < share && renewals.load(Relaxed) < limit;
-        !self.has_last_request
+        !self.is_input_closed
             && (self.running.is_empty() || may_overlap)
-            && self.answers.len() < share * ANSWERS_PER_RENEWAL
+            && self.slots.len() < share * RESPONSES_PER_RENEWAL
     }
 
-    fn take(&mut self, request: Option<Result<LeaseKeepAliveRequest, Error>>) {
+    fn accept_request(&mut self, request: Option<Result<LeaseKeepAliveRequest, Error>>) {
         match request {
             Some(Ok(request)) => {
                 let (service, by) = (self.service, self.by);
-                let number = self.answered + self.answers.len() as u64;
-                self.answers.push_back(Slot { lease: request.id, answer: None });
+                let number = self.completed + self.slots.len() as u64;
+                self.slots.push_back(ResponseSlot { lease: request.id, result: None });
                 self.has_several_leases |=
                     *self.first_lease.get_or_insert(request.id) != request.id;
                 let behind = if self.has_several_leases {
-                    LeaderBehind::Report
+                    OnApplyTimeout::Fail
                 } else {
-                    LeaderBehind::Retry
+                    OnApplyTimeout::Retry
                 };
                 self.running.push(Box::pin(async move {
-                    Renewed { number, answer: service.renew(by, request, behind).await }
+                    CompletedRenewal { number, result: service.renew(by, request, behind).await }
                 }));
             }
             Some(Err(error)) => {
-                self.answers.push_back(Slot { lease: 0, answer: Some(Err(error)) });
-                self.has_last_request = true;
+                self.slots.push_back(ResponseSlot { lease: 0, result: Some(Err(error)) });
+                self.is_input_closed = true;
             }
-            None => self.has_last_request = true,
+            None => self.is_input_closed = true,
         }
     }
 
-    fn count(&mut self, running: usize) {
-        let Renewing { streams, renewals } = &self.service.renewing;
+    fn update_counts(&mut self, running: usize) {
+        let RenewalCounts { streams, renewals } = &self.service.renewal_counts;
         let former = std::mem::replace(&mut self.counted, running);
         if former != running {
-            // Adding a wrapped difference subtracts.
+            // If the count fell, the wrapping addition subtracts.
             renewals.fetch_add(running.wrapping_sub(former), Relaxed);
             streams.fetch_add(running.min(1).wrapping_sub(former.min(1)), Relaxed);
         }
@@ -193,6 +197,6 @@ impl NodeKeepAlive<'_> {
 
 impl Drop for NodeKeepAlive<'_> {
     fn drop(&mut self) {
-        self.count(0);
+        self.update_counts(0);
     }
 }

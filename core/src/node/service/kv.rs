@@ -9,28 +9,28 @@ use crate::apply::{self, Outcome, Reply};
 use crate::auth::{AuthStore, Caller, Identity};
 use crate::backend::Backend;
 use crate::error::Error;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::mvcc::Store;
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::header::Headers;
-use crate::node::request_path::propose::{Proposer, mismatch};
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::header::HeaderBuilder;
+use crate::node::request_path::propose::{Proposer, unexpected_reply};
+use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::node::response::budget::{Reservation, ResponseBudget};
 use crate::node::task::compaction::Compactor;
 use crate::node::task::quota::QuotaGuard;
 use crate::platform::{Clock, Runtime};
 use crate::quota::{put_cost, txn_cost};
-use crate::raft::StateMachineShared;
+use crate::raft::StateMachineContext;
 use crate::trace::Trace;
 
 /// The KV service. Its reads are in `range.rs` and `range_stream.rs`.
 pub struct KvService {
-    pub(super) headers: Arc<Headers>,
-    pub(super) reader: Arc<Reader>,
+    pub(super) headers: Arc<HeaderBuilder>,
+    pub(super) read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     pub(super) authenticator: Arc<Authenticator>,
     admission: Arc<WriteAdmission>,
@@ -42,11 +42,11 @@ pub struct KvService {
     pub(super) config: Arc<NodeConfig>,
     pub(super) runtime: Runtime,
     pub(super) clock: Clock,
-    pub(super) shared: Arc<StateMachineShared>,
+    pub(super) shared: Arc<StateMachineContext>,
     pub(super) response_budget: Arc<ResponseBudget>,
-    pub(super) healing: Arc<Healing>,
+    pub(super) failure_policy: Arc<StorageFailurePolicy>,
     pub(super) trace: Trace,
-    pub(super) meters: Arc<Meters>,
+    pub(super) meters: Arc<NodeMetrics>,
 }
 
 impl KvService {
@@ -59,7 +59,7 @@ impl KvService {
     ) -> Arc<Self> {
         Arc::new(KvService {
             headers: path.headers.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
             admission: admission.clone(),
@@ -73,7 +73,7 @@ impl KvService {
             clock: handles.clock.clone(),
             shared: handles.shared.clone(),
             response_budget: handles.response_budget.clone(),
-            healing: handles.healing.clone(),
+            failure_policy: handles.failure_policy.clone(),
             trace: handles.trace.clone(),
             meters: handles.meters.clone(),
         })
@@ -90,10 +90,10 @@ impl KvService {
         let who = self.authenticator.identify(by).await?;
         match self.proposer.propose_for(by, &who, CommandRequest::Put(request)).await? {
             Reply::Put(mut response) => {
-                response.header = Some(self.headers.at(revision_of(&response.header)));
+                response.header = Some(self.headers.at_revision(revision_of(&response.header)));
                 Ok(response)
             }
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -103,11 +103,12 @@ impl KvService {
         by: &Caller,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse, Error> {
-        Ok(self.write_deletion(by, request).await?.0)
+        Ok(self.write_delete_range(by, request).await?.0)
     }
 
-    /// Also returns the response's share of the memory, if it may be long.
-    pub(super) async fn write_deletion(
+    /// Executes a DeleteRange. Also returns the memory reservation for the response, if it may be
+    /// long.
+    pub(super) async fn write_delete_range(
         &self,
         by: &Caller,
         request: pb::DeleteRangeRequest,
@@ -115,13 +116,13 @@ impl KvService {
         validate::check_delete_range(&request)?;
         let (who, request) =
             (self.authenticator.identify(by).await?, CommandRequest::DeleteRange(request));
-        let share = self.admission.admit(&who, &request).await?;
+        let reservation = self.admission.admit(&who, &request).await?;
         match self.proposer.propose_for(by, &who, request).await? {
             Reply::DeleteRange(mut response) => {
-                response.header = Some(self.headers.at(revision_of(&response.header)));
-                Ok((response, share))
+                response.header = Some(self.headers.at_revision(revision_of(&response.header)));
+                Ok((response, reservation))
             }
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -137,8 +138,9 @@ impl KvService {
         }
     }
 
-    /// A transaction that the host has built around writes. If it has a single put, only that key
-    /// and value count as its size, so that every value that a put has stored can be written again.
+    /// Executes a transaction in which the host has wrapped writes with compares. If it has a
+    /// single put, only that key and value count towards the size limit, so that any value that a
+    /// put has stored can be written again.
     pub async fn guarded_write(
         &self,
         by: &Caller,
@@ -166,17 +168,18 @@ impl KvService {
             self.quota_guard.check_quota(cost).await?;
         }
         let (who, request) = (self.authenticator.identify(by).await?, CommandRequest::Txn(request));
-        let share = self.admission.admit(&who, &request).await?;
-        match self.proposer.propose_up_to(max_bytes, by, &who, request).await? {
+        let reservation = self.admission.admit(&who, &request).await?;
+        match self.proposer.propose_with_limit(max_bytes, by, &who, request).await? {
             Reply::Txn(mut response) => {
-                response.header = Some(self.headers.at(revision_of(&response.header)));
-                Ok((response, share))
+                response.header = Some(self.headers.at_revision(revision_of(&response.header)));
+                Ok((response, reservation))
             }
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
-    /// Cleans up after a call of `by` with the cluster's rights. `request` must read nothing.
+    /// Proposes a cleanup transaction for a call of `by`, with internal permissions. `request` must
+    /// read nothing.
     pub(super) async fn clean_up_after(&self, by: &Caller, request: pb::TxnRequest) -> Outcome {
         self.proposer.propose_for(by, &Identity::Internal, CommandRequest::Txn(request)).await
     }
@@ -192,12 +195,12 @@ impl KvService {
         let mut response =
             match self.proposer.propose_for(by, &who, CommandRequest::Compaction(request)).await? {
                 Reply::Compaction(response) => response,
-                other => return Err(mismatch(other)),
+                other => return Err(unexpected_reply(other)),
             };
         if physical {
             self.compactor.finish_compaction().await?;
         }
-        response.header = Some(self.headers.at(revision_of(&response.header)));
+        response.header = Some(self.headers.at_revision(revision_of(&response.header)));
         Ok(response)
     }
 }

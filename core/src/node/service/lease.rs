@@ -1,5 +1,5 @@
-//! The Lease service. Leases are replicated, but only the leader measures their time: followers ask
-//! it to renew a lease and for the time that is left.
+//! The Lease service. Leases are replicated, but only the leader tracks their expiry, so followers
+//! forward renewals and TTL queries to it.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,56 +12,57 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 
-use super::keep_alive::Renewing;
+use super::keep_alive::RenewalCounts;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::api::coraclepb::{LeaseKeepAliveReply, LeaseTimeToLiveReply, Status};
 use crate::api::etcdserverpb as pb;
-use crate::apply::{Applier, Reply, Revocation};
+use crate::apply::{ReplicatedState, Reply, Revocation};
 use crate::auth::{Caller, Identity};
 use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
 use crate::lease::Renewal;
 use crate::limits;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::header::Headers;
+use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::primary_lessor::PrimaryLessor;
-use crate::node::request_path::propose::{Pending, Proposer, mismatch};
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::propose::{PendingGuard, Proposer, unexpected_reply};
+use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::node::task::quota::QuotaGuard;
 use crate::platform::{Clock, Platform, Runtime, TransportError, yield_now};
 use crate::quota::LEASE_COST;
-use crate::raft::{RaftGroup, Role, StateMachineShared};
+use crate::raft::{RaftGroup, Role, StateMachineContext};
 use crate::trace::{Event, Trace};
 
 /// How long a renewal waits for the entry that may have granted its lease (etcd: `applyTimeout`).
-const APPLY_LIMIT: Duration = Duration::from_secs(1);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const NO_LEASE: LeaseTimeToLiveReply =
     LeaseTimeToLiveReply { ttl: -1, granted_ttl: 0, keys: Vec::new() };
 
-/// What a follower does if the leader reports that a renewal has waited [`APPLY_LIMIT`] for apply.
+/// What a follower does if the leader reports that a renewal has timed out after [`APPLY_TIMEOUT`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LeaderBehind {
-    /// As in etcd, it asks until its own time is up.
+pub(super) enum OnApplyTimeout {
+    /// Retry until the follower's own request timeout, as in etcd.
     Retry,
-    /// It returns the error, as the leader does.
-    Report,
+    /// Return the error, as the leader does.
+    Fail,
 }
 
-/// Serves clients and, on the leader, the followers. Its streams are in `keep_alive.rs`.
+/// The Lease service, for clients and, on the leader, for followers. Keep-alive streams are in
+/// `keep_alive.rs`.
 pub(in crate::node) struct LeaseService {
-    headers: Arc<Headers>,
+    headers: Arc<HeaderBuilder>,
     leader: Arc<LeaderTracker>,
     peers: Arc<PeerClient>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     primary: Arc<PrimaryLessor>,
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
@@ -71,15 +72,15 @@ pub(in crate::node) struct LeaseService {
     platform: Arc<dyn Platform>,
     runtime: Runtime,
     clock: Clock,
-    state: Arc<Applier>,
+    state: Arc<ReplicatedState>,
     consensus: Arc<dyn RaftGroup>,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
     trace: Trace,
-    meters: Arc<Meters>,
-    /// Requests for a lease's time to live that the leader has not answered yet.
+    meters: Arc<NodeMetrics>,
+    /// The number of TTL requests in flight to the leader.
     forwarded_ttl_requests: AtomicU64,
-    pub(super) renewing: Renewing,
+    pub(super) renewal_counts: RenewalCounts,
 }
 
 impl LeaseService {
@@ -92,7 +93,7 @@ impl LeaseService {
             headers: path.headers.clone(),
             leader: path.leader.clone(),
             peers: path.peers.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             primary: path.primary.clone(),
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
@@ -105,11 +106,11 @@ impl LeaseService {
             state: handles.state.clone(),
             consensus: handles.consensus.clone(),
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             trace: handles.trace.clone(),
             meters: handles.meters.clone(),
             forwarded_ttl_requests: AtomicU64::new(0),
-            renewing: Renewing::default(),
+            renewal_counts: RenewalCounts::default(),
         })
     }
 
@@ -119,7 +120,7 @@ impl LeaseService {
         by: &Caller,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
-        // As in etcd, alarms are reported before faults of the request.
+        // As in etcd, alarms are reported before validation errors.
         self.quota_guard.check_quota(LEASE_COST).await?;
         if request.ttl > limits::MAX_LEASE_TTL {
             return Err(Error::LeaseTTLTooLarge);
@@ -127,16 +128,17 @@ impl LeaseService {
         while request.id == 0 {
             request.id = (self.platform.random() & i64::MAX as u64) as i64;
         }
-        // The log carries the final TTL, so that members with other timers agree.
+        // The log carries the final TTL, so that members with other election timeouts agree on it.
         request.ttl = request.ttl.max(self.min_lease_ttl());
         let who = self.authenticator.identify(by).await?;
         self.primary.admit_grant(true).await?;
         match self.proposer.propose_for(by, &who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
-                response.header = Some(self.headers.at(self.state.store.current_revision()));
+                response.header =
+                    Some(self.headers.at_revision(self.state.store.current_revision()));
                 Ok(response)
             }
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -150,10 +152,10 @@ impl LeaseService {
         match self.proposer.propose_for(by, &who, CommandRequest::LeaseRevoke(request)).await? {
             Reply::LeaseRevoke(Revocation { mut response, .. }) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
-                response.header = Some(self.headers.at(revision));
+                response.header = Some(self.headers.at_revision(revision));
                 Ok(response)
             }
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
@@ -163,19 +165,19 @@ impl LeaseService {
         by: &Caller,
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
-        self.renew(by, request, LeaderBehind::Retry).await
+        self.renew(by, request, OnApplyTimeout::Retry).await
     }
 
     pub(super) async fn renew(
         &self,
         by: &Caller,
         request: pb::LeaseKeepAliveRequest,
-        behind: LeaderBehind,
+        on_timeout: OnApplyTimeout,
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
         // etcd takes the header's revision before it renews.
-        let header = Some(self.headers.at(self.state.store.current_revision()));
+        let header = Some(self.headers.at_revision(self.state.store.current_revision()));
         let who = self.authenticator.identify(by).await?;
-        let renew = self.renew_on_leader(&who, request.id, behind);
+        let renew = self.renew_on_leader(&who, request.id, on_timeout);
         let ttl = self
             .runtime
             .timeout(self.config.request_timeout(), renew)
@@ -189,24 +191,24 @@ impl LeaseService {
         &self,
         who: &Identity,
         id: i64,
-        behind: LeaderBehind,
+        on_timeout: OnApplyTimeout,
     ) -> Result<i64, Error> {
         loop {
-            let role = self.leadership.role();
+            let role = self.leader_state.role();
             let renewed = match role.leader {
                 _ if role.is_leader => self.handle_lease_keep_alive(who, id).await,
-                Some(leader) => self.ask_to_renew(who, leader, id).await,
+                Some(leader) => self.forward_renewal(who, leader, id).await,
                 None => Err(Error::NotLeader),
             };
             match renewed {
                 Ok(reply) => return Ok(reply.ttl),
                 Err(Error::NotLeader | Error::LeaderChanged) => {
-                    self.leader.pause_for_leader().await?
+                    self.leader.wait_before_retry().await?
                 }
                 Err(Error::TimeoutWaitAppliedIndex)
-                    if !role.is_leader && behind == LeaderBehind::Retry =>
+                    if !role.is_leader && on_timeout == OnApplyTimeout::Retry =>
                 {
-                    self.leader.pause_for_leader().await?;
+                    self.leader.wait_before_retry().await?;
                 }
                 Err(error) => return Err(error),
             }
@@ -221,7 +223,7 @@ impl LeaseService {
         }
     }
 
-    async fn ask_to_renew(
+    async fn forward_renewal(
         &self,
         who: &Identity,
         leader: u64,
@@ -229,14 +231,15 @@ impl LeaseService {
     ) -> Result<LeaseKeepAliveReply, Error> {
         let message = PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
         match self.peers.call_leader(who, leader, message).await {
-            Ok(PeerAnswer::LeaseKeepAlive(reply)) => Ok(reply),
-            // The request arrived when this member had become the leader; see `hear_renewal`.
-            Ok(PeerAnswer::LeaseTimeToLive(_)) => Err(Error::NotLeader),
-            Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
+            Ok(PeerReply::LeaseKeepAlive(reply)) => Ok(reply),
+            // The request arrived after this member had become the leader; see
+            // `record_leader_renewal`.
+            Ok(PeerReply::LeaseTimeToLive(_)) => Err(Error::NotLeader),
+            Ok(PeerReply::Error(status)) => Err(decode_leader_error(status)),
             Ok(_) => {
                 Err(Error::Other(Code::Internal, "unexpected response from the leader".into()))
             }
-            // Renewing twice does no harm, so the request is repeated after a lost answer.
+            // Renewals are idempotent, so the request is retried after a lost response.
             Err(_) => Err(Error::NotLeader),
         }
     }
@@ -251,33 +254,33 @@ impl LeaseService {
         id: i64,
     ) -> Result<LeaseKeepAliveReply, Error> {
         loop {
-            let Role { term, is_leader, .. } = self.leadership.role();
+            let Role { term, is_leader, .. } = self.leader_state.role();
             if !is_leader {
                 return Err(Error::NotLeader);
             }
             let hold = |limit| {
-                if self.authenticator.permit(who).lease_change(id).is_ok() {
-                    self.state.lessor.hold(id, self.clock.now(), limit);
+                if self.authenticator.permit(who).check_lease_change(id).is_ok() {
+                    self.state.lessor.extend_for_renewal(id, self.clock.now(), limit);
                 }
             };
             hold(self.config.request_timeout());
-            let committed = self.reader.confirm_leader().await?;
+            let committed = self.read_index.confirm_leader().await?;
             let has_caught_up = self.consensus.has_applied_this_term();
             if !self.config.fast_lease_keep_alive || !self.state.lessor.exists(id) || !has_caught_up
             {
                 let applied = self.shared.applied.wait(committed);
-                if self.runtime.timeout(APPLY_LIMIT, applied).await.is_err() {
-                    // The next renewal may arrive only after the deadline.
+                if self.runtime.timeout(APPLY_TIMEOUT, applied).await.is_err() {
+                    // Extends the lease, because the retry may arrive only after its deadline.
                     hold(Duration::MAX);
                     return Err(Error::TimeoutWaitAppliedIndex);
                 }
             }
             self.primary.start_lease_clock(term);
-            self.authenticator.permit(who).lease_change(id)?;
+            self.authenticator.permit(who).check_lease_change(id)?;
             match self.state.lessor.renew(id, self.clock.now()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
                     if clear_checkpoint && self.state.lessor.records_renewals() {
-                        self.spread_renewal(id).await?;
+                        self.broadcast_renewal(id).await?;
                     } else if clear_checkpoint {
                         self.clear_checkpoint(term, id).await?;
                     }
@@ -286,7 +289,7 @@ impl LeaseService {
                     return Ok(LeaseKeepAliveReply { ttl });
                 }
                 Renewal::NotFound => return Ok(LeaseKeepAliveReply { ttl: 0 }),
-                // Its revocation is proposed already, and must not be overtaken by a renewal.
+                // The revocation is already proposed, and a renewal must not overtake it.
                 Renewal::Expired => self.await_revocation(id).await?,
                 Renewal::NotPrimary => return Err(Error::NotLeader),
             }
@@ -296,10 +299,10 @@ impl LeaseService {
     /// Fails if a backlog delays the revocation of the expired lease `id`. The wait is bounded,
     /// because a forwarded renewal occupies a slot of the follower's connection.
     async fn await_revocation(&self, id: i64) -> Result<(), Error> {
-        let (begun, mut settled) = (self.clock.now(), pin!(self.state.lessor.settled(id)));
+        let (begun, mut settled) = (self.clock.now(), pin!(self.state.lessor.wait_revoked(id)));
         while self.clock.since(begun) < self.config.request_timeout() {
             let (applied, has_backlog) = (self.shared.applied.get(), self.proposer.backlog() > 0);
-            if self.runtime.timeout(APPLY_LIMIT, settled.as_mut()).await.is_ok() {
+            if self.runtime.timeout(APPLY_TIMEOUT, settled.as_mut()).await.is_ok() {
                 return Ok(());
             }
             if has_backlog && self.shared.applied.get() == applied {
@@ -309,31 +312,33 @@ impl LeaseService {
         Err(Error::Timeout)
     }
 
-    /// The commit suffices, because the next leader applies the entry before it starts its clock.
+    /// Clears the checkpoint of lease `id`. Waiting for the commit is enough, because the next
+    /// leader applies the entry before it starts its lease clock.
     async fn clear_checkpoint(&self, term: u64, id: i64) -> Result<(), Error> {
         self.proposer
             .commit_as_leader(term, cleared_checkpoint(id))
             .await
-            .map_err(ask_next_leader)?;
-        self.state.lessor.note_cleared(id);
+            .map_err(retry_on_leader_failure)?;
+        self.state.lessor.record_checkpoint_cleared(id);
         Ok(())
     }
 
-    /// Makes all members record a renewal or, if one does not, removes the lease's mark
-    /// (`lease::renewals`). Both must happen in the term of the renewal, because the next leader
-    /// relies on what it finds when it begins.
-    async fn spread_renewal(&self, id: i64) -> Result<(), Error> {
-        let term = self.leadership.term();
+    /// Makes all members record a renewal or, if one does not, clears the checkpoint that marks the
+    /// lease as recorded (`lease::renewals`). Either must happen in the term of the renewal,
+    /// because the next leader relies on the state that it finds when it takes over.
+    async fn broadcast_renewal(&self, id: i64) -> Result<(), Error> {
+        let term = self.leader_state.term();
         if self.state.lessor.is_marked(id) {
             let others =
                 self.state.members.list().into_iter().filter(|it| it.id != self.identity.member_id);
             let message = || PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
             let limit = self.config.heartbeat_interval;
-            let answers =
+            let responses =
                 join_all(others.map(|it| self.peers.call_peer(it.id, message(), limit))).await;
-            let are_recorded =
-                answers.iter().all(|answer| matches!(answer, Ok(PeerAnswer::LeaseTimeToLive(_))));
-            if are_recorded && self.leadership.term() == term {
+            let are_recorded = responses
+                .iter()
+                .all(|response| matches!(response, Ok(PeerReply::LeaseTimeToLive(_))));
+            if are_recorded && self.leader_state.term() == term {
                 return Ok(());
             }
         }
@@ -341,17 +346,17 @@ impl LeaseService {
             .propose_as_leader(term, cleared_checkpoint(id))
             .await
             .map(drop)
-            .map_err(ask_next_leader)
+            .map_err(retry_on_leader_failure)
     }
 
-    /// Records a renewal that member `from` spreads, if that is the leader. The answer is then a
-    /// `LeaseTimeToLive`, which no member takes for a renewal. Earlier releases, and members
-    /// that record no renewals, answer that they do not lead.
-    pub(in crate::node) fn hear_renewal(&self, from: u64, id: i64) -> bool {
-        self.leadership.role().leader == Some(from) && self.state.lessor.hear_renewal(id)
+    /// Records a renewal that member `from` broadcasts, if `from` is the leader. The response is
+    /// then a `LeaseTimeToLive`, which no member mistakes for a renewal. Earlier releases, and
+    /// members that record no renewals, respond that they are not the leader.
+    pub(in crate::node) fn record_leader_renewal(&self, from: u64, id: i64) -> bool {
+        self.leader_state.role().leader == Some(from) && self.state.lessor.record_leader_renewal(id)
     }
 
-    /// Lease.LeaseTimeToLive: an unknown lease is no error but TTL -1. LEASE-06.
+    /// Lease.LeaseTimeToLive: an unknown lease returns TTL -1 instead of an error. LEASE-06.
     pub(in crate::node) async fn lease_time_to_live(
         &self,
         by: &Caller,
@@ -359,20 +364,21 @@ impl LeaseService {
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
         let (id, keys) = (request.id, request.keys);
         let who = self.authenticator.identify(by).await?;
-        // Only the time comes from the leader. The keys may be many, and this member has them too.
-        let ask = self.time_to_live_on_leader(&who, pb::LeaseTimeToLiveRequest { id, keys: false });
+        // Only the TTL comes from the leader. The keys may be many, and this member has them too.
+        let query =
+            self.time_to_live_on_leader(&who, pb::LeaseTimeToLiveRequest { id, keys: false });
         let mut reply = self
             .runtime
-            .timeout(self.config.request_timeout(), ask)
+            .timeout(self.config.request_timeout(), query)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
         if keys {
-            self.reader.linearize().await?;
+            self.read_index.linearize().await?;
             reply = self.with_keys(&who, id, reply).await?;
         }
         Ok(pb::LeaseTimeToLiveResponse {
-            header: Some(self.headers.at(self.state.store.current_revision())),
+            header: Some(self.headers.at_revision(self.state.store.current_revision())),
             id,
             ttl: reply.ttl,
             granted_ttl: reply.granted_ttl,
@@ -386,35 +392,35 @@ impl LeaseService {
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
         loop {
-            let role = self.leadership.role();
+            let role = self.leader_state.role();
             let reply = match role.leader {
                 _ if role.is_leader => self.handle_lease_time_to_live(who, &request).await,
-                Some(leader) => self.ask_time_to_live(who, leader, &request).await,
+                Some(leader) => self.forward_time_to_live(who, leader, &request).await,
                 None => Err(Error::NotLeader),
             };
             match reply {
-                Err(Error::NotLeader) => self.leader.pause_for_leader().await?,
+                Err(Error::NotLeader) => self.leader.wait_before_retry().await?,
                 other => return other,
             }
         }
     }
 
-    async fn ask_time_to_live(
+    async fn forward_time_to_live(
         &self,
         who: &Identity,
         leader: u64,
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
-        let unanswered = &self.forwarded_ttl_requests;
-        if unanswered.load(Ordering::Relaxed) >= limits::FORWARDED_TTL_REQUESTS {
-            // The caller retries. Renewals need the rest of the connection.
+        let in_flight = &self.forwarded_ttl_requests;
+        if in_flight.load(Ordering::Relaxed) >= limits::FORWARDED_TTL_REQUESTS {
+            // The caller retries. The rest of the connection's capacity is reserved for renewals.
             return Err(Error::NotLeader);
         }
-        let _unanswered = Pending::count(unanswered);
+        let _in_flight = PendingGuard::new(in_flight);
         let message = PeerMessage::LeaseTimeToLive(*request);
         match self.peers.call_leader(who, leader, message).await {
-            Ok(PeerAnswer::LeaseTimeToLive(reply)) => Ok(reply),
-            Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
+            Ok(PeerReply::LeaseTimeToLive(reply)) => Ok(reply),
+            Ok(PeerReply::Error(status)) => Err(decode_leader_error(status)),
             Ok(_) => {
                 Err(Error::Other(Code::Internal, "unexpected response from the leader".into()))
             }
@@ -423,20 +429,20 @@ impl LeaseService {
         }
     }
 
-    /// Answers on the leader, the only member that knows how much time is left.
+    /// Handles a TTL request on the leader, the only member that knows the remaining TTL.
     pub(in crate::node) async fn handle_lease_time_to_live(
         &self,
         who: &Identity,
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
-        let term = self.leadership.term();
-        self.reader.linearize().await?;
-        if !self.leadership.role().is_leader {
+        let term = self.leader_state.term();
+        self.read_index.linearize().await?;
+        if !self.leader_state.role().is_leader {
             return Err(Error::NotLeader);
         }
         self.primary.start_lease_clock(term);
-        // As in etcd, a lease never shows its full TTL: the time of a new lease begins now, and it
-        // is read a nanosecond later.
+        // As in etcd, a lease never shows its full TTL: a new lease's clock starts now, and is read
+        // a nanosecond later.
         let now = self.clock.now();
         self.state.lessor.tick(now);
         let lease = self.state.lessor.time_to_live(request.id, now + Duration::from_nanos(1));
@@ -448,7 +454,7 @@ impl LeaseService {
         if !request.keys {
             return self.state.auth.check_user(who).map(|()| reply);
         }
-        // Only members of older releases ask for the keys, and they cannot receive more.
+        // Only members of older releases request the keys, and they cannot receive larger messages.
         let reply = self.with_keys(who, request.id, reply).await?;
         if reply.encoded_len() > limits::PORTABLE_MESSAGE_BYTES {
             let text = "etcdserver: the lease has too many keys for this member; ask the leader";
@@ -457,8 +463,8 @@ impl LeaseService {
         Ok(reply)
     }
 
-    /// Adds the lease's keys, in steps. A key that is attached or detached meanwhile may be listed
-    /// or not.
+    /// Adds the lease's keys to `reply`, yielding between batches. A key that is attached or
+    /// detached meanwhile may or may not be listed.
     async fn with_keys(
         &self,
         who: &Identity,
@@ -474,7 +480,7 @@ impl LeaseService {
         }
         let exists = reply != NO_LEASE && lessor.exists(id);
         // The check covers exactly the keys that are returned. AUTH-07.
-        self.authenticator.permit(who).tell_keys(if exists { &keys } else { &[] })?;
+        self.authenticator.permit(who).check_read_keys(if exists { &keys } else { &[] })?;
         Ok(if exists { LeaseTimeToLiveReply { keys, ..reply } } else { NO_LEASE })
     }
 
@@ -486,29 +492,29 @@ impl LeaseService {
     ) -> Result<pb::LeaseLeasesResponse, Error> {
         let who = self.authenticator.identify(by).await?;
         self.state.auth.check_user(&who)?;
-        // Unlike a sort, a heap can be filled and emptied in steps.
+        // Unlike a sort, a heap can be filled and drained incrementally, with yields in between.
         let mut sorted = BinaryHeap::with_capacity(self.state.lessor.count());
         let mut from = Some(i64::MIN);
         while let Some(first) = from {
-            let mut places = Vec::new();
-            from = self.state.lessor.list(first, &mut places);
-            for place in places {
-                self.authenticator.permit(&who).lease_keys(place.id)?;
-                sorted.push(Reverse(place));
+            let mut entries = Vec::new();
+            from = self.state.lessor.list(first, &mut entries);
+            for entry in entries {
+                self.authenticator.permit(&who).check_read_lease_keys(entry.id)?;
+                sorted.push(Reverse(entry));
             }
             if from.is_some() {
                 yield_now().await;
             }
         }
         let mut leases = Vec::with_capacity(sorted.len());
-        while let Some(Reverse(place)) = sorted.pop() {
-            leases.push(pb::LeaseStatus { id: place.id });
+        while let Some(Reverse(entry)) = sorted.pop() {
+            leases.push(pb::LeaseStatus { id: entry.id });
             if leases.len().is_multiple_of(self.config.limits.step_keys) {
                 yield_now().await;
             }
         }
         Ok(pb::LeaseLeasesResponse {
-            header: Some(self.headers.at(self.state.store.current_revision())),
+            header: Some(self.headers.at_revision(self.state.store.current_revision())),
             leases,
         })
     }
@@ -525,16 +531,18 @@ fn cleared_checkpoint(id: i64) -> CommandRequest {
     CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints })
 }
 
-/// Renewing twice does no harm, so a renewal whose leader has failed goes to the next one.
-fn ask_next_leader(error: Error) -> Error {
+/// Maps a leader failure to `NotLeader`, so that the renewal, which is idempotent, is retried on
+/// the next leader.
+fn retry_on_leader_failure(error: Error) -> Error {
     if error == Error::TimeoutDueToLeaderFail { Error::NotLeader } else { error }
 }
 
-/// The leader's error. A leader that is stopping no longer leads: the next one is asked.
-fn refusal(status: Status) -> Error {
+/// Decodes the leader's error. A leader that is stopping is reported as `NotLeader`, so that the
+/// request is retried on the next leader.
+fn decode_leader_error(status: Status) -> Error {
     match Error::from_wire(status.code, status.message) {
         Error::Stopped => Error::NotLeader,
-        // The leader's clock may run fast. As in etcd, this member asks until its own time is up.
+        // The leader's clock may run fast. As in etcd, this member retries until its own timeout.
         Error::Timeout => Error::NotLeader,
         error => error,
     }
@@ -543,17 +551,17 @@ fn refusal(status: Status) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::failure::peer_status::status;
+    use crate::node::failure::peer_status::to_wire_status;
 
     #[test]
-    fn a_leader_that_times_out_is_asked_again() {
-        assert_eq!(refusal(status(&Error::Timeout)), Error::NotLeader);
+    fn a_timeout_on_the_leader_is_retried() {
+        assert_eq!(decode_leader_error(to_wire_status(&Error::Timeout)), Error::NotLeader);
     }
 
     #[test]
-    fn lease_10_when_a_leader_stops_the_next_one_is_asked() {
-        let refused = |error| refusal(status(&error));
-        assert_eq!(refused(Error::Stopped), Error::NotLeader);
-        assert_eq!(refused(Error::PermissionDenied), Error::PermissionDenied);
+    fn lease_10_a_renewal_is_retried_when_the_leader_stops() {
+        let decode = |error| decode_leader_error(to_wire_status(&error));
+        assert_eq!(decode(Error::Stopped), Error::NotLeader);
+        assert_eq!(decode(Error::PermissionDenied), Error::PermissionDenied);
     }
 }

@@ -12,39 +12,40 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::downgrade_request::DowngradeAction;
-use crate::apply::{Applier, Reply};
+use crate::apply::{ReplicatedState, Reply};
 use crate::auth::{Caller, Identity};
 use crate::cluster::{MemberIdentity, Version};
 use crate::error::{Code, Error};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::mvcc::HashSteps;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
-use crate::node::failure::storage::Healing;
+use crate::node::divergence::DivergenceDetector;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::host::report::Reporter;
 use crate::node::leader::tracker::LeaderTracker;
-use crate::node::leader::transfer::HandOver;
+use crate::node::leader::transfer::LeaderTransfer;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::header::Headers;
-use crate::node::request_path::propose::{Proposer, mismatch};
-use crate::node::request_path::read_index::Reader;
-use crate::node::space::{Defragmenter, HeldHistory};
+use crate::node::request_path::header::HeaderBuilder;
+use crate::node::request_path::propose::{Proposer, unexpected_reply};
+use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::space::{Defragmenter, PinnedHistory};
 use crate::node::task::corruption::CorruptionChecker;
 use crate::node::task::version::VersionMonitor;
 use crate::node::version::{ETCD_VERSION, STORAGE_VERSION};
 use crate::platform::{Clock, Runtime, Worker, in_steps, on_worker};
 use crate::raft::RaftGroup;
-use crate::snapshot::{Export, Piece};
+use crate::snapshot::{Export, ExportStep};
 
-/// Most of its requests concern only this member, and do not go through the log.
+/// The Maintenance service. Most of its requests concern only this member, and do not go through
+/// the log.
 pub(in crate::node) struct MaintenanceService {
-    headers: Arc<Headers>,
+    headers: Arc<HeaderBuilder>,
     leader: Arc<LeaderTracker>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
     reporter: Arc<Reporter>,
@@ -55,12 +56,12 @@ pub(in crate::node) struct MaintenanceService {
     identity: MemberIdentity,
     runtime: Runtime,
     clock: Clock,
-    state: Arc<Applier>,
+    state: Arc<ReplicatedState>,
     consensus: Arc<dyn RaftGroup>,
-    hand_over: Arc<HandOver>,
-    healing: Arc<Healing>,
-    comparison: Arc<Comparison>,
-    meters: Arc<Meters>,
+    leader_transfer: Arc<LeaderTransfer>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    divergence: Arc<DivergenceDetector>,
+    meters: Arc<NodeMetrics>,
     defragmenter: Defragmenter,
 }
 
@@ -75,7 +76,7 @@ impl MaintenanceService {
         Arc::new(MaintenanceService {
             headers: path.headers.clone(),
             leader: path.leader.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
             reporter: reporter.clone(),
@@ -88,9 +89,9 @@ impl MaintenanceService {
             clock: handles.clock.clone(),
             state: handles.state.clone(),
             consensus: handles.consensus.clone(),
-            hand_over: handles.hand_over.clone(),
-            healing: handles.healing.clone(),
-            comparison: handles.comparison.clone(),
+            leader_transfer: handles.leader_transfer.clone(),
+            failure_policy: handles.failure_policy.clone(),
+            divergence: handles.divergence.clone(),
             meters: handles.meters.clone(),
             defragmenter: handles.space.defragmenter.clone(),
         })
@@ -102,9 +103,10 @@ impl MaintenanceService {
         by: &Caller,
         request: pb::AlarmRequest,
     ) -> Result<pb::AlarmResponse, Error> {
-        // A member that refuses clients cannot use the log, but must still show this alarm.
+        // A member that rejects clients cannot use the log, but must still report the CORRUPT
+        // alarm.
         let is_local = request.action() == AlarmAction::Get
-            && self.comparison.refusal().is_some()
+            && self.divergence.rejection().is_some()
             && self.state.alarms.is_raised(AlarmType::Corrupt);
         let alarms = if is_local {
             self.authenticator.require_user_for_status(by).await?;
@@ -113,11 +115,11 @@ impl MaintenanceService {
             let who = self.authenticator.identify(by).await?;
             match self.proposer.propose_for(by, &who, CommandRequest::Alarm(request)).await? {
                 Reply::Alarm(response) => response.alarms,
-                other => return Err(mismatch(other)),
+                other => return Err(unexpected_reply(other)),
             }
         };
         Ok(pb::AlarmResponse {
-            header: Some(self.headers.at(self.state.store.current_revision())),
+            header: Some(self.headers.at_revision(self.state.store.current_revision())),
             alarms,
         })
     }
@@ -134,7 +136,7 @@ impl MaintenanceService {
         if info.leader == 0 {
             errors.push(Error::NoLeader.message().to_owned());
         }
-        errors.extend(self.comparison.refusal().map(|refusal| refusal.message().to_owned()));
+        errors.extend(self.divergence.rejection().map(|rejection| rejection.message().to_owned()));
         errors.extend(info.alarms.iter().map(|alarm| {
             // Formatted as Go prints the message, which leaves out fields with default values.
             let member = match alarm.member_id {
@@ -144,7 +146,7 @@ impl MaintenanceService {
             format!("{member}alarm:{} ", alarm.alarm().as_str_name())
         }));
         Ok(pb::StatusResponse {
-            header: Some(self.headers.at(info.revision)),
+            header: Some(self.headers.at_revision(info.revision)),
             version: ETCD_VERSION.to_owned(),
             db_size: info.db_size as i64,
             leader: info.leader,
@@ -161,14 +163,14 @@ impl MaintenanceService {
     }
 
     /// Maintenance.Defragment: frees unused space without stopping reads or writes for long. etcd
-    /// answers it without a header. MNT-05.
+    /// responds without a header. MNT-05.
     pub(in crate::node) async fn defragment(
         &self,
         by: &Caller,
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
         self.authenticator.require_admin(by).await?;
-        self.defragmenter.run(self.state.backend.options(), HeldHistory::Await).await?;
+        self.defragmenter.run(self.state.backend.options(), PinnedHistory::Await).await?;
         Ok(pb::DefragmentResponse { header: None })
     }
 
@@ -187,10 +189,10 @@ impl MaintenanceService {
             in_steps(&self.worker, move || steps.step()).await
         };
         let hash = hash.await;
-        self.meters.hash.took(self.clock.since(start));
-        let hash = self.healing.or_stop(hash)?;
+        self.meters.hash.observe_duration(self.clock.since(start));
+        let hash = self.failure_policy.or_stop(hash)?;
         Ok(pb::HashResponse {
-            header: Some(self.headers.at(self.state.store.current_revision())),
+            header: Some(self.headers.at_revision(self.state.store.current_revision())),
             hash,
         })
     }
@@ -205,9 +207,9 @@ impl MaintenanceService {
         let start = self.clock.now();
         let hash = match self.state.store.hash_before_compaction(request.revision) {
             Some(hash) => Ok(hash),
-            None => self.corruption_checker.own_hash(request.revision).await,
+            None => self.corruption_checker.local_hash(request.revision).await,
         };
-        self.meters.hash_kv.took(self.clock.since(start));
+        self.meters.hash_kv.observe_duration(self.clock.since(start));
         hash.map(|hash| self.corruption_checker.hash_kv_response(hash))
     }
 
@@ -225,7 +227,9 @@ impl MaintenanceService {
             return Err(Error::BadLeaderTransferee);
         }
         if request.target_id != self.identity.member_id {
-            self.hand_over.to_one_of(&[request.target_id], self.config.request_timeout()).await?;
+            self.leader_transfer
+                .to_one_of(&[request.target_id], self.config.request_timeout())
+                .await?;
         }
         Ok(pb::MoveLeaderResponse { header: None })
     }
@@ -239,21 +243,26 @@ impl MaintenanceService {
         self.authenticator.require_admin(by).await?;
         let backend = self.state.backend.clone();
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
-        let export = self.healing.or_stop(on_worker(&self.worker, begin).await)?;
+        let export = self.failure_policy.or_stop(on_worker(&self.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
-        self.runtime.spawn(send_export(export, self.worker.clone(), self.healing.clone(), sender));
+        self.runtime.spawn(send_export(
+            export,
+            self.worker.clone(),
+            self.failure_policy.clone(),
+            sender,
+        ));
 
         Ok(MaintenanceSnapshot {
             blobs,
             total: 0,
             meters: self.meters.clone(),
             clock: self.clock.clone(),
-            begun: Some(self.clock.now()),
+            started: Some(self.clock.now()),
         })
     }
 
-    /// Maintenance.Downgrade: one minor version down, or back again. The change is replicated and
-    /// survives restarts; the reply names the cluster's current version.
+    /// Maintenance.Downgrade: validates, enables or cancels a downgrade by one minor version. The
+    /// change is replicated and survives restarts; the response has the current cluster version.
     pub(in crate::node) async fn downgrade(
         &self,
         by: &Caller,
@@ -266,24 +275,24 @@ impl MaintenanceService {
             }
             Ok(DowngradeAction::Enable) => {
                 let target = self.check_downgrade(&request.version).await?;
-                self.versions.set_downgrade(&who, true, target.full()).await?;
+                self.versions.set_downgrade(&who, true, target.to_semver()).await?;
             }
             Ok(DowngradeAction::Cancel) => self.cancel_downgrade(&who).await?,
             Err(_) => return Err(unknown_method()),
         }
         let version = self.state.version.get().ok_or(Error::ClusterVersionUnavailable)?;
         Ok(pb::DowngradeResponse {
-            header: Some(self.headers.at(self.state.store.current_revision())),
+            header: Some(self.headers.at_revision(self.state.store.current_revision())),
             version: version.to_string(),
         })
     }
 
-    /// Parses the version to downgrade to. Fails if the cluster cannot go there now.
+    /// Parses the target version of a downgrade. Fails if the cluster cannot downgrade to it now.
     async fn check_downgrade(&self, text: &str) -> Result<Version, Error> {
         let target: Version = text.parse().map_err(|_| Error::WrongDowngradeVersionFormat)?;
-        self.reader.linearize().await?;
+        self.read_index.linearize().await?;
         let version = self.state.version.get().ok_or(Error::ClusterVersionUnavailable)?;
-        if version.one_lower() != Some(target) {
+        if version.previous_minor() != Some(target) {
             return Err(Error::InvalidDowngradeTargetVersion);
         }
         if self.state.version.downgrade().enabled {
@@ -294,7 +303,7 @@ impl MaintenanceService {
 
     /// As in etcd, cancelling a downgrade that never began succeeds, with a warning in the log.
     async fn cancel_downgrade(&self, who: &Identity) -> Result<(), Error> {
-        self.reader.linearize().await?;
+        self.read_index.linearize().await?;
         if !self.state.version.downgrade().enabled {
             crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
             return Ok(());
@@ -303,24 +312,25 @@ impl MaintenanceService {
     }
 }
 
-/// etcd's answer to an unknown action.
+/// etcd's error for an unknown action.
 fn unknown_method() -> Error {
     Error::Other(Code::Unknown, "etcdserver: unknown method".to_owned())
 }
 
-/// A maintenance snapshot that is being sent; work continues only as its reader takes messages.
+/// A maintenance snapshot that is being streamed. It is produced only as fast as the client reads
+/// it.
 pub struct MaintenanceSnapshot {
     blobs: mpsc::Receiver<Result<pb::SnapshotResponse, Error>>,
-    /// Bytes of the file; 0 until the first message is there.
+    /// The size of the file in bytes; 0 until the first message is ready.
     total: u64,
-    meters: Arc<Meters>,
+    meters: Arc<NodeMetrics>,
     clock: Clock,
-    /// `None` after a failure, and once the duration is recorded.
-    begun: Option<Duration>,
+    /// When the snapshot started. `None` after a failure, and once the duration is recorded.
+    started: Option<Duration>,
 }
 
 impl MaintenanceSnapshot {
-    /// The next message of the stream; none after the checksum.
+    /// The next message of the stream; `None` after the checksum.
     pub async fn next(&mut self) -> Option<Result<pb::SnapshotResponse, Error>> {
         let blob = self.blobs.next().await;
         match &blob {
@@ -330,16 +340,16 @@ impl MaintenanceSnapshot {
                 crate::log!(info, total_bytes, size, "sending database snapshot to client");
             }
             Some(Ok(_)) => {}
-            Some(Err(_)) => self.begun = None,
-            None => self.end(),
+            Some(Err(_)) => self.started = None,
+            None => self.record_completion(),
         }
         blob
     }
 
-    fn end(&mut self) {
-        let Some(begun) = self.begun.take() else { return };
-        let took = self.clock.since(begun);
-        self.meters.backend_snapshot.took(took);
+    fn record_completion(&mut self) {
+        let Some(started) = self.started.take() else { return };
+        let took = self.clock.since(started);
+        self.meters.backend_snapshot.observe_duration(took);
         crate::log!(
             info,
             total_bytes = self.total,
@@ -352,12 +362,12 @@ impl MaintenanceSnapshot {
 
 type BlobSender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
-/// Sends the snapshot in blobs as fast as the client reads them. Each step is a job of its own for
-/// the worker, which can flush in between.
+/// Sends the snapshot in blobs as fast as the client reads them. Each step is a separate job on the
+/// worker, which can flush in between.
 async fn send_export(
     mut export: Export,
     worker: Arc<dyn Worker>,
-    healing: Arc<Healing>,
+    failure_policy: Arc<StorageFailurePolicy>,
     mut sender: BlobSender,
 ) {
     let view = export.view().clone();
@@ -378,7 +388,7 @@ async fn send_export(
             Err(fatal) => {
                 let error = match view.is_revoked() {
                     true => Error::read_too_slowly(),
-                    false if fatal.damage().is_some() => healing.report(fatal),
+                    false if fatal.corruption().is_some() => failure_policy.report(fatal),
                     false => Error::Other(Code::Internal, fatal.to_string()),
                 };
                 // If this fails, the client is gone.
@@ -387,8 +397,8 @@ async fn send_export(
             }
         };
         match piece {
-            Piece::Measuring => {}
-            Piece::Bytes { mut bytes, remaining } => {
+            ExportStep::Measuring => {}
+            ExportStep::Bytes { mut bytes, remaining } => {
                 while !bytes.is_empty() {
                     let blob = bytes.split_to(bytes.len().min(limits::SNAPSHOT_CHUNK_BYTES));
                     let message = blob_message(blob, remaining + bytes.len() as u64);
@@ -397,7 +407,7 @@ async fn send_export(
                     }
                 }
             }
-            Piece::Checksum(checksum) => {
+            ExportStep::Checksum(checksum) => {
                 let _ = sender.send(Ok(blob_message(checksum, 0))).await;
                 return;
             }

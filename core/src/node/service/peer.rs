@@ -1,4 +1,4 @@
-//! Requests from other members.
+//! Handles requests from other members.
 
 use std::sync::Arc;
 
@@ -11,29 +11,31 @@ use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
 use crate::error::{Code, Error};
 use crate::lineage::Lineage;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::{self, Comparison, Verdict, contradiction, only_asks};
-use crate::node::failure::peer_status::status;
+use crate::node::divergence::{
+    self, DivergenceDetector, PeerVerdict, find_committed_conflict, is_read_only,
+};
+use crate::node::failure::peer_status::to_wire_status;
 use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
 use crate::node::peers::client::PeerClient;
-use crate::node::repair::Source;
+use crate::node::repair::RepairServer;
 use crate::node::replication::append_receiver::AppendReceiver;
 use crate::node::replication::forward_receiver::ForwardReceiver;
 use crate::node::replication::snapshot_receiver::SnapshotReceiver;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
-use crate::node::request_path::read_index::Reader;
-use crate::node::space::SpaceKeeper;
+use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::space::SpaceReclaimer;
 use crate::node::task::corruption::CorruptionChecker;
 use crate::node::version::ETCD_VERSION;
 use crate::platform::Platform;
-use crate::raft::well_formed::check_request;
+use crate::raft::validation::check_request;
 use crate::raft::{LogStore, PeerError, RaftGroup};
 
-/// Screens each request, and passes it to the part that answers it.
+/// Validates each peer request, and dispatches it to the component that handles it.
 pub(in crate::node) struct PeerService {
     peers: Arc<PeerClient>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     forward_receiver: Arc<ForwardReceiver>,
     lease: Arc<LeaseService>,
@@ -49,9 +51,9 @@ pub(in crate::node) struct PeerService {
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
     stop: Arc<StopSignal>,
-    source: Arc<Source>,
-    space: Arc<SpaceKeeper>,
-    comparison: Arc<Comparison>,
+    repair_server: Arc<RepairServer>,
+    space: Arc<SpaceReclaimer>,
+    divergence: Arc<DivergenceDetector>,
 }
 
 impl PeerService {
@@ -66,7 +68,7 @@ impl PeerService {
     ) -> Arc<Self> {
         Arc::new(PeerService {
             peers: path.peers.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             forward_receiver: forward_receiver.clone(),
             lease: lease.clone(),
@@ -82,75 +84,81 @@ impl PeerService {
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
             stop: handles.stop.clone(),
-            source: handles.source.clone(),
+            repair_server: handles.repair_server.clone(),
             space: handles.space.clone(),
-            comparison: handles.comparison.clone(),
+            divergence: handles.divergence.clone(),
         })
     }
 
-    /// Answers a request of member `from` (0 for a process that has not joined yet).
+    /// Handles a request from member `from` (0 for a process that has not joined yet).
     pub(in crate::node) async fn handle_peer(
         &self,
         from: u64,
         request: pb::PeerRequest,
     ) -> pb::PeerResponse {
-        let pb::PeerRequest { request, asker, past } = request;
+        let pb::PeerRequest { request, asker: requester, past: summary } = request;
         if self.members.is_removed(from) && !self.may_still_lead(from, &request) {
-            return pb::PeerResponse::of(Response::Error(PeerError::Removed.to_wire()));
+            return pb::PeerResponse::new(Response::Error(PeerError::Removed.to_wire()));
         }
         let response = match request {
-            Some(message) => match self.screen(from, &message, past.as_deref()) {
-                Some(refusal) => Response::Error(refusal),
-                None => self.answer(from, &Identity::from_asker(asker), message).await,
+            Some(message) => match self.check_admission(from, &message, summary.as_deref()) {
+                Some(rejection) => Response::Error(rejection),
+                None => self.dispatch(from, &Identity::from_requester(requester), message).await,
             },
             None => error(Code::InvalidArgument, "an empty request"),
         };
-        let mut past = past.filter(|_| from != 0).map(|_| self.comparison.past_for(from));
-        // The log of a damaged member may record an earlier commit than the past that it has told.
-        if let (Some(past), Response::FetchState(_)) = (&mut past, &response) {
-            let whole = self.lineage.state().past_for(0);
-            past.applied = whole.applied;
-            past.terms = whole.terms;
-            past.omits_earlier_terms = whole.omits_earlier_terms;
+        let mut summary = summary.filter(|_| from != 0).map(|_| self.divergence.summary_for(from));
+        // A corrupt member's log may record an earlier commit than the lineage summary that it
+        // sent, so it gets the full summary.
+        if let (Some(summary), Response::FetchState(_)) = (&mut summary, &response) {
+            let whole = self.lineage.state().summary_for(0);
+            summary.applied = whole.applied;
+            summary.terms = whole.terms;
+            summary.omits_earlier_terms = whole.omits_earlier_terms;
         }
-        pb::PeerResponse { response: Some(response), past }
+        pb::PeerResponse { response: Some(response), past: summary }
     }
 
-    /// Compares this member's data with that of the sender of `request`. Returns the answer if the
-    /// request must not be carried out.
-    fn screen(&self, from: u64, request: &Request, past: Option<&pb::Past>) -> Option<pb::Status> {
+    /// Validates `request`, and checks its sender for divergence from this member. Returns the
+    /// error response if the request must not be executed.
+    fn check_admission(
+        &self,
+        from: u64,
+        request: &Request,
+        summary: Option<&pb::LineageSummary>,
+    ) -> Option<pb::Status> {
         if let Err(malformed) = check_request(request, self.identity.member_id) {
             return Some(PeerError::Malformed(malformed).to_wire());
         }
-        let mut verdict = self.comparison.examine(from, past.filter(|_| from != 0));
-        if verdict == Verdict::Accept
-            && let Some(index) = contradiction(request, &self.log, &self.lineage)
+        let mut verdict = self.divergence.check_summary(from, summary.filter(|_| from != 0));
+        if verdict == PeerVerdict::Accept
+            && let Some(index) = find_committed_conflict(request, &self.log, &self.lineage)
         {
-            self.comparison.note_contradiction(from, past, index);
-            verdict = Verdict::Differs;
+            self.divergence.record_conflict(from, summary, index);
+            verdict = PeerVerdict::Diverged;
         }
-        let is_refused = verdict.refusal().is_some() && verdict != Verdict::Incomplete;
-        let is_in_doubt = is_refused || self.comparison.is_refusing();
+        let is_rejected = verdict.rejection().is_some() && verdict != PeerVerdict::Incomplete;
+        let is_in_doubt = is_rejected || self.divergence.is_rejecting();
         match request {
-            _ if only_asks(request) => None,
-            Request::Snapshot(_) if !self.comparison.takes_snapshots() => {
+            _ if is_read_only(request) => None,
+            Request::Snapshot(_) if !self.divergence.accepts_snapshots() => {
                 Some(PeerError::Differs.to_wire())
             }
             Request::AppendEntries(_) | Request::Snapshot(_) => {
-                if verdict == Verdict::Accept {
-                    self.comparison.note_leader(past);
+                if verdict == PeerVerdict::Accept {
+                    self.divergence.record_leader(summary);
                 }
-                verdict.refusal().map(|refusal| refusal.to_wire())
+                verdict.rejection().map(|rejection| rejection.to_wire())
             }
-            // The sender tries these again at the next leader.
+            // The sender retries these requests on the next leader.
             Request::Propose(_)
             | Request::ReadIndex(_)
             | Request::LeaseKeepAlive(_)
-            | Request::LeaseTimeToLive(_) => is_in_doubt.then(|| status(&Error::NotLeader)),
-            Request::FetchState(_) if !is_refused => {
-                is_in_doubt.then(|| status(&divergence::refusal()))
+            | Request::LeaseTimeToLive(_) => is_in_doubt.then(|| to_wire_status(&Error::NotLeader)),
+            Request::FetchState(_) if !is_rejected => {
+                is_in_doubt.then(|| to_wire_status(&divergence::rejection()))
             }
-            _ => verdict.refusal().filter(|_| is_refused).map(|refusal| refusal.to_wire()),
+            _ => verdict.rejection().filter(|_| is_rejected).map(|rejection| rejection.to_wire()),
         }
     }
 
@@ -161,13 +169,14 @@ impl PeerService {
             && self.consensus.status().voters.contains(&from)
     }
 
-    /// Rare requests are boxed, because every request copies the largest of these futures.
-    async fn answer(&self, from: u64, who: &Identity, request: Request) -> Response {
+    /// Dispatches `request` to its handler. The futures of rare requests are boxed, because every
+    /// request pays for the size of the largest one.
+    async fn dispatch(&self, from: u64, who: &Identity, request: Request) -> Response {
         let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
             Request::AppendEntries(message) => self
                 .append_receiver
-                .hear_leader(from, message)
+                .handle_append_entries(from, message)
                 .await
                 .map_or_else(raft, Response::AppendEntries),
             // A member that stops because it has lost entries must not elect a leader without them.
@@ -179,7 +188,7 @@ impl PeerService {
                 self.consensus.pre_vote(message).await.map_or_else(raft, Response::PreVote)
             }
             Request::TransferLeader(message) => {
-                let taken = self.consensus.take_over(message).await;
+                let taken = self.consensus.accept_leadership(message).await;
                 taken.map_or_else(raft, |()| Response::TransferLeader(pb::Empty {}))
             }
             Request::Snapshot(chunk) => {
@@ -192,16 +201,18 @@ impl PeerService {
             Request::Propose(message) => {
                 self.consensus.expedite_notices(from);
                 let response = self.forward_receiver.handle_propose(message).await;
-                // Again, because the commit may have taken long.
+                // Called again, because the commit may have taken a long time.
                 self.consensus.expedite_notices(from);
                 Response::Propose(response)
             }
             Request::ReadIndex(message) => {
-                let index = self.reader.handle_read_index(from, message).await;
+                let index = self.read_index.handle_read_index(from, message).await;
                 self.consensus.expedite_notices(from);
                 reply(index, |index| Response::ReadIndex(pb::ReadIndexResponse { index }))
             }
-            Request::LeaseKeepAlive(message) if self.lease.hear_renewal(from, message.id) => {
+            Request::LeaseKeepAlive(message)
+                if self.lease.record_leader_renewal(from, message.id) =>
+            {
                 Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())
             }
             Request::LeaseKeepAlive(message) => reply(
@@ -212,11 +223,10 @@ impl PeerService {
                 Box::pin(self.lease.handle_lease_time_to_live(who, &message)).await,
                 Response::LeaseTimeToLive,
             ),
-            Request::Members(_) => Response::Members(self.introduce()),
-            // Answers even while the alarm CORRUPT is raised: the hash is needed to find the
-            // corrupt member.
+            Request::Members(_) => Response::Members(self.members_response()),
+            // Served even during the CORRUPT alarm: the hash is needed to find the corrupt member.
             Request::HashKv(message) => {
-                let hash = Box::pin(self.corruption_checker.own_hash(message.revision)).await;
+                let hash = Box::pin(self.corruption_checker.local_hash(message.revision)).await;
                 reply(
                     hash.map(|hash| self.corruption_checker.hash_kv_response(hash)),
                     Response::HashKv,
@@ -228,30 +238,30 @@ impl PeerService {
                 times.map_or_else(raft, Response::MeasureLinks)
             }
             Request::FetchValues(message) => reply(
-                Box::pin(self.source.serve_values(from, message)).await,
+                Box::pin(self.repair_server.serve_values(from, message)).await,
                 Response::FetchValues,
             ),
             Request::FetchState(message) => reply(
-                Box::pin(self.source.serve_state(from, message, &*self.proposer)).await,
+                Box::pin(self.repair_server.serve_state(from, message, &*self.proposer)).await,
                 Response::FetchState,
             ),
-            Request::Space(_) => Response::Space(self.space.own_space()),
+            Request::Space(_) => Response::Space(self.space.local_space()),
             Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
         }
     }
 
-    fn introduce(&self) -> pb::MembersResponse {
+    fn members_response(&self) -> pb::MembersResponse {
         pb::MembersResponse {
             cluster_id: self.identity.cluster_id,
             members: self.members.list(),
             removed: self.members.removed(),
             server_version: ETCD_VERSION.to_owned(),
-            cluster_version: self.version.get().map(Version::full).unwrap_or_default(),
-            up_millis: self.peers.time_up_here().as_millis() as u64,
+            cluster_version: self.version.get().map(Version::to_semver).unwrap_or_default(),
+            up_millis: self.peers.local_uptime().as_millis() as u64,
             newest_protocol: self.members.protocol.newest(),
             takes_large_messages: true,
-            refuses_clients: self.comparison.has_stopped_serving(),
+            refuses_clients: self.divergence.has_stopped_serving(),
             unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },
         }
     }
@@ -260,7 +270,7 @@ impl PeerService {
 fn reply<T>(result: Result<T, Error>, wrap: impl FnOnce(T) -> Response) -> Response {
     match result {
         Ok(value) => wrap(value),
-        Err(error) => Response::Error(status(&error)),
+        Err(error) => Response::Error(to_wire_status(&error)),
     }
 }
 

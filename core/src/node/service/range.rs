@@ -1,6 +1,6 @@
-//! Requests whose responses can be long, above all KV.Range and read-only transactions. These use
-//! the local store, after a read index unless they are serializable. A long one is read in steps,
-//! between which other requests run.
+//! Requests whose responses can be long, mainly KV.Range and read-only transactions. They read the
+//! local store, after a read index unless they are serializable. A long read proceeds in steps, and
+//! yields to other requests in between.
 
 use std::time::Duration;
 
@@ -16,36 +16,38 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::limits::{
-    BUDGET_RETRY, LARGEST_RESPONSE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
+    BUDGET_RETRY_INTERVAL, LARGEST_RESPONSE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS,
+    RESPONSE_BUDGET_WAIT,
 };
 use crate::mvcc::{RangeReader, View};
 use crate::node::response::budget::{
     Reservation, budget_exhausted, too_large, write_read_too_slowly,
 };
-use crate::node::response::long::{Encoder, LongResponse, Ranged, Response};
+use crate::node::response::long::{LongResponse, RangeOutput, Response, ResponseEncoder};
 use crate::platform::yield_now;
 use crate::trace::Event;
 
-/// What the ranges of one request share.
-struct Reading {
-    /// Whether the host sends a [`LongResponse`].
+/// The state shared by all ranges of one request.
+struct ReadState {
+    /// Whether the host can stream the response as a [`LongResponse`].
     in_pieces: bool,
-    /// The memory of the ranges that are finished.
+    /// The memory used by the completed ranges, in bytes.
     bytes: usize,
-    /// `None` as long as each range has needed only one step.
+    /// The request's share of the response budget. `None` as long as each range has needed only one
+    /// step.
     reservation: Option<Reservation>,
-    /// How long it has waited for the budget so far.
+    /// How long the request has waited for the response budget so far.
     waited: Duration,
-    /// Whether its memory can far exceed that of the index: it sorts by value or has several
-    /// ranges.
+    /// Whether the request must buffer values, which can take far more memory than the key index:
+    /// it sorts by value or has several ranges.
     is_buffered: bool,
-    /// The encoded length of the ranges that are finished, without their first steps.
+    /// The encoded length of the completed ranges, excluding the first step of each.
     length: u64,
 }
 
-impl Reading {
-    fn new(in_pieces: bool) -> Reading {
-        Reading {
+impl ReadState {
+    fn new(in_pieces: bool) -> ReadState {
+        ReadState {
             in_pieces,
             bytes: 0,
             reservation: None,
@@ -63,7 +65,7 @@ impl KvService {
         by: &Caller,
         request: pb::RangeRequest,
     ) -> Result<pb::RangeResponse, Error> {
-        Ok(self.timed_range(by, &request, &mut Reading::new(false)).await?.0)
+        Ok(self.timed_range(by, &request, &mut ReadState::new(false)).await?.0)
     }
 
     /// [`KvService::range`] for a host that can send a response in pieces.
@@ -72,13 +74,13 @@ impl KvService {
         by: &Caller,
         request: pb::RangeRequest,
     ) -> Result<Response<pb::RangeResponse>, Error> {
-        let mut reading = Reading::new(true);
-        let ranged = self.timed_range(by, &request, &mut reading).await?;
-        Ok(match self.reservation_if_long(reading, ranged.1.is_some()) {
+        let mut read_state = ReadState::new(true);
+        let output = self.timed_range(by, &request, &mut read_state).await?;
+        Ok(match self.reservation_if_long(read_state, output.1.is_some()) {
             Some(reservation) => {
-                Response::Long(self.long_response(Encoder::of_range(ranged), reservation))
+                Response::Long(self.long_response(ResponseEncoder::for_range(output), reservation))
             }
-            None => Response::Whole(ranged.0),
+            None => Response::Whole(output.0),
         })
     }
 
@@ -90,15 +92,17 @@ impl KvService {
     ) -> Result<Response<pb::TxnResponse>, Error> {
         if !apply::is_read_only(&request) {
             let response = self.write_txn(by, request, self.config.max_request_bytes).await?;
-            return Ok(self.written(response, |response| Encoder::of_txn(response, Vec::new())));
+            return Ok(self.write_response(response, |response| {
+                ResponseEncoder::for_txn(response, Vec::new())
+            }));
         }
-        let mut reading = Reading::new(true);
-        let (response, ranges) = self.timed_txn(by, &request, &mut reading).await?;
+        let mut read_state = ReadState::new(true);
+        let (response, ranges) = self.timed_txn(by, &request, &mut read_state).await?;
         let has_rest = ranges.iter().any(|(_, rest)| rest.is_some());
-        Ok(match self.reservation_if_long(reading, has_rest) {
-            Some(reservation) => {
-                Response::Long(self.long_response(Encoder::of_txn(response, ranges), reservation))
-            }
+        Ok(match self.reservation_if_long(read_state, has_rest) {
+            Some(reservation) => Response::Long(
+                self.long_response(ResponseEncoder::for_txn(response, ranges), reservation),
+            ),
             None => Response::Whole(with_ranges(response, ranges)),
         })
     }
@@ -109,186 +113,206 @@ impl KvService {
         by: &Caller,
         request: pb::DeleteRangeRequest,
     ) -> Result<Response<pb::DeleteRangeResponse>, Error> {
-        Ok(self.written(self.write_deletion(by, request).await?, Encoder::of_deletion))
+        Ok(self.write_response(
+            self.write_delete_range(by, request).await?,
+            ResponseEncoder::for_delete_range,
+        ))
     }
 
-    /// The response to a write.
-    fn written<T: Message>(
+    /// Wraps the response to a write, as a long response if it exceeds one step.
+    fn write_response<T: Message>(
         &self,
-        (response, share): (T, Option<Reservation>),
-        encode: fn(T) -> Encoder,
+        (response, reserved): (T, Option<Reservation>),
+        encode: fn(T) -> ResponseEncoder,
     ) -> Response<T> {
         if response.encoded_len() <= RANGE_STEP_BYTES {
             return Response::Whole(response);
         }
-        let share = share.unwrap_or_else(|| self.response_budget.reserve());
-        let mut long = self.long_response(encode(response), share);
-        long.ended = write_read_too_slowly;
+        let reserved = reserved.unwrap_or_else(|| self.response_budget.reserve());
+        let mut long = self.long_response(encode(response), reserved);
+        long.eviction_error = write_read_too_slowly;
         Response::Long(long)
     }
 
-    /// Answers a transaction that [`apply::is_read_only`].
+    /// Executes a transaction for which [`apply::is_read_only`] holds.
     pub(super) async fn read_only_txn(
         &self,
         by: &Caller,
         request: &pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        let (response, ranges) = self.timed_txn(by, request, &mut Reading::new(false)).await?;
+        let (response, ranges) = self.timed_txn(by, request, &mut ReadState::new(false)).await?;
         Ok(with_ranges(response, ranges))
     }
 
-    fn reservation_if_long(&self, reading: Reading, has_rest: bool) -> Option<Reservation> {
-        let reservation = || reading.reservation.unwrap_or_else(|| self.response_budget.reserve());
-        (has_rest || reading.bytes > RANGE_STEP_BYTES).then(reservation)
+    fn reservation_if_long(&self, read_state: ReadState, has_rest: bool) -> Option<Reservation> {
+        let reservation =
+            || read_state.reservation.unwrap_or_else(|| self.response_budget.reserve());
+        (has_rest || read_state.bytes > RANGE_STEP_BYTES).then(reservation)
     }
 
-    fn long_response(&self, encoder: Encoder, share: Reservation) -> Box<LongResponse> {
-        Box::new(LongResponse::new(encoder, share, self.clock.clone(), self.healing.clone()))
+    fn long_response(&self, encoder: ResponseEncoder, reserved: Reservation) -> Box<LongResponse> {
+        Box::new(LongResponse::new(
+            encoder,
+            reserved,
+            self.clock.clone(),
+            self.failure_policy.clone(),
+        ))
     }
 
     async fn timed_range(
         &self,
         by: &Caller,
         request: &pb::RangeRequest,
-        reading: &mut Reading,
-    ) -> Result<Ranged, Error> {
+        read_state: &mut ReadState,
+    ) -> Result<RangeOutput, Error> {
         validate::check_range(request)?;
         let begin = self.clock.now();
-        let answer = self.read_range(by, request, reading).await;
-        self.shared.slow.judge_read(
+        let result = self.read_range(by, request, read_state).await;
+        self.shared.slow.observe_read(
             self.clock.since(begin),
             "read-only range ",
-            &answer,
-            |ranged| {
-                let found = ranged.map(|ranged| {
-                    format!("range_response_count:{} size:{}", found_keys(ranged), size(ranged))
+            &result,
+            |output| {
+                let found = output.map(|output| {
+                    format!("range_response_count:{} size:{}", key_count(output), size(output))
                 });
                 (loggable::range(request), found)
             },
         );
-        answer
+        result
     }
 
     async fn read_range(
         &self,
         by: &Caller,
         request: &pb::RangeRequest,
-        reading: &mut Reading,
-    ) -> Result<Ranged, Error> {
+        read_state: &mut ReadState,
+    ) -> Result<RangeOutput, Error> {
         if !request.serializable {
-            self.reader.linearize().await?;
+            self.read_index.linearize().await?;
         }
         let who = self.authenticator.identify(by).await?;
         self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let start = self.clock.now();
         self.store.count_ranges(1);
         let mut attempts = 1;
-        let ranged = loop {
-            match self.read_at(self.store.view(), request, reading).await {
-                // A compaction has overtaken a read of the newest state.
+        let output = loop {
+            match self.read_at(self.store.view(), request, read_state).await {
+                // A concurrent compaction has removed the revision being read. Retry at the newest
+                // one.
                 Err(Error::Compacted) if request.revision <= 0 && attempts < READ_ATTEMPTS => {}
-                ranged => break ranged,
+                output => break output,
             }
             attempts += 1;
         };
-        self.meters.ranged(ranged.is_ok(), self.clock.since(start));
-        let (mut response, rest) = ranged?;
+        self.meters.observe_range(output.is_ok(), self.clock.since(start));
+        let (mut response, rest) = output?;
         self.auth.check_unchanged(&who)?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         self.trace.emit(|| Event::Read { serializable: request.serializable, revision });
-        response.header = Some(self.headers.at(revision));
+        response.header = Some(self.headers.at_revision(revision));
         Ok((response, rest))
     }
 
-    /// The response to a read-only transaction without its ranges, and these.
+    /// Executes a read-only transaction, and logs it if it is slow. Returns the response and,
+    /// separately, its ranges.
     async fn timed_txn(
         &self,
         by: &Caller,
         request: &pb::TxnRequest,
-        reading: &mut Reading,
-    ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
+        read_state: &mut ReadState,
+    ) -> Result<(pb::TxnResponse, Vec<RangeOutput>), Error> {
         validate::check_txn(request, self.config.max_txn_ops)?;
         let begin = self.clock.now();
-        let answer = self.read_txn(by, request, reading).await;
-        self.shared.slow.judge_read(self.clock.since(begin), "read-only txn ", &answer, |answer| {
-            let found = answer.map(|(response, ranges)| {
-                let count = |ranged| format!("range_response_count:{}", found_keys(ranged));
-                let counts = ranges.iter().map(count).collect::<Vec<_>>().join(" ");
-                let size = response.encoded_len() + ranges.iter().map(size).sum::<usize>();
-                format!("responses:<{counts}> size:{size}")
-            });
-            (loggable::txn(request), found)
-        });
-        answer
+        let result = self.read_txn(by, request, read_state).await;
+        self.shared.slow.observe_read(
+            self.clock.since(begin),
+            "read-only txn ",
+            &result,
+            |result| {
+                let found = result.map(|(response, ranges)| {
+                    let count = |output| format!("range_response_count:{}", key_count(output));
+                    let counts = ranges.iter().map(count).collect::<Vec<_>>().join(" ");
+                    let size = response.encoded_len() + ranges.iter().map(size).sum::<usize>();
+                    format!("responses:<{counts}> size:{size}")
+                });
+                (loggable::txn(request), found)
+            },
+        );
+        result
     }
 
     async fn read_txn(
         &self,
         by: &Caller,
         request: &pb::TxnRequest,
-        reading: &mut Reading,
-    ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
+        read_state: &mut ReadState,
+    ) -> Result<(pb::TxnResponse, Vec<RangeOutput>), Error> {
         if !is_serializable(request) {
-            self.reader.linearize().await?;
+            self.read_index.linearize().await?;
         }
         let who = self.authenticator.identify(by).await?;
-        self.authenticator.permit(&who).txn(request)?;
+        self.authenticator.permit(&who).check_txn(request)?;
         let is_newest = ranges(request).all(|range| range.is_some_and(|range| range.revision == 0));
         let mut attempts = 1;
-        let answer = loop {
-            match self.read_txn_at(self.store.view(), request, reading).await {
+        let result = loop {
+            match self.read_txn_at(self.store.view(), request, read_state).await {
                 Err(Error::Compacted) if is_newest && attempts < READ_ATTEMPTS => {
-                    (reading.bytes, reading.length) = (0, 0)
+                    (read_state.bytes, read_state.length) = (0, 0)
                 }
-                answer => break answer?,
+                result => break result?,
             }
             attempts += 1;
         };
         self.auth.check_unchanged(&who)?;
-        Ok(answer)
+        Ok(result)
     }
 
     async fn read_txn_at(
         &self,
         view: View<'_>,
         request: &pb::TxnRequest,
-        reading: &mut Reading,
-    ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
-        let held = self.count_holding(view, &request.compare).await?;
-        let succeeded = held == request.compare.len();
-        let requests =
-            self.healing.or_stop(apply::choose_reads(&self.store, view, request, held))??;
-        reading.is_buffered = requests.len() > 1;
+        read_state: &mut ReadState,
+    ) -> Result<(pb::TxnResponse, Vec<RangeOutput>), Error> {
+        let passed = self.count_passing_compares(view, &request.compare).await?;
+        let succeeded = passed == request.compare.len();
+        let requests = self.failure_policy.or_stop(apply::read_only_ranges(
+            &self.store,
+            view,
+            request,
+            passed,
+        ))??;
+        read_state.is_buffered = requests.len() > 1;
         let mut ranges = Vec::with_capacity(requests.len());
         for request in requests {
             let follows_range = !ranges.is_empty() && !request.range_end.is_empty();
-            if reading.bytes > RANGE_STEP_BYTES || follows_range {
-                Box::pin(self.pause(reading, None)).await?;
+            if read_state.bytes > RANGE_STEP_BYTES || follows_range {
+                Box::pin(self.yield_and_reserve(read_state, None)).await?;
             }
-            ranges.push(self.read_at(view, request, reading).await?);
+            ranges.push(self.read_at(view, request, read_state).await?);
         }
-        let header = Some(self.headers.at(view.revision()));
+        let header = Some(self.headers.at_revision(view.revision()));
         Ok((pb::TxnResponse { header, succeeded, responses: Vec::new() }, ranges))
     }
 
-    /// How many of `compares` hold before the first that does not.
-    async fn count_holding(
+    /// The number of leading `compares` that succeed.
+    async fn count_passing_compares(
         &self,
         view: View<'_>,
         compares: &[pb::Compare],
     ) -> Result<usize, Error> {
-        let (mut held, mut comparison) = (0, apply::Comparison::default());
-        while let Some(compare) = compares.get(held) {
-            match self.healing.or_stop(comparison.step(&view, compare))?? {
-                Some(true) => (held, comparison) = (held + 1, Default::default()),
+        let (mut passed, mut comparison) = (0, apply::CompareEvaluator::default());
+        while let Some(compare) = compares.get(passed) {
+            match self.failure_policy.or_stop(comparison.step(&view, compare))?? {
+                Some(true) => (passed, comparison) = (passed + 1, Default::default()),
                 Some(false) => break,
                 None => {}
             }
-            if held < compares.len() {
+            if passed < compares.len() {
                 yield_now().await;
             }
         }
-        Ok(held)
+        Ok(passed)
     }
 
     /// Reads one range in steps.
@@ -296,68 +320,69 @@ impl KvService {
         &self,
         view: View<'_>,
         request: &pb::RangeRequest,
-        reading: &mut Reading,
-    ) -> Result<Ranged, Error> {
+        read_state: &mut ReadState,
+    ) -> Result<RangeOutput, Error> {
         let mut reader = RangeReader::new(view, request)?;
-        reading.is_buffered |= request.sort_target() == SortTarget::Value;
-        while !self.healing.or_stop(reader.step(&self.store, request))?? {
-            if reading.in_pieces {
+        read_state.is_buffered |= request.sort_target() == SortTarget::Value;
+        while !self.failure_policy.or_stop(reader.step(&self.store, request))?? {
+            if read_state.in_pieces {
                 reader.encode_rest(request, || self.backend.client_view());
             }
             // Boxed, so that the future of a short read stays small.
-            Box::pin(self.pause(reading, Some(&mut reader))).await?;
+            Box::pin(self.yield_and_reserve(read_state, Some(&mut reader))).await?;
         }
-        reading.bytes += reader.bytes();
-        let ranged = reader.finish(request);
-        reading.length += ranged.1.as_ref().map_or(0, |(rest, _)| rest.encoded_len() as u64);
-        if reading.length > LARGEST_RESPONSE_BYTES as u64 {
+        read_state.bytes += reader.bytes();
+        let output = reader.finish(request);
+        read_state.length += output.1.as_ref().map_or(0, |(rest, _)| rest.encoded_len() as u64);
+        if read_state.length > LARGEST_RESPONSE_BYTES as u64 {
             return Err(too_large(LARGEST_RESPONSE_BYTES));
         }
-        Ok(ranged)
+        Ok(output)
     }
 
-    /// Lets other requests run, and waits until the budget allows more memory. A `reader` that can
-    /// leave its values on the disk does that instead of waiting.
-    async fn pause(
+    /// Yields to other requests, and waits until the budget allows more memory. A `read_index` that
+    /// can leave its values on disk does that instead of waiting.
+    async fn yield_and_reserve(
         &self,
-        reading: &mut Reading,
+        read_state: &mut ReadState,
         reader: Option<&mut RangeReader>,
     ) -> Result<(), Error> {
         yield_now().await;
-        let share = reading.reservation.get_or_insert_with(|| self.response_budget.reserve());
-        let bytes = reading.bytes + reader.as_ref().map_or(0, |reader| reader.bytes());
+        let reserved = read_state.reservation.get_or_insert_with(|| self.response_budget.reserve());
+        let bytes = read_state.bytes + reader.as_ref().map_or(0, |reader| reader.bytes());
         let limits = &self.config.limits;
-        let buffered = limits.buffered_read_bytes.filter(|_| reading.is_buffered);
+        let buffered = limits.buffered_read_bytes.filter(|_| read_state.is_buffered);
         let largest = limits.largest_response_bytes.min(buffered.unwrap_or(usize::MAX));
         if bytes > largest {
             return Err(too_large(largest));
         }
-        if share.is_plentiful(bytes) || reader.is_some_and(RangeReader::save_memory) {
+        if reserved.has_headroom(bytes) || reader.is_some_and(RangeReader::reread_small_values) {
             return Ok(());
         }
         let begin = self.clock.now();
-        while !share.try_grow(bytes, self.clock.now()) {
-            if reading.waited + self.clock.since(begin) > RESPONSE_BUDGET_WAIT {
+        while !reserved.try_grow(bytes, self.clock.now()) {
+            if read_state.waited + self.clock.since(begin) > RESPONSE_BUDGET_WAIT {
                 return Err(budget_exhausted());
             }
-            self.runtime.sleep(BUDGET_RETRY).await;
+            self.runtime.sleep(BUDGET_RETRY_INTERVAL).await;
         }
-        reading.waited += self.clock.since(begin);
+        read_state.waited += self.clock.since(begin);
         Ok(())
     }
 }
 
-fn with_ranges(response: pb::TxnResponse, ranges: Vec<Ranged>) -> pb::TxnResponse {
-    let op =
-        |(range, _): Ranged| pb::ResponseOp { response: Some(OpResponse::ResponseRange(range)) };
+fn with_ranges(response: pb::TxnResponse, ranges: Vec<RangeOutput>) -> pb::TxnResponse {
+    let op = |(range, _): RangeOutput| pb::ResponseOp {
+        response: Some(OpResponse::ResponseRange(range)),
+    };
     pb::TxnResponse { responses: ranges.into_iter().map(op).collect(), ..response }
 }
 
-fn found_keys((response, rest): &Ranged) -> usize {
+fn key_count((response, rest): &RangeOutput) -> usize {
     response.kvs.len() + rest.as_ref().map_or(0, |(rest, _)| rest.count())
 }
 
-fn size((response, rest): &Ranged) -> usize {
+fn size((response, rest): &RangeOutput) -> usize {
     response.encoded_len() + rest.as_ref().map_or(0, |(rest, _)| rest.encoded_len())
 }
 

@@ -10,7 +10,7 @@ use crate::key_range::KeyRange;
 use crate::mvcc::RangeCursor;
 use crate::trace::Event;
 
-/// A range that is being read; the store is read only as far as the client has asked.
+/// A streamed range. The store is read only as fast as the client consumes the messages.
 pub struct NodeRangeStream {
     kv: Arc<KvService>,
     cursor: RangeCursor,
@@ -19,17 +19,17 @@ pub struct NodeRangeStream {
 }
 
 impl KvService {
-    /// KV.RangeStream: everything is read at the revision that the store has now.
+    /// KV.RangeStream: the whole range is read at the store's current revision.
     pub async fn range_stream(
         self: &Arc<Self>,
         by: &Caller,
         request: pb::RangeRequest,
     ) -> Result<NodeRangeStream, Error> {
-        self.range_stream_of(by, request, self.config.max_request_bytes).await
+        self.range_stream_with_size(by, request, self.config.max_request_bytes).await
     }
 
-    /// As [`KvService::range_stream`], with messages of about `piece_bytes`.
-    pub async fn range_stream_of(
+    /// Like [`KvService::range_stream`], with messages of about `chunk_bytes`.
+    pub async fn range_stream_with_size(
         self: &Arc<Self>,
         by: &Caller,
         request: pb::RangeRequest,
@@ -38,13 +38,13 @@ impl KvService {
         validate::check_range(&request)?;
         validate::check_range_stream(&request)?;
         if !request.serializable {
-            self.reader.linearize().await?;
+            self.read_index.linearize().await?;
         }
         let who = self.authenticator.identify(by).await?;
         self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let serializable = request.serializable;
         let cursor = RangeCursor::open(&self.store, request, piece_bytes)?;
-        // Rights may have changed between the check and the opening of the cursor.
+        // Permissions may have changed between the check and the opening of the cursor.
         self.auth.check_unchanged(&who)?;
         let revision = cursor.current_revision();
         self.trace.emit(|| Event::Read { serializable, revision });
@@ -55,19 +55,19 @@ impl KvService {
 impl NodeRangeStream {
     /// The header of the last message.
     pub fn header(&self) -> pb::ResponseHeader {
-        self.kv.headers.at(self.cursor.current_revision())
+        self.kv.headers.at_revision(self.cursor.current_revision())
     }
 
     /// The next message of the stream; `None` after the last one or an error.
     #[allow(clippy::should_implement_trait)] // The other streams have an asynchronous `next`.
     pub fn next(&mut self) -> Option<Result<pb::RangeStreamResponse, Error>> {
         let who = self.who.as_ref()?;
-        let answer = self.cursor.next(&self.kv.store)?;
-        // As for every read, the rights must still hold after it. AUTH-07.
+        let result = self.cursor.next(&self.kv.store)?;
+        // As for every read, the permissions are checked again afterwards. AUTH-07.
         let permitted = self.kv.auth.check_unchanged(who);
-        let piece = self.kv.healing.or_stop(answer).and_then(|piece| piece);
+        let piece = self.kv.failure_policy.or_stop(result).and_then(|piece| piece);
         let piece = permitted.and(piece).map(|mut piece| {
-            piece.header = piece.header.map(|header| self.kv.headers.at(header.revision));
+            piece.header = piece.header.map(|header| self.kv.headers.at_revision(header.revision));
             pb::RangeStreamResponse { range_response: Some(piece) }
         });
         if piece.is_err() {

@@ -10,12 +10,12 @@ use crate::auth::{AuthStore, Caller};
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
-use crate::node::failure::storage::Healing;
+use crate::node::divergence::DivergenceDetector;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
-use crate::node::request_path::header::Headers;
+use crate::node::request_path::header::HeaderBuilder;
 use crate::platform::{Clock, Platform, Runtime, Sleep};
 use crate::trace::{Event, Trace};
 use crate::watch::{Hub, SavedStream, WatchStream};
@@ -25,13 +25,13 @@ pub struct NodeWatch {
     service: Arc<WatchService>,
     stream: WatchStream,
     by: Caller,
-    /// When the watchers that asked for progress notifications get the next ones. WATCH-13.
+    /// The timer for the next progress notifications. WATCH-13.
     progress: Sleep,
-    /// That time, in Unix milliseconds.
+    /// When `progress` fires, in Unix milliseconds.
     progress_at: u64,
 }
 
-/// The state of a [`NodeWatch`] that has sent everything.
+/// The serializable state of a [`NodeWatch`] that has no unsent responses.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SavedWatch {
     #[prost(message, required, tag = "1")]
@@ -41,15 +41,16 @@ pub struct SavedWatch {
 }
 
 impl SavedWatch {
-    /// When the stream has something to send without a write, in Unix milliseconds.
+    /// When the next progress notification is due, in Unix milliseconds. `None` if no watcher wants
+    /// one.
     pub fn due_at(&self) -> Option<u64> {
-        self.stream.notifies().then_some(self.progress_at)
+        self.stream.wants_progress().then_some(self.progress_at)
     }
 }
 
-/// Opens watch streams, and has what they share.
+/// Opens watch streams, and holds the state that they share.
 pub(in crate::node) struct WatchService {
-    headers: Arc<Headers>,
+    headers: Arc<HeaderBuilder>,
     authenticator: Arc<Authenticator>,
     auth: Arc<AuthStore>,
     hub: Arc<Hub>,
@@ -57,8 +58,8 @@ pub(in crate::node) struct WatchService {
     platform: Arc<dyn Platform>,
     runtime: Runtime,
     clock: Clock,
-    healing: Arc<Healing>,
-    comparison: Arc<Comparison>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    divergence: Arc<DivergenceDetector>,
     trace: Trace,
 }
 
@@ -73,15 +74,15 @@ impl WatchService {
             platform: handles.platform.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
-            healing: handles.healing.clone(),
-            comparison: handles.comparison.clone(),
+            failure_policy: handles.failure_policy.clone(),
+            divergence: handles.divergence.clone(),
             trace: handles.trace.clone(),
         })
     }
 
     /// Opens a watch stream. WATCH-01.
     pub(in crate::node) async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch {
-        // Waits until a new token has arrived here. Whether it is valid is checked for each
+        // Waits until a newly issued token is applied here. Its validity is checked for each
         // watcher.
         let _ = self.authenticator.identify(&by).await;
         let (progress, progress_at) = self.progress_sleep();
@@ -96,23 +97,24 @@ impl WatchService {
 }
 
 impl NodeWatch {
-    /// Takes a request to create or cancel a watcher or for progress; [`NodeWatch::poll_next`]
-    /// returns the answers.
+    /// Accepts a create, cancel or progress request. [`NodeWatch::poll_next`] returns the
+    /// responses.
     pub fn request(&mut self, request: pb::WatchRequest) {
         _ = self.checked_request(request);
     }
 
-    /// As [`NodeWatch::request`], and also returns why a watcher is rejected for its permissions.
+    /// Like [`NodeWatch::request`], but also returns the error if a watcher fails the permission
+    /// check.
     pub fn checked_request(&mut self, request: pb::WatchRequest) -> Result<(), Error> {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
-            self.check_create(create).inspect_err(|error| self.refuse_create(error))?;
+            self.check_create(create).inspect_err(|error| self.reject_create(error))?;
         }
         self.stream.request(request);
         Ok(())
     }
 
-    /// A watcher needs the right to read its whole range when it is created. It does not end if
-    /// that right is lost later. WATCH-17.
+    /// A watcher needs read permission on its whole range when it is created. It is not cancelled
+    /// if that permission is revoked later. WATCH-17.
     fn check_create(&self, request: &pb::WatchCreateRequest) -> Result<(), Error> {
         let service = &self.service;
         if request.start_revision < 0 {
@@ -122,31 +124,32 @@ impl NodeWatch {
         let who = match &self.by {
             Caller::Internal => return Ok(()),
             Caller::Client(_) if !service.auth.is_enabled() => return Ok(()),
-            Caller::Client(credentials) => {
-                service.authenticator.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)?
-            }
+            Caller::Client(credentials) => service
+                .authenticator
+                .identify_locally(credentials)?
+                .ok_or(Error::InvalidAuthToken)?,
         };
         let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
         service.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
     }
 
-    /// Answers a request to create a watcher that the host does not pass on.
-    pub fn refuse_create(&mut self, error: &Error) {
-        self.stream.refuse_create(&go_text(error));
+    /// Responds with `error` to a create request that the host has rejected.
+    pub fn reject_create(&mut self, error: &Error) {
+        self.stream.reject_create(&go_error_string(error));
     }
 
-    /// The number of its watchers.
+    /// The number of watchers on this stream.
     pub fn watchers(&self) -> usize {
         self.stream.watchers()
     }
 
-    /// Leaves the stream empty. Dropping the result removes the watchers, which takes a while if
-    /// they are many.
+    /// Moves all watchers out of this stream. Dropping the result removes them, which takes a while
+    /// if there are many.
     pub fn take_watchers(&mut self) -> WatchStream {
         std::mem::replace(&mut self.stream, self.service.hub.stream())
     }
 
-    /// Whether the caller should take responses before it passes more requests.
+    /// Whether the caller should drain responses before it passes more requests (backpressure).
     pub fn is_backlogged(&self) -> bool {
         self.stream.is_backlogged()
     }
@@ -156,7 +159,7 @@ impl NodeWatch {
         SavedWatch { stream: self.stream.save(), progress_at: self.progress_at }
     }
 
-    /// See [`WatchStream::resume`]. The rights were checked when the watchers were created.
+    /// See [`WatchStream::resume`]. The permissions were checked when the watchers were created.
     pub fn resume(&mut self, saved: SavedWatch) {
         self.stream.resume(saved.stream);
         let left = saved.progress_at.saturating_sub(self.service.platform.unix_millis());
@@ -164,9 +167,9 @@ impl NodeWatch {
         self.progress_at = saved.progress_at;
     }
 
-    /// See [`WatchStream::respond_in_pieces`].
+    /// See [`WatchStream::respond_in_chunks`].
     pub fn respond_in_pieces(&mut self) {
-        self.stream.respond_in_pieces();
+        self.stream.respond_in_chunks();
     }
 
     /// See [`WatchStream::has_response`].
@@ -174,9 +177,9 @@ impl NodeWatch {
         self.stream.has_response()
     }
 
-    /// See [`WatchStream::next_alike`]. The trace does not learn of such a response.
+    /// See [`WatchStream::next_identical`]. Such a response is not traced.
     pub fn next_alike(&mut self) -> Option<i64> {
-        self.stream.next_alike()
+        self.stream.next_identical()
     }
 
     /// See [`WatchStream::unsent_bytes`].
@@ -185,47 +188,47 @@ impl NodeWatch {
     }
 
     /// Records that the client has read more, for a host that buffers a long response.
-    pub fn note_reading(&self) {
-        self.stream.note_reading(self.service.clock.now());
+    pub fn record_read_progress(&self) {
+        self.stream.mark_reading(self.service.clock.now());
     }
 
-    /// See [`WatchStream::next_piece`].
+    /// See [`WatchStream::next_chunk`].
     pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
-        self.note_reading();
-        self.service.healing.or_stop(self.stream.next_piece())?
+        self.record_read_progress();
+        self.service.failure_policy.or_stop(self.stream.next_chunk())?
     }
 
-    /// Why the stream has ended.
-    pub fn end(&self) -> Error {
-        self.service.comparison.refusal().unwrap_or(Error::Stopped)
+    /// The error with which the stream has ended.
+    pub fn close_reason(&self) -> Error {
+        self.service.divergence.rejection().unwrap_or(Error::Stopped)
     }
 
-    /// The next response; `None` when the node stops, or [refuses](crate::node::Node::refusal)
-    /// its clients.
+    /// The next response; `None` when the node stops or
+    /// [rejects](crate::node::Node::client_rejection) its clients.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
-        if self.service.comparison.has_stopped_serving() {
+        if self.service.divergence.has_stopped_serving() {
             return Poll::Ready(None);
         }
         while self.progress.as_mut().poll(context).is_ready() {
             self.stream.progress_tick();
             (self.progress, self.progress_at) = self.service.progress_sleep();
         }
-        self.note_reading();
+        self.record_read_progress();
         match self.stream.poll_next(context) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Ready(Some(Ok(mut response))) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
-                response.header = Some(self.service.headers.at(revision));
-                if self.service.trace.listens()
-                    && let Some(event) = Event::of_watch(&response)
+                response.header = Some(self.service.headers.at_revision(revision));
+                if self.service.trace.is_enabled()
+                    && let Some(event) = Event::from_watch_response(&response)
                 {
                     self.service.trace.emit(|| event);
                 }
                 Poll::Ready(Some(response))
             }
             Poll::Ready(Some(Err(fatal))) => {
-                self.service.healing.report(fatal);
+                self.service.failure_policy.report(fatal);
                 Poll::Ready(None)
             }
         }
@@ -237,7 +240,8 @@ impl NodeWatch {
     }
 }
 
-/// An error as Go prints it: that is how etcd words why there is no watcher.
-fn go_text(error: &Error) -> String {
+/// Formats an error as Go's gRPC does. etcd uses this format for the cancel reason of a rejected
+/// watcher.
+fn go_error_string(error: &Error) -> String {
     format!("rpc error: code = {} desc = {}", error.code().name(), error.message())
 }

@@ -1,19 +1,19 @@
-//! Copies the database into a new file, in steps between which the member goes on.
+//! Defragmentation: copies the database into a new file in steps, so that the member keeps serving.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_channel::oneshot;
 
-use super::{HELD_PAUSE, Retention};
+use super::{HistoryRetention, PINNED_RETRY_DELAY};
 use crate::backend::{Backend, BackendOptions, DefragmentError};
 use crate::error::{Code, Error, Fatal};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::mvcc::{CompactionStep, Store};
 use crate::node::failure::stop::StopSignal;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
 use crate::platform::{Clock, Worker, in_steps};
 
@@ -22,45 +22,46 @@ pub(in crate::node) struct Defragmenter {
     pub backend: Arc<Backend>,
     pub store: Arc<Store>,
     pub worker: Arc<dyn Worker>,
-    pub healing: Arc<Healing>,
+    pub failure_policy: Arc<StorageFailurePolicy>,
     pub stop: Arc<StopSignal>,
-    pub meters: Arc<Meters>,
+    pub meters: Arc<NodeMetrics>,
     pub clock: Clock,
-    pub retention: Arc<Retention>,
-    /// Counts the runs with [`HeldHistory::Await`].
+    pub retention: Arc<HistoryRetention>,
+    /// Counts the runs with [`PinnedHistory::Await`].
     pub requests: Arc<AtomicU64>,
     pub runtime: Runtime,
 }
 
-/// What to do about compacted revisions that watchers are still reading.
+/// What a defragmentation does about compacted revisions that watchers are still reading.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) enum HeldHistory {
-    /// Waits for their removal, for an operator who expects their space back.
+pub(in crate::node) enum PinnedHistory {
+    /// Wait until they are removed, for an operator who expects the space to be reclaimed.
     Await,
-    /// Copies them, because a repair or the other members' turns must not wait for a client.
+    /// Copy them, because a repair or another member's defragmentation must not wait for a client.
     Copy,
 }
 
-/// Why the steps on the worker have ended.
-enum Stepped {
-    Held,
+/// Why a run of defragmentation steps on the worker has stopped.
+enum DefragOutcome {
+    BlockedByWatchers,
     Done(Result<(), Error>),
 }
 
 impl Defragmenter {
-    /// `options` determine the format of the new database.
+    /// Defragments the database. `options` determine the format of the new file.
     pub(in crate::node) async fn run(
         &self,
         options: BackendOptions,
-        held: HeldHistory,
+        pinned: PinnedHistory,
     ) -> Result<(), Error> {
-        let Defragmenter { runtime, worker, healing, meters, clock, requests, .. } = self.clone();
+        let Defragmenter { runtime, worker, failure_policy, meters, clock, requests, .. } =
+            self.clone();
         let request =
-            requests.fetch_add((held == HeldHistory::Await).into(), Ordering::Relaxed) + 1;
+            requests.fetch_add((pinned == PinnedHistory::Await).into(), Ordering::Relaxed) + 1;
         let measured = self.backend.clone();
-        let step = self.step(options, held);
+        let step = self.step(options, pinned);
         let (sender, done) = oneshot::channel();
-        // A task of its own completes the work even if the caller stops waiting.
+        // A separate task completes the work even if the caller is cancelled.
         runtime.spawn(async move {
             let (start, size, in_use) = (clock.now(), measured.size(), measured.size_in_use());
             crate::log!(info, "starting defragment");
@@ -74,12 +75,12 @@ impl Defragmenter {
             );
             let done = loop {
                 meters.defrag_inflight.add(1);
-                let stepped = in_steps(&worker, step.clone()).await;
+                let outcome = in_steps(&worker, step.clone()).await;
                 meters.defrag_inflight.subtract(1);
-                match stepped {
-                    Ok(Stepped::Done(done)) => break done,
-                    Err(fatal) => break Err(healing.report(fatal)),
-                    Ok(Stepped::Held) => runtime.sleep(HELD_PAUSE).await,
+                match outcome {
+                    Ok(DefragOutcome::Done(done)) => break done,
+                    Err(fatal) => break Err(failure_policy.report(fatal)),
+                    Ok(DefragOutcome::BlockedByWatchers) => runtime.sleep(PINNED_RETRY_DELAY).await,
                 }
                 // The retries of a client that times out must not pile up.
                 if sender.is_canceled() && requests.load(Ordering::Relaxed) != request {
@@ -87,7 +88,7 @@ impl Defragmenter {
                 }
             };
             let took = clock.since(start);
-            meters.backend_defrag.took(took);
+            meters.backend_defrag.observe_duration(took);
             if done.is_ok() {
                 let (size_now, in_use_now) = (measured.size(), measured.size_in_use());
                 crate::log!(
@@ -113,29 +114,34 @@ impl Defragmenter {
     fn step(
         &self,
         options: BackendOptions,
-        held: HeldHistory,
-    ) -> impl Fn() -> Result<Option<Stepped>, Fatal> + Clone + use<> {
+        pinned: PinnedHistory,
+    ) -> impl Fn() -> Result<Option<DefragOutcome>, Fatal> + Clone + use<> {
         let Defragmenter { backend, store, stop, retention, .. } = self.clone();
         let compact_revision = store.compact_revision();
-        move || -> Result<Option<Stepped>, Fatal> {
-            // The next start removes an unfinished copy.
+        move || -> Result<Option<DefragOutcome>, Fatal> {
+            // The next startup removes the unfinished copy.
             if stop.reason().is_some() {
-                return Ok(Some(Stepped::Done(Err(Error::Stopped))));
+                return Ok(Some(DefragOutcome::Done(Err(Error::Stopped))));
             }
-            // Compacted revisions are removed first: the copy would only take their space again.
+            // Compacted revisions are removed first, so that they take no space in the copy.
             if store.is_removing(compact_revision) {
-                match (retention.compact_step(limits::COMPACTION_BATCH)?, held) {
-                    (CompactionStep::Held, HeldHistory::Await) => return Ok(Some(Stepped::Held)),
-                    (CompactionStep::Held, HeldHistory::Copy) => {}
+                match (retention.compact_step(limits::COMPACTION_BATCH)?, pinned) {
+                    (CompactionStep::Blocked, PinnedHistory::Await) => {
+                        return Ok(Some(DefragOutcome::BlockedByWatchers));
+                    }
+                    (CompactionStep::Blocked, PinnedHistory::Copy) => {}
                     _ => return Ok(None),
                 }
             }
             match backend.defragment_step_with(options) {
-                Ok(continues) => Ok((!continues).then_some(Stepped::Done(Ok(())))),
+                Ok(continues) => Ok((!continues).then_some(DefragOutcome::Done(Ok(())))),
                 Err(DefragmentError::Fatal(fatal)) => Err(fatal),
                 Err(error) => {
                     crate::log!(warn, %error, "failed to defragment");
-                    Ok(Some(Stepped::Done(Err(Error::Other(Code::Unknown, error.to_string())))))
+                    Ok(Some(DefragOutcome::Done(Err(Error::Other(
+                        Code::Unknown,
+                        error.to_string(),
+                    )))))
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Defragments and disarms NOSPACE without an operator. The members agree through optional
+//! Defragments and disarms NOSPACE automatically. The members coordinate through optional peer
 //! requests, because a new kind of log entry would need a new protocol.
 
 mod compaction;
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-pub(super) use self::defragment::{Defragmenter, HeldHistory};
-pub(super) use self::retention::{HELD_PAUSE, Retention};
+pub(super) use self::defragment::{Defragmenter, PinnedHistory};
+pub(super) use self::retention::{HistoryRetention, PINNED_RETRY_DELAY};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
@@ -25,83 +25,86 @@ use crate::journal::{self, Action};
 use crate::limits::QUOTA_WAIT;
 use crate::node::config::{AutoCompaction, NodeConfig};
 use crate::node::leader::proposals::Propose;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::notify::Notify;
 use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, Transport};
 use crate::quota::Quota;
 
-/// Up to this share of the quota a member is well below it, in percent.
-const ROOMY: u64 = 80;
-/// Far from the quota, a defragmentation must free half of the database and this many bytes.
-const WORTHWHILE_BYTES: u64 = 64 << 20;
-/// The time between two of those, because a busy store soon uses the space again.
-const ROUTINE_PAUSE: Duration = Duration::from_secs(3_600);
-/// The pause after a failure, usually for lack of space on the disk.
-const FAILURE_PAUSE: Duration = Duration::from_secs(60);
-/// A member whose disk hangs for this many election timeouts no longer holds the others up.
-const HUNG_TIMEOUTS: u32 = 30;
-const ROOM_POLL: Duration = Duration::from_millis(10);
+/// A member has enough headroom while its database is at most this percentage of the quota.
+const LOW_WATERMARK_PERCENT: u64 = 80;
+/// A routine defragmentation, far from the quota, must free at least half of the database and at
+/// least this many bytes.
+const MIN_ROUTINE_GAIN_BYTES: u64 = 64 << 20;
+/// The minimum interval between routine defragmentations, because a busy store soon uses the space
+/// again.
+const ROUTINE_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The backoff after a failed defragmentation, usually caused by a lack of disk space.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(60);
+/// A member whose disk hangs for this many election timeouts no longer blocks the other members.
+const HUNG_DISK_TIMEOUTS: u32 = 30;
+const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Keeps the member's database below its quota.
-pub(super) struct SpaceKeeper {
+pub(super) struct SpaceReclaimer {
     pub own_id: u64,
-    /// Also has the backend, the store, their worker and the metrics.
+    /// Also provides the backend, the store, their worker and the metrics.
     pub defragmenter: Defragmenter,
     pub quota: Arc<Quota>,
     pub alarms: Arc<Alarms>,
     pub members: Arc<Members>,
-    pub leadership: Arc<Leadership>,
+    pub leader_state: Arc<LeaderState>,
     pub transport: Arc<dyn Transport>,
     pub platform: Arc<dyn Platform>,
     pub clock: Clock,
     pub config: Arc<NodeConfig>,
-    pub turn: Turn,
+    pub claim: DefragClaim,
     pub runtime: Runtime,
 }
 
 #[derive(Default)]
-pub(super) struct Turn {
-    /// Set before this member asks the others. So of two that ask at once, at most one proceeds.
-    has_turn: AtomicBool,
-    /// A write waits for room.
+pub(super) struct DefragClaim {
+    /// Set before this member checks whether a peer is defragmenting, so that if two members check
+    /// at once, at most one proceeds.
+    is_claimed: AtomicBool,
+    /// Notified when a write is waiting for space.
     wake: Notify,
 }
 
 /// Why a defragmentation is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reason {
+enum DefragReason {
     Quota,
     Routine,
 }
 
-/// Sizes in bytes.
+/// The database's space usage and quota, in bytes.
 #[derive(Clone, Copy)]
-struct Usage {
+struct SpaceUsage {
     size: u64,
     in_use: u64,
     quota: u64,
     has_alarm: bool,
 }
 
-impl Usage {
-    fn roomy(&self) -> u64 {
-        self.quota / 100 * ROOMY
+impl SpaceUsage {
+    fn low_watermark(&self) -> u64 {
+        self.quota / 100 * LOW_WATERMARK_PERCENT
     }
 
-    fn reason(&self) -> Option<Reason> {
+    fn defrag_reason(&self) -> Option<DefragReason> {
         let free = self.size.saturating_sub(self.in_use);
-        let ends_alarm = self.has_alarm && self.in_use <= self.roomy();
-        if self.size > self.roomy() && (free >= self.quota / 10 || ends_alarm) {
-            return Some(Reason::Quota);
+        let ends_alarm = self.has_alarm && self.in_use <= self.low_watermark();
+        if self.size > self.low_watermark() && (free >= self.quota / 10 || ends_alarm) {
+            return Some(DefragReason::Quota);
         }
-        (free >= WORTHWHILE_BYTES.max(self.size / 2)).then_some(Reason::Routine)
+        (free >= MIN_ROUTINE_GAIN_BYTES.max(self.size / 2)).then_some(DefragReason::Routine)
     }
 }
 
-impl SpaceKeeper {
-    fn usage(&self) -> Usage {
-        Usage {
+impl SpaceReclaimer {
+    fn usage(&self) -> SpaceUsage {
+        SpaceUsage {
             size: self.defragmenter.backend.flushed_size(),
             in_use: self.defragmenter.backend.size_in_use(),
             quota: self.quota.bytes().try_into().unwrap_or(u64::MAX),
@@ -109,53 +112,55 @@ impl SpaceKeeper {
         }
     }
 
-    pub(super) fn own_space(&self) -> pb::Space {
-        let seen = self.defragmenter.healing.worker_seen();
-        if seen
-            .is_some_and(|at| self.clock.since(at) > self.config.election_timeout * HUNG_TIMEOUTS)
-        {
+    pub(super) fn local_space(&self) -> pb::Space {
+        let seen = self.defragmenter.failure_policy.worker_alive_at();
+        if seen.is_some_and(|at| {
+            self.clock.since(at) > self.config.election_timeout * HUNG_DISK_TIMEOUTS
+        }) {
             return pb::Space { has_room: true, defragments: false };
         }
         pb::Space {
-            has_room: self.defragmenter.backend.size() <= self.usage().roomy(),
-            defragments: self.turn.has_turn.load(Ordering::SeqCst)
+            has_room: self.defragmenter.backend.size() <= self.usage().low_watermark(),
+            defragments: self.claim.is_claimed.load(Ordering::SeqCst)
                 || self.defragmenter.meters.defrag_inflight.get() > 0,
         }
     }
 
-    /// The other members that answer. One of an older release counts as full.
-    async fn others_space(&self) -> Vec<(u64, pb::Space)> {
-        let ask = |member: Member| async move {
+    /// The space status of the peers that respond. A peer of an older release counts as full.
+    async fn peer_space(&self) -> Vec<(u64, pb::Space)> {
+        let query = |member: Member| async move {
             let id = member.id;
-            let question = pb::PeerRequest::of(Request::Space(pb::Empty {}));
+            let request = pb::PeerRequest::new(Request::Space(pb::Empty {}));
             let target = self.members.target(member);
-            let answer = self.transport.call(target, question, self.config.election_timeout).await;
-            match answer.ok()?.response? {
+            let reply = self.transport.call(target, request, self.config.election_timeout).await;
+            match reply.ok()?.response? {
                 Response::Space(space) => Some((id, space)),
                 _ => Some((id, pb::Space::default())),
             }
         };
         let others = self.members.list().into_iter().filter(|member| member.id != self.own_id);
-        join_all(others.map(ask)).await.into_iter().flatten().collect()
+        join_all(others.map(query)).await.into_iter().flatten().collect()
     }
 
-    /// Waits while the member is making room for `cost` bytes; returns whether it has.
-    pub(super) async fn wait_for_room(&self, cost: u64) -> bool {
+    /// Waits while the member reclaims space for a write of `cost` bytes. Returns whether the write
+    /// now fits.
+    pub(super) async fn wait_for_space(&self, cost: u64) -> bool {
         self.defragmenter.retention.release();
         let compacts = matches!(self.config.auto_compaction, Some(AutoCompaction::Space(_)));
-        let defragments =
-            || self.defragmenter.store.compaction_pending() || self.usage().reason().is_some();
+        let defragments = || {
+            self.defragmenter.store.compaction_pending() || self.usage().defrag_reason().is_some()
+        };
         if !(compacts || (self.config.self_healing && defragments())) {
             return false;
         }
-        let begun = self.clock.now();
-        while !self.quota.admits(self.defragmenter.backend.size(), cost) {
-            if self.clock.since(begun) >= QUOTA_WAIT {
+        let started = self.clock.now();
+        while !self.quota.has_room(self.defragmenter.backend.size(), cost) {
+            if self.clock.since(started) >= QUOTA_WAIT {
                 return false;
             }
             self.defragmenter.retention.release();
-            self.turn.wake.notify();
-            self.runtime.sleep(ROOM_POLL).await;
+            self.claim.wake.notify();
+            self.runtime.sleep(SPACE_POLL_INTERVAL).await;
         }
         true
     }
@@ -163,56 +168,56 @@ impl SpaceKeeper {
     pub(super) async fn defragment_when_due(&self) {
         let mut next_routine = Duration::ZERO;
         loop {
-            // Either ends the pause.
-            let _ =
-                self.runtime.timeout(self.config.election_timeout, self.turn.wake.notified()).await;
-            match self.usage().reason() {
-                Some(Reason::Quota) => {}
-                Some(Reason::Routine) if self.clock.now() >= next_routine => {}
+            // Either the timeout or a waiting write ends the pause.
+            let _ = self
+                .runtime
+                .timeout(self.config.election_timeout, self.claim.wake.notified())
+                .await;
+            match self.usage().defrag_reason() {
+                Some(DefragReason::Quota) => {}
+                Some(DefragReason::Routine) if self.clock.now() >= next_routine => {}
                 _ => continue,
             }
-            let is_busy = self.own_space().defragments;
-            self.turn.has_turn.store(true, Ordering::SeqCst);
-            let pause = if is_busy || self.others_space().await.iter().any(|(_, it)| it.defragments)
-            {
+            let is_busy = self.local_space().defragments;
+            self.claim.is_claimed.store(true, Ordering::SeqCst);
+            let pause = if is_busy || self.peer_space().await.iter().any(|(_, it)| it.defragments) {
                 self.config.heartbeat_interval * (self.platform.random() % 200) as u32 / 100
             } else {
-                next_routine = self.clock.now() + ROUTINE_PAUSE;
-                self.defragment_in_turn().await
+                next_routine = self.clock.now() + ROUTINE_INTERVAL;
+                self.defragment_claimed().await
             };
-            self.turn.has_turn.store(false, Ordering::SeqCst);
+            self.claim.is_claimed.store(false, Ordering::SeqCst);
             self.runtime.sleep(pause).await;
         }
     }
 
-    /// Returns the pause after it, in which the other members get their turns.
-    async fn defragment_in_turn(&self) -> Duration {
+    /// Defragments while this member holds the claim. Returns how long to pause afterwards, so that
+    /// other members can defragment.
+    async fn defragment_claimed(&self) -> Duration {
         let backend = &self.defragmenter.backend;
-        let (begun, before, number) = (self.clock.now(), backend.size(), backend.number());
-        if self.defragmenter.run(backend.same_format(), HeldHistory::Copy).await.is_err() {
-            return FAILURE_PAUSE;
+        let (started, before, number) = (self.clock.now(), backend.size(), backend.file_number());
+        if self.defragmenter.run(backend.same_format_options(), PinnedHistory::Copy).await.is_err()
+        {
+            return FAILURE_BACKOFF;
         }
         // Nothing is copied while a snapshot is being received.
-        if backend.number() == number {
+        if backend.file_number() == number {
             return self.config.election_timeout;
         }
         let [before, after] = [before, backend.size()].map(humanize_bytes);
         let text = format!("defragmented its database from {before} to {after}");
         journal::record(&*self.platform, Action::Defragment, text);
-        self.clock.since(begun).max(self.config.heartbeat_interval)
+        self.clock.since(started).max(self.config.heartbeat_interval)
     }
 
-    /// A silent member that returns full raises the alarm again at the next write.
+    /// On the leader: disarms NOSPACE once all responding members have space. If an unresponsive
+    /// member comes back full, it raises the alarm again at the next write.
     pub(super) async fn disarm_no_space(&self, proposer: &dyn Propose) {
         loop {
             self.runtime.sleep(self.config.election_timeout).await;
-            let (role, alarms) = (self.leadership.role(), self.alarms.list(AlarmType::Nospace));
+            let (role, alarms) = (self.leader_state.role(), self.alarms.list(AlarmType::Nospace));
             let is_manual = self.quota.is_alarm_manual.load(Ordering::Relaxed);
-            if !role.is_leader
-                || alarms.is_empty()
-                || is_manual
-                || !self.has_room_everywhere().await
-            {
+            if !role.is_leader || alarms.is_empty() || is_manual || !self.all_have_space().await {
                 continue;
             }
             for AlarmMember { member_id, alarm } in alarms {
@@ -230,14 +235,14 @@ impl SpaceKeeper {
         }
     }
 
-    /// Whether the members that answer are a majority, and all well below their quotas.
-    async fn has_room_everywhere(&self) -> bool {
-        let mut answers = self.others_space().await;
+    /// Whether the responding members are a majority, and all well below their quotas.
+    async fn all_have_space(&self) -> bool {
+        let mut statuses = self.peer_space().await;
         let voters = self.members.list().into_iter().filter(|member| !member.is_learner);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
-        answers.push((self.own_id, self.own_space()));
-        answers.iter().all(|(_, space)| space.has_room)
-            && answers.iter().filter(|(id, _)| voters.contains(id)).count() > voters.len() / 2
+        statuses.push((self.own_id, self.local_space()));
+        statuses.iter().all(|(_, space)| space.has_room)
+            && statuses.iter().filter(|(id, _)| voters.contains(id)).count() > voters.len() / 2
     }
 }
 
@@ -246,19 +251,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_defragmentation_is_due_near_the_quota_or_if_it_frees_much() {
+    fn defragmentation_is_due_near_the_quota_or_for_a_large_gain() {
         for (size, in_use, has_alarm, expected) in [
             (60, 1, false, None),
             (700, 400, false, None),
-            (700, 300, false, Some(Reason::Routine)),
-            (850, 700, false, Some(Reason::Quota)),
+            (700, 300, false, Some(DefragReason::Routine)),
+            (850, 700, false, Some(DefragReason::Quota)),
             (850, 790, false, None),
-            (850, 790, true, Some(Reason::Quota)),
+            (850, 790, true, Some(DefragReason::Quota)),
             (1_000, 950, true, None),
         ] {
-            let usage =
-                Usage { size: size << 20, in_use: in_use << 20, quota: 1_000 << 20, has_alarm };
-            assert_eq!(usage.reason(), expected, "{size} {in_use} {has_alarm}");
+            let usage = SpaceUsage {
+                size: size << 20,
+                in_use: in_use << 20,
+                quota: 1_000 << 20,
+                has_alarm,
+            };
+            assert_eq!(usage.defrag_reason(), expected, "{size} {in_use} {has_alarm}");
         }
     }
 }

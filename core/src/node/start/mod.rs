@@ -1,7 +1,7 @@
-//! Starts a node: opens and checks its files, and connects its parts.
+//! Starts a node: opens and validates its files, and wires up its components.
 //!
-//! A start can be refused until the log is open. Before that, it stores neither an identity nor a
-//! vote, so the operator can correct the flags and start again.
+//! Startup can fail at any point until the log is open. Until then it stores neither an identity
+//! nor a vote, so the operator can correct the flags and start again.
 
 mod spawn;
 
@@ -11,52 +11,52 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use crate::api::etcdserverpb::Member;
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::backend::{Backend, DefragmentError};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::limits::CATCHUP_LOG_BYTES;
-use crate::mvcc::{Loaded, Store};
+use crate::mvcc::{LoadedKeySpace, Store};
 use crate::node::Node;
-use crate::node::bootstrap::{self, Bootstrap, Directory, leader_lease};
+use crate::node::bootstrap::{self, Bootstrap, DirectoryStatus, leader_lease};
 use crate::node::config::NodeConfig;
 use crate::node::divergence::{
-    ComparingTransport, Comparison, ComparisonHost, Newness, REPLACE_FILE,
+    DetectorHost, DivergenceDetector, DivergenceTransport, REPLACE_FILE, WipeStatus,
 };
 use crate::node::failure::stop::{Spawner, StopReason, StopSignal};
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::{Handles, LostCluster};
-use crate::node::leader::state::Leadership;
-use crate::node::leader::transfer::HandOver;
-use crate::node::repair::{MemberFile, MissingState, Source, StartError};
+use crate::node::leader::state::LeaderState;
+use crate::node::leader::transfer::LeaderTransfer;
+use crate::node::repair::{MemberFile, MissingState, RepairServer, StartError};
 use crate::node::response::budget::ResponseBudget;
-use crate::node::space::{Defragmenter, Retention, SpaceKeeper};
+use crate::node::space::{Defragmenter, HistoryRetention, SpaceReclaimer};
 use crate::platform::{Clock, Platform, Runtime, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
-    Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplies, StateMachine,
-    StateMachineShared, force_single_voter, runtime,
+    Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplyLogger, StateMachine,
+    StateMachineContext, force_single_voter, runtime,
 };
 use crate::trace::Event;
 use crate::watch::WatchOptions;
 
-/// A member's files, once they are known to belong together.
-struct Opened {
+/// A member's open files, once they are verified to belong together.
+struct OpenedStorage {
     start: Bootstrap,
-    state: Arc<Applier>,
+    state: Arc<ReplicatedState>,
     log: LogStore,
-    shared: Arc<StateMachineShared>,
-    healing: Arc<Healing>,
+    shared: Arc<StateMachineContext>,
+    failure_policy: Arc<StorageFailurePolicy>,
     stop: Arc<StopSignal>,
     former_promise: Option<Duration>,
     runtime: Runtime,
 }
 
 impl Node {
-    /// Opens the member's data, or makes it, and starts its Raft group and tasks. `R` is tokio in
+    /// Opens the member's data, or creates it, and starts its Raft group and tasks. `R` is tokio in
     /// the server, and the step executor in all other hosts.
     pub async fn start<R: AsyncRuntime>(
         config: NodeConfig,
@@ -65,28 +65,31 @@ impl Node {
         let disk = platform.disk();
         let is_empty = disk.list().is_ok_and(|names| names.is_empty());
         let opened = open::<R>(&config, &platform).await;
-        if opened.is_err() && is_empty && !crate::wal::is_on(&*disk)? {
+        if opened.is_err() && is_empty && !crate::wal::exists_on(&*disk)? {
             Backend::remove_first(&*disk)?;
         }
-        let opened: Opened = opened?;
-        let Opened { start, state, log, shared, healing, stop, former_promise, .. } = &opened;
+        let opened: OpenedStorage = opened?;
+        let OpenedStorage {
+            start, state, log, shared, failure_policy, stop, former_promise, ..
+        } = &opened;
         let members = &state.members;
         let forced =
             config.force_new_cluster && force_new_cluster::<R>(log, start, &state.backend).await?;
-        let comparison = Arc::new(opened.comparison(&config, &platform, forced));
-        let seeds = if forced { seed_alone(&config, start.identity, members) } else { Vec::new() };
-        let below = platform.transport();
+        let divergence = Arc::new(opened.divergence_detector(&config, &platform, forced));
+        let seeds =
+            if forced { seed_sole_member(&config, start.identity, members) } else { Vec::new() };
+        let inner = platform.transport();
         let transport: Arc<dyn Transport> = match config.trusts_disks {
-            true => below,
-            false => Arc::new(ComparingTransport { comparison: comparison.clone(), below }),
+            true => inner,
+            false => Arc::new(DivergenceTransport { detector: divergence.clone(), inner }),
         };
-        let reported = healing.clone();
+        let reported = failure_policy.clone();
         let host = ConsensusHost {
             members: members.clone(),
             transport: transport.clone(),
-            own: start.identity,
+            identity: start.identity,
             on_removed: removed_handler(stop),
-            on_damage: Arc::new(move |fatal| _ = reported.report(fatal)),
+            on_corruption: Arc::new(move |fatal| _ = reported.report(fatal)),
             snapshot_reader: config.streams_catch_up.then(|| shared.worker.clone()),
             meters: shared.meters.clone(),
             clock: shared.clock.clone(),
@@ -98,21 +101,26 @@ impl Node {
             StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
         let options = consensus_options(&config, *former_promise);
         let consensus = Consensus::<R>::start(host, options, log.clone(), machine).await?;
-        if !start.form.is_empty() {
-            consensus.initialize(start.form.clone()).await?;
+        if !start.initial_voters.is_empty() {
+            consensus.initialize(start.initial_voters.clone()).await?;
         }
         shared.command_ids.begin_at(platform.random());
         let former_promise = *former_promise;
         let lost_cluster = Arc::new(LostCluster { has_members: AtomicBool::new(forced), seeds });
-        let parts = Parts { consensus: Arc::new(consensus), comparison, transport, lost_cluster };
+        let parts = ClusterComponents {
+            consensus: Arc::new(consensus),
+            divergence,
+            transport,
+            lost_cluster,
+        };
         let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
-        node.begin().await;
+        node.start_tasks().await;
         leader_lease::shorten(&node.handles, former_promise);
         Ok(node)
     }
 
-    /// Starts the node's own tasks. A single voter elects itself at once.
-    async fn begin(&self) {
+    /// Spawns the node's background tasks. A single voter elects itself immediately.
+    async fn start_tasks(&self) {
         let Handles { identity, state, consensus, shared, trace, .. } = &self.handles;
         trace.emit(|| Event::Started {
             member: identity.member_id,
@@ -126,10 +134,10 @@ impl Node {
     }
 }
 
-/// What a start makes after it has opened the files.
-struct Parts {
+/// The components that startup creates after it has opened the files.
+struct ClusterComponents {
     consensus: Arc<dyn RaftGroup>,
-    comparison: Arc<Comparison>,
+    divergence: Arc<DivergenceDetector>,
     transport: Arc<dyn Transport>,
     lost_cluster: Arc<LostCluster>,
 }
@@ -137,32 +145,32 @@ struct Parts {
 async fn open<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
-) -> Result<Opened, StartError> {
+) -> Result<OpenedStorage, StartError> {
     let disk = platform.disk();
-    let (clock, runtime) = (Clock::of(platform), runtime::<R>());
+    let (clock, runtime) = (Clock::from_platform(platform), runtime::<R>());
     let stop = Arc::new(StopSignal::default());
     let backend = open_backend(config, platform)?;
-    let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
+    let members = Arc::new(Members::open_with_protocol(backend.clone(), config.newest_protocol)?);
     let start =
         bootstrap::bootstrap(runtime, config, &**platform, &clock, &backend, &members).await?;
-    let file = || MemberFile::of(start.identity, &backend, &members);
-    // A member that still has its log can apply it again.
-    if start.directory == Directory::Wiped && !crate::wal::is_on(&*disk)? {
+    let file = || MemberFile::from_backend(start.identity, &backend, &members);
+    // A member that still has its log can replay it.
+    if start.directory == DirectoryStatus::Wiped && !crate::wal::exists_on(&*disk)? {
         return Err(MissingState::wiped(file()?));
     }
     let is_to_be_replaced = disk.open(REPLACE_FILE, false).is_ok();
     if is_to_be_replaced && !config.force_new_cluster {
         return Err(MissingState::requested(file()?));
     }
-    let healing = Healing::new(config, platform, &members, &stop);
-    // A repair at this start needs the file. An existing one is replaced only when the log has
-    // shown that the database is this member's.
-    let is_own = start.directory == Directory::Own;
+    let failure_policy = StorageFailurePolicy::new(config, platform, &members, &stop);
+    // A repair during this startup needs the member file. An existing file is replaced only after
+    // the log has shown that the database is this member's.
+    let is_own = start.directory == DirectoryStatus::Initialized;
     if config.self_healing && is_own && MemberFile::load(&*disk).is_none() {
         file()?.store(&members, &*disk)?;
     }
-    let state = Arc::new(open_applier(config, &**platform, &backend, &members)?);
-    let shared = Arc::new(shared(config, platform, &healing));
+    let state = Arc::new(open_replicated_state(config, &**platform, &backend, &members)?);
+    let shared = Arc::new(shared(config, platform, &failure_policy));
     let log = open_log::<R>(config, platform, &shared, &start, &state).await?;
 
     let former_promise = start.store(config, &backend)?;
@@ -171,34 +179,34 @@ async fn open<R: AsyncRuntime>(
         disk.remove(REPLACE_FILE).map_err(failed)?;
     }
     if config.self_healing {
-        log.keep_end_file()?;
+        log.enable_end_file()?;
         file()?.store(&members, &*disk)?;
     }
     backend.remove_older()?;
     log.enter_first_term(&backend).await?;
-    Ok(Opened { start, state, log, shared, healing, stop, former_promise, runtime })
+    Ok(OpenedStorage { start, state, log, shared, failure_policy, stop, former_promise, runtime })
 }
 
-impl Opened {
-    fn comparison(
+impl OpenedStorage {
+    fn divergence_detector(
         &self,
         config: &NodeConfig,
         platform: &Arc<dyn Platform>,
         is_forced: bool,
-    ) -> Comparison {
+    ) -> DivergenceDetector {
         let own = self.start.identity;
         let listed = self.state.members.list().into_iter().map(|member| member.id);
         let lost: BTreeSet<u64> = listed.filter(|id| *id != own.member_id).collect();
-        let is_new = self.start.directory == Directory::Empty && self.log.is_new();
-        Comparison::new(ComparisonHost {
+        let is_new = self.start.directory == DirectoryStatus::Empty && self.log.is_new();
+        DivergenceDetector::new(DetectorHost {
             runtime: self.runtime,
             own,
             members: self.state.members.clone(),
             lineage: self.state.lineage.clone(),
             platform: platform.clone(),
             election_timeout: config.election_timeout,
-            lost: is_forced.then_some(lost),
-            newness: if is_new { Newness::New } else { Newness::HasData },
+            lost_members: is_forced.then_some(lost),
+            wipe_status: if is_new { WipeStatus::New } else { WipeStatus::HasData },
         })
     }
 
@@ -206,21 +214,21 @@ impl Opened {
         self,
         config: Arc<NodeConfig>,
         platform: Arc<dyn Platform>,
-        Parts { consensus, comparison, transport, lost_cluster }: Parts,
+        ClusterComponents { consensus, divergence, transport, lost_cluster }: ClusterComponents,
     ) -> Handles {
-        let leadership = Arc::new(Leadership::default());
-        let space = self.space_keeper(&config, &platform, &leadership, &transport);
-        let Opened { start, state, log, shared, healing, stop, runtime, .. } = self;
-        let hand_over = HandOver {
+        let leader_state = Arc::new(LeaderState::default());
+        let space = self.space_keeper(&config, &platform, &leader_state, &transport);
+        let OpenedStorage { start, state, log, shared, failure_policy, stop, runtime, .. } = self;
+        let leader_transfer = LeaderTransfer {
             runtime,
             own_id: start.identity.member_id,
             consensus: consensus.clone(),
-            leadership: leadership.clone(),
+            leader_state: leader_state.clone(),
             clock: shared.clock.clone(),
             election_timeout: config.election_timeout,
         };
-        let source = Source {
-            healing: healing.clone(),
+        let source = RepairServer {
+            failure_policy: failure_policy.clone(),
             backend: state.backend.clone(),
             alarms: state.alarms.clone(),
             shared: shared.clone(),
@@ -235,20 +243,20 @@ impl Opened {
             clock: shared.clock.clone(),
             trace: platform.trace(),
             spawner: Spawner { runtime, stop: stop.clone() },
-            hand_over: Arc::new(hand_over),
+            leader_transfer: Arc::new(leader_transfer),
             state,
             lost_cluster,
-            leadership,
+            leader_state,
             platform,
             transport,
             config,
             consensus,
             log,
             shared,
-            healing,
-            source: Arc::new(source),
+            failure_policy,
+            repair_server: Arc::new(source),
             space: Arc::new(space),
-            comparison,
+            divergence,
             stop,
         }
     }
@@ -257,10 +265,10 @@ impl Opened {
         &self,
         config: &Arc<NodeConfig>,
         platform: &Arc<dyn Platform>,
-        leadership: &Arc<Leadership>,
+        leader_state: &Arc<LeaderState>,
         transport: &Arc<dyn Transport>,
-    ) -> SpaceKeeper {
-        let retention = Retention {
+    ) -> SpaceReclaimer {
+        let retention = HistoryRetention {
             store: self.state.store.clone(),
             hub: self.state.hub.clone(),
             backend: self.state.backend.clone(),
@@ -276,24 +284,24 @@ impl Opened {
             backend: self.state.backend.clone(),
             store: self.state.store.clone(),
             worker: self.shared.worker.clone(),
-            healing: self.healing.clone(),
+            failure_policy: self.failure_policy.clone(),
             stop: self.stop.clone(),
             meters: self.shared.meters.clone(),
             clock: self.shared.clock.clone(),
         };
-        SpaceKeeper {
+        SpaceReclaimer {
             runtime: self.runtime,
             own_id: self.start.identity.member_id,
             defragmenter,
             quota: self.state.quota.clone(),
             alarms: self.state.alarms.clone(),
             members: self.state.members.clone(),
-            leadership: leadership.clone(),
+            leader_state: leader_state.clone(),
             transport: transport.clone(),
             platform: platform.clone(),
             clock: self.shared.clock.clone(),
             config: config.clone(),
-            turn: Default::default(),
+            claim: Default::default(),
         }
     }
 }
@@ -305,7 +313,7 @@ fn open_backend(config: &NodeConfig, platform: &Arc<dyn Platform>) -> Result<Arc
         file.check_files(config, platform.disk())?;
     }
     check_database(platform.disk(), &config.wal)?;
-    let backend = Arc::new(Backend::open_beside_older(platform.disk(), config.backend_options())?);
+    let backend = Arc::new(Backend::open_keeping_older(platform.disk(), config.backend_options())?);
     if config.bootstrap_defrag_threshold > 0 {
         Store::finish_compaction(&backend)?;
         defragment_at_start(&backend, config.bootstrap_defrag_threshold)?;
@@ -340,12 +348,12 @@ fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
 }
 
 /// Opens the state in the backend. Fails if a newer release may have written it.
-fn open_applier(
+fn open_replicated_state(
     config: &NodeConfig,
     platform: &dyn Platform,
     backend: &Arc<Backend>,
     members: &Arc<Members>,
-) -> Result<Applier, StartError> {
+) -> Result<ReplicatedState, StartError> {
     let quota = Quota::new(config.quota_backend_bytes);
     let watch = WatchOptions {
         max_request_bytes: config.max_request_bytes,
@@ -356,21 +364,23 @@ fn open_applier(
         largest_revision_events: config.limits.largest_revision_events,
         step_keys: config.limits.step_keys,
     };
-    let keys = match Loaded::of_checkpoint(&**backend, |part| platform.index_checkpoint(part))? {
+    let keys = match LoadedKeySpace::from_checkpoint(&**backend, |part| {
+        platform.index_checkpoint(part)
+    })? {
         Some(keys) => keys,
-        None => Loaded::of(&**backend)?,
+        None => LoadedKeySpace::load(&**backend)?,
     };
-    let applier = Applier::with_keys(keys, backend.clone(), members.clone(), quota, watch)?;
-    bootstrap::check_version(&applier.version)?;
-    Ok(applier)
+    let state = ReplicatedState::with_keys(keys, backend.clone(), members.clone(), quota, watch)?;
+    bootstrap::check_version(&state.version)?;
+    Ok(state)
 }
 
 async fn open_log<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
-    shared: &StateMachineShared,
+    shared: &StateMachineContext,
     start: &Bootstrap,
-    Applier { backend, members, .. }: &Applier,
+    ReplicatedState { backend, members, .. }: &ReplicatedState,
 ) -> Result<LogStore, StartError> {
     let host = LogHost {
         disk: platform.disk(),
@@ -388,16 +398,20 @@ async fn open_log<R: AsyncRuntime>(
         cache_bytes,
         is_only_member: members.list().len() == 1,
         keeps_page_cache: config.backup_log_bytes > 0,
-        defers_won_votes: config.tolerates_slowness,
+        defers_committed_votes: config.tolerates_slowness,
         ..LogOptions::default()
     };
     // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that
     // was defragmented since.
     let is_overwritten = options.is_only_member
         && Backend::has_older(&*host.disk)?
-        && crate::wal::is_on(&*host.disk)?;
-    let log =
-        LogStore::open_beside(backend, host, options, config.force_new_cluster || is_overwritten)?;
+        && crate::wal::exists_on(&*host.disk)?;
+    let log = LogStore::open_for_backend(
+        backend,
+        host,
+        options,
+        config.force_new_cluster || is_overwritten,
+    )?;
     if is_overwritten && log.ends_before(backend)? {
         crate::log!(
             error,
@@ -409,7 +423,7 @@ async fn open_log<R: AsyncRuntime>(
     Ok(log)
 }
 
-/// Makes this member the only voter. Returns false if there is no log and no state to do that with.
+/// Makes this member the only voter. Returns false if it has neither a log nor any state.
 async fn force_new_cluster<R: AsyncRuntime>(
     log: &LogStore,
     start: &Bootstrap,
@@ -430,16 +444,19 @@ async fn force_new_cluster<R: AsyncRuntime>(
     Ok(forced)
 }
 
-/// Makes this member the only seed; returns the other initial members that the log has not
-/// recorded.
-fn seed_alone(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Vec<Member> {
+/// Seeds the member table with this member alone. Returns the other initial members that the log
+/// has not recorded.
+fn seed_sole_member(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Vec<Member> {
     let mut lost = members.unrecorded_seeds();
     lost.retain(|member| member.id != own.member_id);
-    members.seed(vec![bootstrap::member_alone(config, own, members)], true);
+    members.seed(vec![bootstrap::sole_member_record(config, own, members)], true);
     lost
 }
 
-fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> ConsensusOptions {
+fn consensus_options(
+    config: &NodeConfig,
+    previous_lease_promise: Option<Duration>,
+) -> ConsensusOptions {
     ConsensusOptions {
         commit_apply_gap: config.limits.commit_apply_gap,
         apply_backlog: config.limits.apply_backlog,
@@ -455,9 +472,9 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         snapshot_catchup_entries: config.snapshot_catchup_entries,
         keeps_log_for_lagging: config.keeps_log_for_lagging,
         pre_vote: config.pre_vote,
-        may_be_wiped: !config.bootstrap_patience.is_zero(),
+        may_be_wiped: !config.bootstrap_timeout.is_zero(),
         trusts_disks: config.trusts_disks,
-        former_promise,
+        previous_lease_promise,
         window_bytes: config.limits.replication_window_bytes,
         payload_entries: config.limits.payload_entries,
         separates_terms: config.limits.separates_terms,
@@ -479,19 +496,19 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
 fn shared(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
-    healing: &Arc<Healing>,
-) -> StateMachineShared {
-    let healing = healing.clone();
-    StateMachineShared {
+    failure_policy: &Arc<StorageFailurePolicy>,
+) -> StateMachineContext {
+    let failure_policy = failure_policy.clone();
+    StateMachineContext {
         applied: Default::default(),
         forwarded: Default::default(),
         command_ids: Default::default(),
         worker: platform.worker("backend"),
-        on_fatal: Arc::new(move |fatal| healing.fail(fatal)),
+        on_fatal: Arc::new(move |fatal| failure_policy.fail(fatal)),
         trace: platform.trace(),
-        slow: SlowApplies::new(config.warning_apply_duration),
+        slow: SlowApplyLogger::new(config.warning_apply_duration),
         meters: Arc::default(),
-        clock: Clock::of(platform),
+        clock: Clock::from_platform(platform),
     }
 }
 

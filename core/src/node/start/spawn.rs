@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use crate::node::Node;
-use crate::node::divergence::{Marks, Survey};
+use crate::node::divergence::{DivergenceResolver, HashScheduler};
 use crate::node::handles::Handles;
 use crate::node::peers::leader_reachability::LeaderLinkChecker;
-use crate::node::repair::{Healer, MemberFileKeeper, Scrubber};
+use crate::node::repair::{MemberFileUpdater, OnlineRepair, Scrubber};
 use crate::node::request_path::propose::Proposer;
 use crate::node::task::auto_compaction::AutoCompactor;
 use crate::node::task::flush::BackendFlusher;
-use crate::node::task::log_room::LogRoomGauge;
+use crate::node::task::log_space::LogSpaceGauge;
 use crate::node::task::membership::MembershipReconciler;
 use crate::node::task::protocol::ProtocolUpgrader;
 use crate::node::task::tokens::TokenExpirer;
 
 /// Starts all tasks on the calling runtime. Their order is part of the behaviour: on the step
-/// executor it decides which task runs first, and so the outcome of a stored seed.
+/// executor it decides which task runs first, and so the outcome of a run with a saved seed.
 pub(super) fn spawn_all(node: &Node) {
     let Node { handles, path, .. } = node;
     let spawner = &handles.spawner;
@@ -31,7 +31,7 @@ pub(super) fn spawn_all(node: &Node) {
     spawner.spawn(node.lease_expirer.clone().run());
     spawner.spawn(BackendFlusher::new(handles, &node.snapshot_receiver).run());
     spawner.spawn(node.compactor.clone().run());
-    spawner.spawn(path.reader.clone().confirm_reads());
+    spawner.spawn(path.read_index.clone().confirm_reads());
     spawner.spawn(path.forwarder.clone().forward_batches());
     spawner.spawn(node.quota_guard.clone().watch_quota());
     spawner.spawn(MembershipReconciler::new(handles, path).run());
@@ -41,69 +41,73 @@ pub(super) fn spawn_all(node: &Node) {
     let checker = &node.corruption_checker;
     spawner.spawn(checker.clone().check_corruption_periodically());
     spawner.spawn(checker.clone().check_compact_hashes());
-    spawner.spawn(node.versions.clone().follow_versions());
+    spawner.spawn(node.versions.clone().monitor_versions());
     spawner.spawn(node.versions.clone().finish_downgrades());
     spawner.spawn(ProtocolUpgrader::new(handles, path).run());
     spawner.spawn(path.prober.clone().run());
     spawner.spawn(node.commit_monitor.clone().run());
     if handles.config.self_healing {
-        spawn_healing(handles, path.proposer.clone());
+        spawn_self_healing(handles, path.proposer.clone());
     }
-    spawn_comparison(handles, path.proposer.clone());
+    spawn_divergence_tasks(handles, path.proposer.clone());
 }
 
 fn spawn_raft(node: &Node) {
     let roles = node.role_monitor.clone();
     let Handles { consensus, spawner, .. } = &node.handles;
     let (platform, backup) = (node.handles.platform.clone(), node.backup.clone());
-    spawner.spawn_on(consensus, |it| async move { it.lead(&|| roles.take_role(it.role())).await });
-    spawner.spawn_on(consensus, |it| async move { it.hold_elections(&|| platform.random()).await });
+    spawner
+        .spawn_on(consensus, |it| async move { it.lead(&|| roles.update_role(it.role())).await });
+    spawner.spawn_on(
+        consensus,
+        |it| async move { it.run_election_timer(&|| platform.random()).await },
+    );
     spawner.spawn_on(consensus, |it| async move { it.compare_logs().await });
-    let room = LogRoomGauge::new(&node.handles);
+    let log_space = LogSpaceGauge::new(&node.handles);
     spawner.spawn_on(consensus, |it| async move {
-        it.purge_log(&|| backup.backup_backlog(), &|| room.measure()).await;
+        it.purge_log(&|| backup.backup_backlog(), &|| log_space.measure()).await;
     });
 }
 
-fn spawn_healing(handles: &Handles, proposer: Arc<Proposer>) {
-    let member_file = MemberFileKeeper {
+fn spawn_self_healing(handles: &Handles, proposer: Arc<Proposer>) {
+    let member_file = MemberFileUpdater {
         runtime: handles.runtime,
         identity: handles.identity,
         backend: handles.state.backend.clone(),
         members: handles.state.members.clone(),
         worker: handles.shared.worker.clone(),
-        healing: handles.healing.clone(),
+        failure_policy: handles.failure_policy.clone(),
         interval: handles.config.election_timeout,
     };
-    let healer = Healer {
+    let online_repair = OnlineRepair {
         runtime: handles.runtime,
-        healing: handles.healing.clone(),
+        failure_policy: handles.failure_policy.clone(),
         member_file: member_file.clone(),
         defragmenter: handles.space.defragmenter.clone(),
-        hand_over: handles.hand_over.clone(),
+        leader_transfer: handles.leader_transfer.clone(),
         log: handles.log.clone(),
         config: handles.config.clone(),
     };
     let scrubber = Scrubber {
         runtime: handles.runtime,
-        healing: handles.healing.clone(),
+        failure_policy: handles.failure_policy.clone(),
         backend: handles.state.backend.clone(),
         log: handles.log.clone(),
         worker: handles.shared.worker.clone(),
         config: handles.config.clone(),
     };
     let spawner = &handles.spawner;
-    spawner.spawn(async move { healer.run().await });
+    spawner.spawn(async move { online_repair.run().await });
     spawner.spawn(async move { scrubber.run().await });
     spawner.spawn(async move { member_file.run().await });
     spawner.spawn_on(&handles.space, |it| async move { it.defragment_when_due().await });
     spawner.spawn_on(&handles.space, |it| async move { it.disarm_no_space(&*proposer).await });
 }
 
-fn spawn_comparison(handles: &Handles, proposer: Arc<Proposer>) {
-    let survey = Survey {
+fn spawn_divergence_tasks(handles: &Handles, proposer: Arc<Proposer>) {
+    let resolver = DivergenceResolver {
         runtime: handles.runtime,
-        comparison: handles.comparison.clone(),
+        detector: handles.divergence.clone(),
         transport: handles.transport.clone(),
         backend: handles.state.backend.clone(),
         worker: handles.shared.worker.clone(),
@@ -112,18 +116,20 @@ fn spawn_comparison(handles: &Handles, proposer: Arc<Proposer>) {
         stop: handles.stop.clone(),
         election_timeout: handles.config.election_timeout,
     };
-    let marks = Arc::new(Marks {
+    let hash_scheduler = Arc::new(HashScheduler {
         runtime: handles.runtime,
-        comparison: handles.comparison.clone(),
-        leadership: handles.leadership.clone(),
-        healing: handles.healing.clone(),
+        detector: handles.divergence.clone(),
+        leader_state: handles.leader_state.clone(),
+        failure_policy: handles.failure_policy.clone(),
         store: handles.state.store.clone(),
         worker: handles.shared.worker.clone(),
         election_timeout: handles.config.election_timeout,
         interval: handles.config.compare_interval,
     });
     let spawner = &handles.spawner;
-    spawner.spawn_on(&handles.healing, |healing| async move { healing.fail(survey.run().await) });
-    spawner.spawn_on(&marks, |it| async move { it.propose(&*proposer).await });
-    spawner.spawn(async move { marks.hash().await });
+    spawner.spawn_on(&handles.failure_policy, |failure_policy| async move {
+        failure_policy.fail(resolver.run().await)
+    });
+    spawner.spawn_on(&hash_scheduler, |it| async move { it.propose_checkpoints(&*proposer).await });
+    spawner.spawn(async move { hash_scheduler.hash_at_checkpoints().await });
 }

@@ -3,12 +3,12 @@
 //! Both schedules take the time and the revision as arguments, so that tests need not wait. They
 //! are etcd's:
 //!
-//! * *periodic*, retention `d`: the revision is noted every tenth of `d` (of an hour, if `d` is
+//! * *periodic*, retention `d`: the revision is sampled every tenth of `d` (of an hour, if `d` is
 //!   longer). The first compaction comes after `d`, the next ones every `d` or every hour,
-//!   whichever is shorter, each to the revision noted `d` before.
+//!   whichever is shorter, each to the revision sampled `d` earlier.
 //! * *revision*, retention `n`: every five minutes to the `n`th revision before the current one.
 //!
-//! Only the leader compacts. Every member notes revisions, so that a new leader can continue at
+//! Only the leader compacts. Every member samples revisions, so that a new leader can continue at
 //! once.
 
 use std::collections::VecDeque;
@@ -22,62 +22,68 @@ use crate::error::Error;
 use crate::mvcc::Store;
 use crate::node::config::{AutoCompaction, NodeConfig};
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
-use crate::node::space::SpaceKeeper;
+use crate::node::space::SpaceReclaimer;
 use crate::platform::{Clock, Runtime};
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// Notes taken within the shorter of the retention and an hour.
-const NOTES_PER_INTERVAL: u32 = 10;
+/// The number of revision samples per retention period, or per hour if that is shorter.
+const SAMPLES_PER_INTERVAL: u32 = 10;
 /// How often the revision mode compacts (etcd: `revInterval`).
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The schedule of one mode.
+/// The compaction schedule of the periodic or revision mode.
 #[derive(Debug)]
-struct Schedule {
+struct CompactionSchedule {
     mode: AutoCompaction,
-    /// Periodic mode: the revisions noted during one retention, the oldest first.
-    notes: VecDeque<i64>,
+    /// Periodic mode: the revisions sampled during one retention period, oldest first.
+    samples: VecDeque<i64>,
     /// How long after `last_success` the next compaction is due.
     wait: Duration,
     last_success: Duration,
     last_revision: i64,
 }
 
-impl Schedule {
-    fn new(mode: AutoCompaction, now: Duration) -> Schedule {
+impl CompactionSchedule {
+    fn new(mode: AutoCompaction, now: Duration) -> CompactionSchedule {
         let wait = match mode {
             AutoCompaction::Periodic(retention) => retention,
             _ => REVISION_INTERVAL,
         };
-        Schedule { mode, notes: VecDeque::new(), wait, last_success: now, last_revision: 0 }
+        CompactionSchedule {
+            mode,
+            samples: VecDeque::new(),
+            wait,
+            last_success: now,
+            last_revision: 0,
+        }
     }
 
-    /// How long to wait before each call of [`Schedule::due`].
+    /// How long to wait before each call of [`CompactionSchedule::due_revision`].
     fn interval(&self) -> Duration {
         match self.mode {
-            AutoCompaction::Periodic(retention) => retention.min(HOUR) / NOTES_PER_INTERVAL,
+            AutoCompaction::Periodic(retention) => retention.min(HOUR) / SAMPLES_PER_INTERVAL,
             _ => REVISION_INTERVAL,
         }
     }
 
-    /// Notes the current revision. Called before each wait.
-    fn note(&mut self, revision: i64) {
+    /// Samples the current revision. Called before each wait.
+    fn sample(&mut self, revision: i64) {
         let AutoCompaction::Periodic(retention) = self.mode else { return };
         let kept = retention.as_nanos() / self.interval().as_nanos().max(1) + 1;
-        self.notes.push_back(revision);
-        while self.notes.len() as u128 > kept {
-            self.notes.pop_front();
+        self.samples.push_back(revision);
+        while self.samples.len() as u128 > kept {
+            self.samples.pop_front();
         }
     }
 
     /// The revision to compact to, if a compaction is due. Called after each wait.
-    fn due(&self, now: Duration, current: i64) -> Option<i64> {
+    fn due_revision(&self, now: Duration, current: i64) -> Option<i64> {
         let (revision, waited) = match self.mode {
             AutoCompaction::Periodic(_) => {
-                (*self.notes.front()?, now.saturating_sub(self.last_success) >= self.wait)
+                (*self.samples.front()?, now.saturating_sub(self.last_success) >= self.wait)
             }
             AutoCompaction::Revision(retention) => (current - retention, true),
             AutoCompaction::Space(_) => return None,
@@ -86,7 +92,7 @@ impl Schedule {
     }
 
     /// Records that `revision` is compacted, by this schedule or by another request.
-    fn done(&mut self, now: Duration, revision: i64) {
+    fn record_compaction(&mut self, now: Duration, revision: i64) {
         if let AutoCompaction::Periodic(retention) = self.mode {
             self.wait = retention.min(HOUR);
         }
@@ -102,8 +108,8 @@ pub(in crate::node) struct AutoCompactor {
     config: Arc<NodeConfig>,
     runtime: Runtime,
     clock: Clock,
-    leadership: Arc<Leadership>,
-    space: Arc<SpaceKeeper>,
+    leader_state: Arc<LeaderState>,
+    space: Arc<SpaceReclaimer>,
 }
 
 impl AutoCompactor {
@@ -114,7 +120,7 @@ impl AutoCompactor {
             config: handles.config.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             space: handles.space.clone(),
         })
     }
@@ -124,22 +130,22 @@ impl AutoCompactor {
         if let AutoCompaction::Space(retention) = mode {
             return self.space.compact(retention, &*self.proposer).await;
         }
-        let mut schedule = Schedule::new(mode, self.clock.now());
+        let mut schedule = CompactionSchedule::new(mode, self.clock.now());
         loop {
-            schedule.note(self.store.current_revision());
+            schedule.sample(self.store.current_revision());
             self.runtime.sleep(schedule.interval()).await;
-            if !self.leadership.role().is_leader {
+            if !self.leader_state.role().is_leader {
                 continue;
             }
             let current = self.store.current_revision();
-            let Some(revision) = schedule.due(self.clock.now(), current) else {
+            let Some(revision) = schedule.due_revision(self.clock.now(), current) else {
                 continue;
             };
             self.compact_now(&mut schedule, revision).await;
         }
     }
 
-    async fn compact_now(&self, schedule: &mut Schedule, revision: i64) {
+    async fn compact_now(&self, schedule: &mut CompactionSchedule, revision: i64) {
         let begin = self.clock.now();
         let mode = match schedule.mode {
             AutoCompaction::Periodic(_) => "periodic",
@@ -153,10 +159,10 @@ impl AutoCompactor {
         let took = format!("{:?}", now.saturating_sub(begin));
         match compacted {
             Ok(_) | Err(Error::Compacted) => {
-                schedule.done(now, revision);
+                schedule.record_compaction(now, revision);
                 crate::log!(info, revision, took, "completed auto {mode} compaction");
             }
-            // The loop tries again after the next interval.
+            // The loop retries after the next interval.
             Err(error) => {
                 crate::log!(warn, revision, %error, "failed auto {mode} compaction");
             }
@@ -173,14 +179,14 @@ mod tests {
     fn run(mode: AutoCompaction, hours: u64) -> Vec<(u64, i64)> {
         let minutes = |time: Duration| time.as_secs() / 60;
         let revision = |time| minutes(time) as i64 + 1;
-        let mut schedule = Schedule::new(mode, Duration::ZERO);
+        let mut schedule = CompactionSchedule::new(mode, Duration::ZERO);
         let mut now = Duration::ZERO;
         let mut compacted = Vec::new();
         while now < HOUR * hours as u32 {
-            schedule.note(revision(now));
+            schedule.sample(revision(now));
             now += schedule.interval();
-            if let Some(to) = schedule.due(now, revision(now)) {
-                schedule.done(now, to);
+            if let Some(to) = schedule.due_revision(now, revision(now)) {
+                schedule.record_compaction(now, to);
                 compacted.push((minutes(now), to));
             }
         }
@@ -188,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn cmp_06_periodic_compaction_keeps_a_retention_and_comes_every_retention() {
+    fn cmp_06_periodic_compaction_runs_once_per_retention_period() {
         let half_hour = AutoCompaction::Periodic(Duration::from_secs(1800));
         assert_eq!(run(half_hour, 2), [(30, 1), (60, 28), (90, 58), (120, 88)]);
     }
@@ -205,22 +211,22 @@ mod tests {
     }
 
     #[test]
-    fn cmp_06_revision_compaction_comes_every_five_minutes() {
+    fn cmp_06_revision_compaction_runs_every_five_minutes() {
         let compacted = run(AutoCompaction::Revision(100), 2);
         assert_eq!(compacted.first(), Some(&(100, 1)));
         assert!(compacted.iter().all(|(at, revision)| at % 5 == 0 && *revision == *at as i64 - 99));
     }
 
     #[test]
-    fn cmp_06_a_failed_compaction_is_repeated_after_the_next_interval() {
-        let mut schedule = Schedule::new(AutoCompaction::Periodic(HOUR), Duration::ZERO);
+    fn cmp_06_a_failed_compaction_is_retried_after_the_next_interval() {
+        let mut schedule = CompactionSchedule::new(AutoCompaction::Periodic(HOUR), Duration::ZERO);
         for _ in 0..20 {
-            schedule.note(5);
+            schedule.sample(5);
         }
-        assert_eq!(schedule.due(HOUR - Duration::from_secs(1), 9), None);
-        assert_eq!(schedule.due(HOUR, 9), Some(5));
-        assert_eq!(schedule.due(HOUR + schedule.interval(), 9), Some(5));
-        schedule.done(HOUR + schedule.interval(), 5);
-        assert_eq!(schedule.due(HOUR * 9, 9), None, "nothing was written since");
+        assert_eq!(schedule.due_revision(HOUR - Duration::from_secs(1), 9), None);
+        assert_eq!(schedule.due_revision(HOUR, 9), Some(5));
+        assert_eq!(schedule.due_revision(HOUR + schedule.interval(), 9), Some(5));
+        schedule.record_compaction(HOUR + schedule.interval(), 5);
+        assert_eq!(schedule.due_revision(HOUR * 9, 9), None, "nothing was written since");
     }
 }

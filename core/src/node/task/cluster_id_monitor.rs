@@ -1,9 +1,11 @@
-//! Keeps a member from serving after its cluster was restored without it, or to another point.
+//! Keeps a member from serving after its cluster was restored without it, or to another point in
+//! time.
 //!
-//! The restored cluster has another ID, so its members reject this one. It could never find a
-//! leader, but would answer serializable reads and watches with the wrong data. A member that has
-//! had a leader exits once most voters have moved on. One that was just restored may be the first,
-//! so it only rejects clients, as every member does when half of the voters are foreign.
+//! The restored cluster has another ID, so its members reject this one. This member could never
+//! find a leader, but would serve serializable reads and watches from the wrong data. A member that
+//! has had a leader exits once most voters belong to the other cluster. A member that was just
+//! restored may be the first of the new cluster, so it only rejects clients, as every member does
+//! when half of the voters have another cluster ID.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,14 +19,14 @@ use crate::backend::Backend;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
+use crate::node::divergence::DivergenceDetector;
 use crate::node::failure::stop::StopSignal;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
-use crate::platform::{Mismatch, Runtime, TransportError};
+use crate::platform::{PeerMismatch, Runtime, TransportError};
 use crate::raft::storage::snapshot::load_applied;
 use crate::watch::Hub;
 
@@ -35,7 +37,7 @@ pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, restore the
     it with --initial-cluster-state=existing; otherwise check --data-dir, --initial-cluster, \
     --initial-cluster-state and --initial-cluster-token";
 
-/// Asks the voters for their cluster while this member has no leader.
+/// Checks the voters' cluster IDs while this member has no leader.
 pub(in crate::node) struct ClusterIdMonitor {
     leader: Arc<LeaderTracker>,
     peers: Arc<PeerClient>,
@@ -45,8 +47,8 @@ pub(in crate::node) struct ClusterIdMonitor {
     identity: MemberIdentity,
     runtime: Runtime,
     stop: Arc<StopSignal>,
-    healing: Arc<Healing>,
-    comparison: Arc<Comparison>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    divergence: Arc<DivergenceDetector>,
     hub: Arc<Hub>,
 }
 
@@ -61,28 +63,29 @@ impl ClusterIdMonitor {
             identity: handles.identity,
             runtime: handles.runtime,
             stop: handles.stop.clone(),
-            healing: handles.healing.clone(),
-            comparison: handles.comparison.clone(),
+            failure_policy: handles.failure_policy.clone(),
+            divergence: handles.divergence.clone(),
             hub: handles.state.hub.clone(),
         })
     }
 
     /// Runs until the node stops.
     pub(in crate::node) async fn stop_if_superseded(&self) {
-        // After a start, Raft still names the leader from before it.
+        // After a restart, Raft still reports the leader from before the restart.
         let mut has_leader = false;
-        // The voters whose last response was from another cluster. Silence changes nothing.
+        // The voters whose last response had another cluster ID. A timeout leaves this set
+        // unchanged.
         let mut foreign = BTreeSet::new();
         while self.stop.reason().is_none() {
             let voters = self.members.voter_ids();
-            // An exit needs current evidence.
+            // Exiting requires fresh evidence, so earlier responses are discarded.
             let has_had_leader = has_leader || self.has_had_leader();
             foreign.retain(|id| !has_had_leader && voters.contains(id));
             if !has_leader {
-                self.ask(voters.iter().copied(), &mut foreign).await;
+                self.probe_voters(voters.iter().copied(), &mut foreign).await;
             }
             if has_had_leader && foreign.len() > voters.len() / 2 {
-                return self.healing.fail(Fatal::Incomplete(format!(
+                return self.failure_policy.fail(Fatal::Incomplete(format!(
                     "cluster ID mismatch: this member's data is of cluster {:x}, and most of its \
                      peers now belong to another one; {OTHER_CLUSTER_REMEDY}",
                     self.identity.cluster_id
@@ -97,14 +100,15 @@ impl ClusterIdMonitor {
         }
     }
 
-    /// False for a member that was just restored: it waits until its peers are restored too.
+    /// Whether this member has applied an entry from an elected leader. False right after a
+    /// restore, when it waits for its peers to be restored too.
     fn has_had_leader(&self) -> bool {
         let applied = load_applied(&self.backend);
         matches!(applied, Ok((Some(entry), _)) if entry.leader_id.term > 0)
     }
 
     fn reject_clients(&self, rejects: bool) {
-        match (self.comparison.is_superseded.swap(rejects, Ordering::AcqRel), rejects) {
+        match (self.divergence.is_superseded.swap(rejects, Ordering::AcqRel), rejects) {
             (false, true) => {
                 self.hub.wake_streams();
                 crate::log!(
@@ -119,7 +123,7 @@ impl ClusterIdMonitor {
         }
     }
 
-    async fn ask(&self, voters: impl Iterator<Item = u64>, foreign: &mut BTreeSet<u64>) {
+    async fn probe_voters(&self, voters: impl Iterator<Item = u64>, foreign: &mut BTreeSet<u64>) {
         let others = Vec::from_iter(voters.filter(|id| *id != self.identity.member_id));
         let call = |id: &u64| {
             self.peers.call_peer(
@@ -131,7 +135,9 @@ impl ClusterIdMonitor {
         for (id, response) in others.iter().zip(join_all(others.iter().map(call)).await) {
             match response {
                 Ok(_) => _ = foreign.remove(id),
-                Err(TransportError::Refused(Mismatch::Cluster { .. })) => _ = foreign.insert(*id),
+                Err(TransportError::Refused(PeerMismatch::Cluster { .. })) => {
+                    _ = foreign.insert(*id)
+                }
                 Err(_) => {}
             }
         }

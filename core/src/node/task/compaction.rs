@@ -7,18 +7,18 @@ use std::time::Duration;
 use crate::backend::Backend;
 use crate::error::{Error, Fatal};
 use crate::humanize::humanize_bytes;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::mvcc::{CompactionStep, Store};
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
-use crate::node::space::{HELD_PAUSE, Retention};
+use crate::node::space::{HistoryRetention, PINNED_RETRY_DELAY};
 use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
 
 /// Without a fixed interval, a compaction pauses for as long as it has spent deleting, within these
 /// limits. Timers are too coarse for shorter pauses, and a slow sync should not count twice.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 
 /// Runs the steps of a compaction on the backend's worker.
 pub(in crate::node) struct Compactor {
@@ -29,9 +29,9 @@ pub(in crate::node) struct Compactor {
     platform: Arc<dyn Platform>,
     runtime: Runtime,
     clock: Clock,
-    healing: Arc<Healing>,
-    meters: Arc<Meters>,
-    retention: Arc<Retention>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    meters: Arc<NodeMetrics>,
+    retention: Arc<HistoryRetention>,
     /// The newest revision whose compaction was reported as finished.
     reported: AtomicI64,
 }
@@ -46,7 +46,7 @@ impl Compactor {
             platform: handles.platform.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
-            healing: handles.healing.clone(),
+            failure_policy: handles.failure_policy.clone(),
             meters: handles.meters.clone(),
             retention: handles.space.defragmenter.retention.clone(),
             reported: AtomicI64::new(0),
@@ -60,35 +60,36 @@ impl Compactor {
         }
     }
 
-    /// Waits until this member's backend holds nothing that is compacted at this moment. CMP-02.
+    /// Waits until all revisions that are compacted at the time of the call are removed from this
+    /// member's backend. CMP-02.
     pub(in crate::node) async fn finish_compaction(&self) -> Result<(), Error> {
         let compact_revision = self.store.compact_revision();
         if !self.store.is_removing(compact_revision) {
             return Ok(());
         }
-        let begun = self.clock.now();
+        let started = self.clock.now();
         let mut worked = Duration::ZERO;
         while self.store.is_removing(compact_revision) {
             let (step, took) = self.step().await.map_err(|fatal| {
-                self.healing.fail(fatal);
+                self.failure_policy.fail(fatal);
                 Error::Stopped
             })?;
             let pause = match (step, self.config.compaction_sleep_interval) {
                 (CompactionStep::Scanning, _) | (CompactionStep::Finished, None) => continue,
-                (CompactionStep::Held, _) => HELD_PAUSE,
+                (CompactionStep::Blocked, _) => PINNED_RETRY_DELAY,
                 (_, Some(interval)) => interval,
-                (CompactionStep::Continues, None) => {
+                (CompactionStep::InProgress, None) => {
                     worked += took;
-                    if worked < SHORTEST_PAUSE {
+                    if worked < MIN_PAUSE {
                         continue;
                     }
-                    std::mem::take(&mut worked).min(LONGEST_PAUSE)
+                    std::mem::take(&mut worked).min(MAX_PAUSE)
                 }
             };
             self.runtime.sleep(pause).await;
         }
-        // Requests with `physical` wait here too, beside the task that does the work; only one of
-        // them reports.
+        // Requests with `physical` run this alongside the background task; only one of them
+        // reports.
         let reported = self.reported.fetch_max(compact_revision, Ordering::Relaxed);
         if reported >= compact_revision {
             return Ok(());
@@ -97,14 +98,14 @@ impl Compactor {
         crate::log!(
             info,
             compact_revision,
-            took = format!("{:?}", self.clock.since(begun)),
+            took = format!("{:?}", self.clock.since(started)),
             current_db_size_bytes = size,
             current_db_size = humanize_bytes(size),
             current_db_size_in_use_bytes = in_use,
             current_db_size_in_use = humanize_bytes(in_use),
             "finished scheduled compaction"
         );
-        self.meters.compaction_total.observe(millis(self.clock.since(begun)));
+        self.meters.compaction_total.observe(millis(self.clock.since(started)));
         self.meters.compaction_last.set(self.platform.unix_millis() / 1000);
         Ok(())
     }
@@ -117,7 +118,7 @@ impl Compactor {
         let step = move || {
             let start = clock.now();
             let step = retention.compact_step(batch)?;
-            if step != CompactionStep::Held {
+            if step != CompactionStep::Blocked {
                 if backend.pending_bytes() > backend.options().pending_bytes {
                     backend.flush()?;
                 }

@@ -1,16 +1,16 @@
-//! Corruption checks: members compare hashes of what they hold. MNT-03.
+//! Corruption checks: members compare hashes of their data. MNT-03.
 //!
 //! Four checks compare hashes with the peers', at different times and revisions:
 //!
-//! * *initial* (gate `InitialCorruptCheck`): before a member serves, at its own revision.
+//! * *initial* (feature gate `InitialCorruptCheck`): before a member serves, at its own revision.
 //! * *periodic* (`--corrupt-check-time`): the leader, at its own revision.
-//! * *compact* (gate `CompactHashCheck`): the leader, at the compact revision, whose hash cannot
-//!   change any more.
+//! * *compact* (feature gate `CompactHashCheck`): the leader, at the compact revision, whose hash
+//!   cannot change any more.
 //! * *takeover*: each member once, after it has imported etcd's files.
 //!
 //! A mismatch raises the alarm CORRUPT for each member in the minority, the leader included. From
-//! then on no member accepts writes, until an operator disarms the alarm. The checks of
-//! `node/divergence` need no flag, and raise no alarm.
+//! then on no member accepts writes, until an operator disarms the alarm. Divergence detection is
+//! separate: it needs no flag, and raises no alarm.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use futures_util::future::join_all;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmType, HashKvRequest, HashKvResponse};
@@ -30,52 +30,52 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
 use crate::mvcc::{HashKv, HashKvSteps, Store};
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
+use crate::node::divergence::DivergenceDetector;
 use crate::node::failure::stop::StopSignal;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::peers::client::PeerClient;
 use crate::node::repair::StartError;
 use crate::node::request_path::RequestPath;
-use crate::node::request_path::header::Headers;
+use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::propose::Proposer;
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::platform::{Runtime, in_steps};
-use crate::raft::StateMachineShared;
+use crate::raft::StateMachineContext;
 
-/// How long a peer may take to hash all that it holds.
+/// The timeout for a peer to hash all its data.
 const PEER_HASH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often the check after a takeover is made while a peer is behind or down.
+/// Maximum attempts of the check after a takeover, while a peer is lagging or down.
 const TAKEOVER_ATTEMPTS: usize = 3;
 
-/// The part of a peer's answer that the checks use.
+/// The fields of a peer's HashKV response that the checks use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PeerHash {
     member: u64,
     hash: u32,
-    /// The peer's revision when it answered.
+    /// The peer's revision when it responded.
     revision: i64,
     compact_revision: i64,
 }
 
 /// Hashes this member's data, and compares it with the peers'.
 pub struct CorruptionChecker {
-    headers: Arc<Headers>,
+    headers: Arc<HeaderBuilder>,
     peers: Arc<PeerClient>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     members: Arc<Members>,
     store: Arc<Store>,
     config: Arc<NodeConfig>,
     identity: MemberIdentity,
     runtime: Runtime,
-    shared: Arc<StateMachineShared>,
-    leadership: Arc<Leadership>,
+    shared: Arc<StateMachineContext>,
+    leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
-    healing: Arc<Healing>,
-    comparison: Arc<Comparison>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    divergence: Arc<DivergenceDetector>,
 }
 
 impl CorruptionChecker {
@@ -83,7 +83,7 @@ impl CorruptionChecker {
         Arc::new(CorruptionChecker {
             headers: path.headers.clone(),
             peers: path.peers.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             members: handles.state.members.clone(),
             store: handles.state.store.clone(),
@@ -91,29 +91,30 @@ impl CorruptionChecker {
             identity: handles.identity,
             runtime: handles.runtime,
             shared: handles.shared.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             stop: handles.stop.clone(),
-            healing: handles.healing.clone(),
-            comparison: handles.comparison.clone(),
+            failure_policy: handles.failure_policy.clone(),
+            divergence: handles.divergence.clone(),
         })
     }
 
-    /// With the gate `InitialCorruptCheck`, compares this member's data with its peers'. The host
-    /// calls it when it serves peers but no clients yet. Peers that do not answer or have another
-    /// compact revision are skipped, and a member without data has nothing to compare.
+    /// With the feature gate `InitialCorruptCheck`, compares this member's data with its peers'.
+    /// The host calls it when it serves peers but no clients yet. Peers that do not respond or have
+    /// another compact revision are skipped, and a member without data has nothing to compare.
     pub async fn check_before_serving(&self) -> Result<(), StartError> {
         if !self.config.initial_corrupt_check || self.shared.applied.get() == 0 {
             return Ok(());
         }
         let (id, timeout) = (self.identity.member_id, self.config.request_timeout());
         crate::log!(info, local_member_id = format!("{id:x}"), "starting initial corruption check");
-        let own = self.own_hash(0).await.map_err(|error| StartError::Config(error.to_string()))?;
+        let own =
+            self.local_hash(0).await.map_err(|error| StartError::Config(error.to_string()))?;
         let peers = self.peer_hashes(own.hash_revision, timeout).await;
-        let differ: Vec<_> = peers
+        let mismatched: Vec<_> = peers
             .iter()
             .filter(|peer| peer.compact_revision == own.compact_revision && peer.hash != own.hash)
             .collect();
-        for peer in &differ {
+        for peer in &mismatched {
             crate::log!(
                 warn,
                 local_member_id = format!("{id:x}"),
@@ -125,8 +126,9 @@ impl CorruptionChecker {
                 "found different hash values from remote peer"
             );
         }
-        let blamed = blame_minority(&comparable(id, own, &peers), self.members.list().len());
-        if blamed.contains(&id) || blamed.contains(&0) {
+        let suspects =
+            minority_members(&comparable_hashes(id, own, &peers), self.members.list().len());
+        if suspects.contains(&id) || suspects.contains(&0) {
             return Err(StartError::Config(format!("{id:x} found data inconsistency with peers")));
         }
         crate::log!(
@@ -146,7 +148,7 @@ impl CorruptionChecker {
         crate::log!(info, interval = format!("{interval:?}"), "enabled corruption checking");
         loop {
             self.runtime.sleep(interval).await;
-            if self.leadership.role().is_leader
+            if self.leader_state.role().is_leader
                 && let Err(error) = self.check_corruption_now().await
             {
                 crate::log!(warn, %error, "failed to check hash KV");
@@ -155,24 +157,26 @@ impl CorruptionChecker {
     }
 
     async fn check_corruption_now(&self) -> Result<(), Error> {
-        self.reader.linearize().await?;
-        let first = self.own_hash(0).await?;
+        self.read_index.linearize().await?;
+        let first = self.local_hash(0).await?;
         let peers = self.peer_hashes(first.hash_revision, PEER_HASH_TIMEOUT).await;
-        self.reader.linearize().await?;
-        let second = self.own_hash(0).await?;
+        self.read_index.linearize().await?;
+        let second = self.local_hash(0).await?;
         let members = self.members.list().len();
-        let blamed = blame_of_one_moment(self.identity.member_id, first, second, &peers, members);
-        for member in &blamed {
+        let suspects =
+            find_corrupt_members(self.identity.member_id, first, second, &peers, members);
+        for member in &suspects {
             self.raise_corrupt(*member).await;
         }
-        // A member that is known to differ gets no more entries, so it may lack that revision.
-        let differing = self.comparison.standing().differences.into_iter().map(|it| it.member.id);
-        for member in differing.filter(|id| peers.iter().all(|peer| peer.member != *id)) {
+        // A member that is known to have diverged gets no more entries, so it may lack that
+        // revision.
+        let diverged = self.divergence.status().divergences.into_iter().map(|it| it.member.id);
+        for member in diverged.filter(|id| peers.iter().all(|peer| peer.member != *id)) {
             if let Some(peer) = self.peer_hash(member, 0, PEER_HASH_TIMEOUT).await {
                 self.check_compact_hash(peer.revision).await?;
             }
         }
-        if blamed.is_empty() {
+        if suspects.is_empty() {
             let number_of_peers_checked = peers.len();
             crate::log!(info, number_of_peers_checked, "finished peer corruption check");
         }
@@ -186,7 +190,7 @@ impl CorruptionChecker {
         loop {
             self.runtime.sleep(interval).await;
             let revision = self.store.compact_revision();
-            if !self.leadership.role().is_leader || revision <= 0 || revision == checked {
+            if !self.leader_state.role().is_leader || revision <= 0 || revision == checked {
                 continue;
             }
             match self.check_compact_hash(revision).await {
@@ -211,21 +215,22 @@ impl CorruptionChecker {
     /// Compares this member's data with its peers' after a takeover. etcd may have applied an entry
     /// on one member that Coracle has applied on another.
     pub async fn check_after_takeover(&self) {
-        let postpones_marks = &self.comparison.postpones_marks;
-        postpones_marks.store(!self.peers.others().is_empty(), Ordering::Relaxed);
+        let postpones_checkpoints = &self.divergence.postpones_checkpoints;
+        postpones_checkpoints.store(!self.peers.peer_ids().is_empty(), Ordering::Relaxed);
         let mut attempts = 0;
         while attempts < TAKEOVER_ATTEMPTS
             && self.stop.reason().is_none()
-            && !self.peers.others().is_empty()
+            && !self.peers.peer_ids().is_empty()
         {
-            let is_current = self.reader.linearize().await.is_ok();
+            let is_current = self.read_index.linearize().await.is_ok();
             let revision = self.store.current_revision();
-            // Meanwhile the peers reach this revision.
+            // Gives the peers time to reach this revision.
             self.runtime.sleep(self.config.election_timeout).await;
             let is_complete = is_current && self.check_compact_hash(revision).await == Ok(true);
-            // The first election may outlast a request.
-            postpones_marks
-                .fetch_and(!is_current && self.comparison.refusal().is_none(), Ordering::Relaxed);
+            // Checkpoints stay postponed, because the first election may outlast the request
+            // timeout.
+            postpones_checkpoints
+                .fetch_and(!is_current && self.divergence.rejection().is_none(), Ordering::Relaxed);
             if is_complete {
                 return crate::log!(
                     info,
@@ -235,7 +240,7 @@ impl CorruptionChecker {
             }
             attempts += usize::from(is_current);
         }
-        postpones_marks.store(false, Ordering::Relaxed);
+        postpones_checkpoints.store(false, Ordering::Relaxed);
         if attempts == TAKEOVER_ATTEMPTS {
             crate::log!(
                 warn,
@@ -247,37 +252,37 @@ impl CorruptionChecker {
 
     /// Compares the hashes at `revision`; returns whether every member had one to compare.
     async fn check_compact_hash(&self, revision: i64) -> Result<bool, Error> {
-        let own = self.own_hash(revision).await?;
+        let own = self.local_hash(revision).await?;
         let peers = self.peer_hashes(revision, PEER_HASH_TIMEOUT).await;
-        let hashes = comparable(self.identity.member_id, own, &peers);
+        let hashes = comparable_hashes(self.identity.member_id, own, &peers);
         let members = self.members.list().len();
-        for member in blame_minority(&hashes, members) {
+        for member in minority_members(&hashes, members) {
             self.raise_corrupt(member).await;
         }
         Ok(hashes.len() == members)
     }
 
     /// The hash of this member's data up to `revision` (0: the current one).
-    pub(in crate::node) async fn own_hash(&self, revision: i64) -> Result<HashKv, Error> {
+    pub(in crate::node) async fn local_hash(&self, revision: i64) -> Result<HashKv, Error> {
         let store = self.store.clone();
         let mut steps = HashKvSteps::new(revision);
         let hash = in_steps(&self.shared.worker, move || steps.step(&store)).await;
-        self.healing.or_stop(hash)?
+        self.failure_policy.or_stop(hash)?
     }
 
     /// The hashes at `revision` of all peers that have one.
     async fn peer_hashes(&self, revision: i64, timeout: Duration) -> Vec<PeerHash> {
         let peers =
             self.members.list().into_iter().filter(|member| member.id != self.identity.member_id);
-        let asked = peers.map(|peer| self.peer_hash(peer.id, revision, timeout));
-        join_all(asked).await.into_iter().flatten().collect()
+        let requests = peers.map(|peer| self.peer_hash(peer.id, revision, timeout));
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     async fn peer_hash(&self, peer: u64, revision: i64, timeout: Duration) -> Option<PeerHash> {
-        let question = PeerMessage::HashKv(HashKvRequest { revision });
+        let request = PeerMessage::HashKv(HashKvRequest { revision });
         let remote_peer_id = format!("{peer:x}");
-        match self.peers.call_peer(peer, question, timeout).await {
-            Ok(PeerAnswer::HashKv(answer)) => return Some(peer_hash(peer, &answer)),
+        match self.peers.call_peer(peer, request, timeout).await {
+            Ok(PeerReply::HashKv(response)) => return Some(peer_hash(peer, &response)),
             // The peer is behind or has compacted further, so there is nothing to compare.
             Ok(_) => {
                 crate::log!(
@@ -314,7 +319,7 @@ impl CorruptionChecker {
 
     pub(in crate::node) fn hash_kv_response(&self, hash: HashKv) -> HashKvResponse {
         HashKvResponse {
-            header: Some(self.headers.at(self.store.current_revision())),
+            header: Some(self.headers.at_revision(self.store.current_revision())),
             hash: hash.hash,
             compact_revision: hash.compact_revision,
             hash_revision: hash.hash_revision,
@@ -322,24 +327,25 @@ impl CorruptionChecker {
     }
 }
 
-fn peer_hash(member: u64, answer: &HashKvResponse) -> PeerHash {
+fn peer_hash(member: u64, response: &HashKvResponse) -> PeerHash {
     PeerHash {
         member,
-        hash: answer.hash,
-        revision: answer.header.as_ref().map_or(0, |header| header.revision),
-        compact_revision: answer.compact_revision,
+        hash: response.hash,
+        revision: response.header.as_ref().map_or(0, |header| header.revision),
+        compact_revision: response.compact_revision,
     }
 }
 
 /// The hash of member `own_id`, and those of its `peers` that can be compared with it.
-fn comparable(own_id: u64, own: HashKv, peers: &[PeerHash]) -> BTreeMap<u64, u32> {
+fn comparable_hashes(own_id: u64, own: HashKv, peers: &[PeerHash]) -> BTreeMap<u64, u32> {
     let peers = peers.iter().filter(|peer| peer.compact_revision == own.compact_revision);
     peers.map(|peer| (peer.member, peer.hash)).chain([(own_id, own.hash)]).collect()
 }
 
-/// The members whose data differs, of a cluster with this number of `members`. `first` and `second`
-/// are the leader's own hashes, from before and after it asked its `peers` for theirs.
-fn blame_of_one_moment(
+/// Returns the members that the periodic check finds corrupt, in a cluster of size `members`.
+/// `first` and `second` are the leader's own hashes, from before and after it fetched those of its
+/// `peers`.
+fn find_corrupt_members(
     leader: u64,
     first: HashKv,
     second: HashKv,
@@ -356,15 +362,17 @@ fn blame_of_one_moment(
         peer.revision > second.hash_revision || peer.compact_revision > second.compact_revision
     };
     match peers.iter().filter(is_ahead).map(|peer| peer.member).collect::<Vec<_>>() {
-        ahead if ahead.is_empty() => blame_minority(&comparable(leader, first, peers), members),
+        ahead if ahead.is_empty() => {
+            minority_members(&comparable_hashes(leader, first, peers), members)
+        }
         ahead if ahead.len() > members / 2 => vec![leader],
         ahead => ahead,
     }
 }
 
-/// The members whose hash differs from that of a majority of all `members`. If no hash has a
-/// majority, nothing shows which members are corrupt; member 0 stands for that, as in etcd.
-fn blame_minority(hashes: &BTreeMap<u64, u32>, members: usize) -> Vec<u64> {
+/// The members whose hash does not match that of a majority of all `members`. If no hash has a
+/// majority, the corrupt members cannot be identified, and member ID 0 is returned, as in etcd.
+fn minority_members(hashes: &BTreeMap<u64, u32>, members: usize) -> Vec<u64> {
     let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
     for hash in hashes.values() {
         *counts.entry(*hash).or_default() += 1;
@@ -394,9 +402,9 @@ mod tests {
     }
 
     #[test]
-    fn mnt_03_the_periodic_check_reports_the_member_that_differs() {
+    fn mnt_03_the_periodic_check_reports_the_diverged_member() {
         let (first, second) = (own(7, 10, 3), own(8, 12, 3));
-        for (peers, blamed) in [
+        for (peers, suspects) in [
             (vec![], None),
             (vec![peer(2, 7, 10, 3), peer(3, 7, 12, 3)], None),
             (vec![peer(2, 7, 10, 3), peer(3, 9, 10, 3)], Some(3)),
@@ -407,15 +415,15 @@ mod tests {
             (vec![peer(2, 7, 13, 3), peer(3, 7, 13, 3)], Some(1)),
             (vec![peer(2, 9, 10, 3)], Some(0)),
         ] {
-            let found = blame_of_one_moment(1, first, second, &peers, 3);
-            assert_eq!(found, Vec::from_iter(blamed), "{peers:?}");
+            let found = find_corrupt_members(1, first, second, &peers, 3);
+            assert_eq!(found, Vec::from_iter(suspects), "{peers:?}");
         }
-        assert_eq!(blame_of_one_moment(1, first, own(8, 10, 3), &[], 3), [1]);
+        assert_eq!(find_corrupt_members(1, first, own(8, 10, 3), &[], 3), [1]);
     }
 
     #[test]
     fn mnt_03_the_compact_check_reports_the_minority() {
-        for (hashes, members, blamed) in [
+        for (hashes, members, suspects) in [
             (vec![(1, 7), (2, 7), (3, 7)], 3, vec![]),
             (vec![(1, 7), (2, 9), (3, 7)], 3, vec![2]),
             (vec![(1, 9), (2, 7), (3, 7)], 3, vec![1]),
@@ -424,7 +432,7 @@ mod tests {
             (vec![(1, 7)], 3, vec![]),
             (vec![(1, 7), (2, 7), (3, 7), (4, 8), (5, 9)], 5, vec![4, 5]),
         ] {
-            assert_eq!(blame_minority(&hashes.into_iter().collect(), members), blamed);
+            assert_eq!(minority_members(&hashes.into_iter().collect(), members), suspects);
         }
     }
 }

@@ -6,19 +6,20 @@ use std::time::Duration;
 use futures_util::future::select;
 
 use crate::backend::Backend;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
-use crate::node::repair::Source;
+use crate::node::repair::RepairServer;
 use crate::node::replication::snapshot_receiver::SnapshotReceiver;
 use crate::platform::{Clock, Runtime, on_worker};
-use crate::raft::{LogStore, RaftGroup, StateMachineShared};
+use crate::raft::{LogStore, RaftGroup, StateMachineContext};
 use crate::trace::{Event, Trace};
 
-/// How often an idle member looks for changes that no entry brings, such as those of a compaction.
+/// How often an idle member checks for unflushed changes that do not come from an entry, such as
+/// those of a compaction.
 const IDLE_TICK: Duration = Duration::from_secs(1);
-/// How many small flushes may follow each other without their spacing, after a time without any.
+/// The burst size for small flushes: how many may skip the minimum spacing after an idle period.
 const SMALL_FLUSH_BURST: u32 = 5;
 
 /// Schedules the flushes of the backend.
@@ -30,11 +31,11 @@ pub(in crate::node) struct BackendFlusher {
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
-    shared: Arc<StateMachineShared>,
-    healing: Arc<Healing>,
-    source: Arc<Source>,
+    shared: Arc<StateMachineContext>,
+    failure_policy: Arc<StorageFailurePolicy>,
+    repair_server: Arc<RepairServer>,
     trace: Trace,
-    meters: Arc<Meters>,
+    meters: Arc<NodeMetrics>,
 }
 
 impl BackendFlusher {
@@ -51,21 +52,21 @@ impl BackendFlusher {
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
             shared: handles.shared.clone(),
-            healing: handles.healing.clone(),
-            source: handles.source.clone(),
+            failure_policy: handles.failure_policy.clone(),
+            repair_server: handles.repair_server.clone(),
             trace: handles.trace.clone(),
             meters: handles.meters.clone(),
         })
     }
 
-    /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
-    /// rest on the WAL.
+    /// Flushes applied state to the backend periodically. Responses do not wait for this, because
+    /// the WAL already makes writes durable.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         let mut logged_bytes = 0;
         let mut spaced_until = Duration::ZERO;
         loop {
             self.snapshot_receiver.discard_abandoned_snapshot();
-            self.source.discard_abandoned();
+            self.repair_server.discard_abandoned();
             let next = self.shared.applied.get() + 1;
             if self.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.
@@ -75,7 +76,8 @@ impl BackendFlusher {
             }
             self.runtime.sleep(self.config.backend_batch_interval).await;
             if self.postpones_flush(&mut spaced_until) {
-                // After a kill, the member can then apply these entries again without a leader.
+                // Persists the commit index, so that after a crash these entries replay without a
+                // leader.
                 self.log.write_committed();
                 continue;
             }
@@ -85,11 +87,11 @@ impl BackendFlusher {
             let flush = move || {
                 let start = clock.now();
                 let flushed = backend.flush();
-                meters.backend_commit.took(clock.since(start));
+                meters.backend_commit.observe_duration(clock.since(start));
                 flushed
             };
             if let Err(fatal) = on_worker(&self.shared.worker, flush).await {
-                self.healing.fail(fatal);
+                self.failure_policy.fail(fatal);
                 return;
             }
             self.trace.emit(|| Event::StateFlushed { applied });
@@ -97,8 +99,9 @@ impl BackendFlusher {
         }
     }
 
-    /// Whether the next flush would be a small one, and too many of those have preceded it.
-    /// `spaced_until` is the time at which these would have ended, had each kept its spacing.
+    /// Rate-limits small flushes: returns true if the next flush would be small and the burst is
+    /// used up. `spaced_until` is when the earlier small flushes would have ended, had each kept
+    /// the minimum spacing.
     fn postpones_flush(&self, spaced_until: &mut Duration) -> bool {
         let spacing = self.config.small_flush_spacing;
         if spacing.is_zero() || !self.backend.can_postpone_flush() {

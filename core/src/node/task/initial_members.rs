@@ -11,25 +11,26 @@ use crate::api::etcdserverpb::{Member, MemberPromoteRequest, MemberRemoveRequest
 use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Error;
-use crate::node::bootstrap::new_address;
+use crate::node::bootstrap::peer_url_update;
 use crate::node::config::NodeConfig;
 use crate::node::handles::{Handles, LostCluster};
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::read_index::ReadIndexBatcher;
 
-/// Proposes those changes. If this leader fails, the next one continues.
+/// Records the initial members, or removes the lost ones. If this leader fails, the next one
+/// continues.
 pub(in crate::node) struct InitialMembers {
     leader: Arc<LeaderTracker>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     versions: Arc<VersionMonitor>,
     members: Arc<Members>,
     config: Arc<NodeConfig>,
     identity: MemberIdentity,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     lost_cluster: Arc<LostCluster>,
 }
 
@@ -41,21 +42,21 @@ impl InitialMembers {
     ) -> Arc<Self> {
         Arc::new(InitialMembers {
             leader: path.leader.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             versions: versions.clone(),
             members: handles.state.members.clone(),
             config: handles.config.clone(),
             identity: handles.identity,
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             lost_cluster: handles.lost_cluster.clone(),
         })
     }
 
-    /// The first leader of a new cluster writes the first members into the log, so that every
-    /// member that replays it knows them. Then it records the cluster's version, if all members
-    /// tell theirs at once.
-    pub(in crate::node) async fn propose_first_members(&self) {
+    /// The first leader of a new cluster writes the initial members to the log, so that every
+    /// member that replays it knows them. Then it records the cluster version, if all members
+    /// report theirs right away.
+    pub(in crate::node) async fn propose_initial_members(&self) {
         for member in self.members.unrecorded_seeds() {
             let add = pb::MemberAdd { member: Some(member), max_learners: None };
             let add = CommandRequest::MemberAdd(add);
@@ -64,46 +65,46 @@ impl InitialMembers {
                     break;
                 }
                 // On a slow network a proposal may time out although this member still leads.
-                let is_stopped = self.leader.pause_for_leader().await.is_err();
-                if is_stopped || !self.leadership.role().is_leader {
+                let is_stopped = self.leader.wait_before_retry().await.is_err();
+                if is_stopped || !self.leader_state.role().is_leader {
                     // The next leader continues.
                     return;
                 }
             }
         }
-        self.versions.find_cluster_version().await;
+        self.versions.update_cluster_version().await;
     }
 
     /// After `--force-new-cluster`: removes all other members through the log. Otherwise Raft's
-    /// membership, which follows the member table, would get them back.
-    pub(in crate::node) async fn forget_lost_members(&self) {
+    /// membership, which follows the member table, would add them back.
+    pub(in crate::node) async fn remove_lost_members(&self) {
         while self.lost_cluster.has_members.load(Ordering::Acquire)
-            && self.leadership.role().is_leader
+            && self.leader_state.role().is_leader
         {
             // The member table is complete only when all earlier entries are applied.
-            if self.reader.linearize().await.is_err() {
-                match self.leader.pause_for_leader().await {
+            if self.read_index.linearize().await.is_err() {
+                match self.leader.wait_before_retry().await {
                     Ok(()) => continue,
                     Err(_) => return,
                 }
             }
-            let Some(change) = self.next_change_to_be_alone() else {
+            let Some(change) = self.next_cleanup_change() else {
                 self.lost_cluster.has_members.store(false, Ordering::Release);
                 return;
             };
             if let Err(error) = self.proposer.propose(&Identity::Internal, change).await {
                 crate::log!(warn, %error, "could not remove a lost member; trying again");
-                if self.leader.pause_for_leader().await.is_err() {
+                if self.leader.wait_before_retry().await.is_err() {
                     return;
                 }
             }
         }
     }
 
-    /// The next change towards a member table with this voter alone. Initial members that the table
-    /// never held are added and then removed: only a removed member stays away, and the next start
-    /// would take them from the flags again.
-    fn next_change_to_be_alone(&self) -> Option<CommandRequest> {
+    /// The next change towards a member table with only this voter. Initial members that the table
+    /// never held are added and then removed, because otherwise the next startup would seed them
+    /// from the flags again.
+    fn next_cleanup_change(&self) -> Option<CommandRequest> {
         let add = |member| {
             CommandRequest::MemberAdd(pb::MemberAdd { member: Some(member), max_learners: None })
         };
@@ -122,7 +123,7 @@ impl InitialMembers {
         {
             return Some(add(Member { is_learner: true, ..lost.clone() }));
         }
-        if let Some(update) = members.first().and_then(|own| new_address(&self.config, own)) {
+        if let Some(update) = members.first().and_then(|own| peer_url_update(&self.config, own)) {
             return Some(CommandRequest::MemberUpdate(update));
         }
         let promote = MemberPromoteRequest { id: self.identity.member_id };

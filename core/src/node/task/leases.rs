@@ -1,4 +1,4 @@
-//! Revokes expired leases and records how much time the others have left, on the leader.
+//! On the leader: revokes expired leases, and checkpoints the remaining TTL of the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,26 +16,27 @@ use crate::api::etcdserverpb::{
 use crate::apply::Outcome;
 use crate::lease::{Lessor, key_weight};
 use crate::limits;
-use crate::meters::Meters;
+use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::primary_lessor::PrimaryLessor;
 use crate::node::request_path::propose::Proposer;
-use crate::node::request_path::read_index::Reader;
+use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::platform::{Clock, Platform, Runtime, yield_now};
 use crate::raft::Role;
 use crate::trace::{Event, Trace};
 
 /// How often the leader looks for expired leases (etcd: `expiredLeaseC`). LEASE-03.
 const LEASE_TICK: Duration = Duration::from_millis(500);
-/// The weight of the keys that one entry deletes, if a lease has too many for a single deletion.
-const PART_WEIGHT: usize = 256 * 1024;
+/// The total weight of the keys deleted per entry, when a lease has too many keys for a single
+/// deletion.
+const DELETE_BATCH_WEIGHT: usize = 256 * 1024;
 
-/// Expired leases that may be revoked.
+/// A batch of expired leases that may be revoked.
 #[derive(Default)]
-struct Expired {
+struct ExpiredBatch {
     ids: Vec<i64>,
     /// Whether the batch is full, so that more may have expired.
     is_full: bool,
@@ -43,7 +44,7 @@ struct Expired {
 
 /// Proposes revocations and checkpoints.
 pub(in crate::node) struct LeaseExpirer {
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     primary: Arc<PrimaryLessor>,
     proposer: Arc<Proposer>,
     lessor: Arc<Lessor>,
@@ -51,15 +52,15 @@ pub(in crate::node) struct LeaseExpirer {
     platform: Arc<dyn Platform>,
     runtime: Runtime,
     clock: Clock,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     trace: Trace,
-    meters: Arc<Meters>,
+    meters: Arc<NodeMetrics>,
 }
 
 impl LeaseExpirer {
     pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
         Arc::new(LeaseExpirer {
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             primary: path.primary.clone(),
             proposer: path.proposer.clone(),
             lessor: handles.state.lessor.clone(),
@@ -67,24 +68,24 @@ impl LeaseExpirer {
             platform: handles.platform.clone(),
             runtime: handles.runtime,
             clock: handles.clock.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             trace: handles.trace.clone(),
             meters: handles.meters.clone(),
         })
     }
 
     pub(in crate::node) async fn run(self: Arc<Self>) {
-        let mut continued_term = None;
+        let mut resumed_term = None;
         loop {
             self.runtime.sleep(LEASE_TICK).await;
             self.advance_lease_clock().await;
             self.primary.admit_grants_if_on_time();
-            let Role { term, is_leader, .. } = self.leadership.role();
+            let Role { term, is_leader, .. } = self.leader_state.role();
             if !is_leader || !self.lessor.is_primary() {
                 continue;
             }
-            if continued_term != Some(term) && self.continue_leases(term).await {
-                continued_term = Some(term);
+            if resumed_term != Some(term) && self.resume_recorded_leases(term).await {
+                resumed_term = Some(term);
             }
             self.revoke_and_checkpoint(term).await;
         }
@@ -96,16 +97,17 @@ impl LeaseExpirer {
         }
     }
 
-    /// Proposes revocations and checkpoints until none is due. While one batch is revoked, the
-    /// leadership is confirmed for the next. A batch grows by the grants since the one before, up
-    /// to a limit, so that revocations keep up with them. It has that size while expiry is late.
+    /// Proposes revocations and checkpoints until none is due. While one batch is revoked,
+    /// leadership is confirmed for the next. Each batch grows by the number of grants since the
+    /// previous one, up to a limit, so that revocations keep up with grants. While expiry is behind
+    /// schedule, batches have the maximum size.
     async fn revoke_and_checkpoint(&self, term: u64) {
         let mut grants = self.lessor.grants();
         let smallest = self.config.limits.revoke_batch;
         let largest = smallest * limits::REVOKE_BATCH_GROWTH;
         let mut expired = self.find_expired(term, smallest).await;
         loop {
-            let Expired { ids, is_full } = std::mem::take(&mut expired);
+            let ExpiredBatch { ids, is_full } = std::mem::take(&mut expired);
             if !is_full {
                 self.revoke_all(term, ids).await;
                 while self.propose_checkpoints(term).await {}
@@ -122,9 +124,9 @@ impl LeaseExpirer {
     }
 
     /// Up to `limit` expired leases; none unless this member still leads.
-    async fn find_expired(&self, term: u64, limit: usize) -> Expired {
-        if self.leadership.term() != term {
-            return Expired::default();
+    async fn find_expired(&self, term: u64, limit: usize) -> ExpiredBatch {
+        if self.leader_state.term() != term {
+            return ExpiredBatch::default();
         }
         let ids = self.lessor.expired(self.clock.now(), limit);
         assert!(ids.len() <= limit, "a full batch is recognized by its length");
@@ -133,13 +135,14 @@ impl LeaseExpirer {
             self.trace.emit(|| Event::LeaseExpired { id: *id });
         }
         // A leader that lost its quorum must not revoke leases that a newer leader keeps alive.
-        if ids.is_empty() || self.reader.linearize().await.is_err() {
-            return Expired::default();
+        if ids.is_empty() || self.read_index.linearize().await.is_err() {
+            return ExpiredBatch::default();
         }
-        Expired { is_full: ids.len() == limit, ids }
+        ExpiredBatch { is_full: ids.len() == limit, ids }
     }
 
-    /// Proposes one entry of checkpoints, if any are due. Returns whether it was full, and applied.
+    /// Proposes one batch of checkpoints, if any are due. Returns whether the batch was full and
+    /// was applied.
     async fn propose_checkpoints(&self, term: u64) -> bool {
         let (lessor, limit) = (&self.lessor, limits::MAX_LEASE_CHECKPOINT_BATCH);
         let mut checkpoints = lessor.due_checkpoints(self.clock.now(), limit);
@@ -150,27 +153,28 @@ impl LeaseExpirer {
         if checkpoints.is_empty() {
             return false;
         }
-        // Without a checkpoint a lease may live longer after a change of leader, nothing worse.
+        // A lost checkpoint is harmless: the lease may only live longer after a leader change.
         let request = CommandRequest::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints });
         self.proposer.propose_as_leader(term, request).await.is_ok() && is_full
     }
 
-    /// Shortens the leases whose last renewals this member has recorded. Returns whether it has.
-    async fn continue_leases(&self, term: u64) -> bool {
-        // An entry of an earlier term may remove a mark.
+    /// On a new leader: resumes leases from their last recorded renewal instead of their full TTL.
+    /// Returns whether it did.
+    async fn resume_recorded_leases(&self, term: u64) -> bool {
+        // An unapplied entry of an earlier term may invalidate a lease's recorded renewal.
         let is_current = self.lessor.records_renewals()
-            && self.reader.linearize().await.is_ok()
-            && self.leadership.term() == term;
+            && self.read_index.linearize().await.is_ok()
+            && self.leader_state.term() == term;
         if is_current {
             let (now, now_millis) = (self.clock.now(), self.platform.unix_millis());
-            self.lessor.continue_marked(now, now_millis, self.config.election_timeout);
+            self.lessor.resume_marked(now, now_millis, self.config.election_timeout);
         }
         is_current
     }
 
-    /// Proposes the revocations for the term by whose clock the leases expired: the next leader has
-    /// a clock of its own. Leases whose revocation fails are still expired, and a later round finds
-    /// them again.
+    /// Proposes the revocations in `term`, whose lease clock expired them; the next leader has its
+    /// own clock. Leases whose revocation fails are still expired, and a later round finds them
+    /// again.
     pub(in crate::node) async fn revoke_all(&self, term: u64, mut ids: Vec<i64>) {
         // A lease may have been revoked since it was found, and its ID granted again.
         let now = self.clock.now();
@@ -179,7 +183,7 @@ impl LeaseExpirer {
         let mut revocations = FuturesUnordered::from_iter(revocations);
         while let Some(outcome) = revocations.next().await {
             if outcome.is_ok() {
-                self.primary.note_revocation();
+                self.primary.record_revocation();
             }
         }
         self.primary.admit_grants_if_on_time();
@@ -187,7 +191,7 @@ impl LeaseExpirer {
 
     async fn revoke_expired(&self, term: u64, id: i64) -> Outcome {
         let (lessor, most) = (&self.lessor, self.config.limits.largest_lease_weight);
-        if most.is_some_and(|most| lessor.outweighs(id, most)) {
+        if most.is_some_and(|most| lessor.key_weight_exceeds(id, most)) {
             while let Some(part) = delete_first_keys(lessor, id) {
                 self.proposer.propose_as_leader(term, CommandRequest::Txn(part)).await?;
             }
@@ -199,13 +203,13 @@ impl LeaseExpirer {
 }
 
 /// The transaction that deletes the first keys of lease `id`, unless a client moves one of them to
-/// another lease meanwhile. `None` if no key is left for it.
+/// another lease meanwhile. `None` if no such key is left.
 fn delete_first_keys(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
     let (mut txn, mut weight) = (TxnRequest::default(), 0);
-    lessor.every_key(id, &mut |key| {
-        // The entry would be too large. The tombstone of such a key reuses the memory of its copy
-        // in the lease, so the revocation can delete it.
-        if key_weight(key) > PART_WEIGHT {
+    lessor.all_keys(id, &mut |key| {
+        // Skips a key that would make the entry too large. Its tombstone reuses the memory of the
+        // lease's copy of the key, so the revocation can delete it.
+        if key_weight(key) > DELETE_BATCH_WEIGHT {
             return true;
         }
         let key = Bytes::copy_from_slice(key);
@@ -218,7 +222,7 @@ fn delete_first_keys(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
         });
         let delete = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
         txn.success.push(RequestOp { request: Some(Request::RequestDeleteRange(delete)) });
-        weight < PART_WEIGHT
+        weight < DELETE_BATCH_WEIGHT
     });
     (weight > 0).then_some(txn)
 }

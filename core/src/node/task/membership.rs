@@ -1,4 +1,5 @@
-//! The task that changes members on the leader (see `member_change`), and stops a removed member.
+//! The task that executes membership changes on the leader (see `member_change`), and stops a
+//! removed member.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
 use crate::node::failure::stop::{StopReason, StopSignal};
 use crate::node::handles::{Handles, LostCluster};
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
@@ -25,7 +26,7 @@ use crate::raft::RaftGroup;
 /// How often a leader compares Raft's membership with the member table.
 const RECONCILE_TICK: Duration = Duration::from_millis(200);
 
-/// Runs the rounds of [`MemberChanges`].
+/// Runs the reconciliation rounds of [`MemberChanges`].
 pub(in crate::node) struct MembershipReconciler {
     leader: Arc<LeaderTracker>,
     peers: Arc<PeerClient>,
@@ -35,7 +36,7 @@ pub(in crate::node) struct MembershipReconciler {
     identity: MemberIdentity,
     runtime: Runtime,
     consensus: Arc<dyn RaftGroup>,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     lost_cluster: Arc<LostCluster>,
     stop: Arc<StopSignal>,
 }
@@ -51,7 +52,7 @@ impl MembershipReconciler {
             identity: handles.identity,
             runtime: handles.runtime,
             consensus: handles.consensus.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             lost_cluster: handles.lost_cluster.clone(),
             stop: handles.stop.clone(),
         })
@@ -60,43 +61,46 @@ impl MembershipReconciler {
     /// Runs until this member is removed, and then stops it.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         while !self.members.is_removed(self.identity.member_id) {
-            let is_urgent = self.leadership.role().is_leader && !self.member_changes.is_writable();
+            let is_urgent =
+                self.leader_state.role().is_leader && !self.member_changes.is_writable();
             let pause = if is_urgent { RECONCILE_TICK / 10 } else { RECONCILE_TICK };
             let tick = self.runtime.sleep(pause);
             select(pin!(self.member_changes.round_requested()), tick).await;
-            let role = self.leadership.role();
+            let role = self.leader_state.role();
             if role.is_leader {
-                self.member_changes.lead_membership(role.term).await;
+                self.member_changes.reconcile_once(role.term).await;
                 continue;
             }
-            self.member_changes.refuse_all();
+            self.member_changes.reject_all();
             let status = self.consensus.status();
             let own_id = &self.identity.member_id;
             let in_raft = status.voters.contains(own_id) || status.learners.contains(own_id);
             let may_be_removed = self.leader.live_leader().is_none() || !in_raft;
             if may_be_removed && !self.lost_cluster.has_members.load(Ordering::Acquire) {
-                // A member that becomes leader has other duties than to wait for the answers.
-                let ask = Box::pin(self.ask_whether_removed());
-                select(self.leadership.changed(), ask).await;
+                // Stops waiting for the responses on a role change, because a new leader has work
+                // to do.
+                let query = Box::pin(self.check_if_removed());
+                select(self.leader_state.changed(), query).await;
             }
         }
-        self.member_changes.refuse_all();
-        // Meanwhile it answers the client that removed it, and acknowledges earlier entries.
+        self.member_changes.reject_all();
+        // The delay lets this member respond to the client that removed it, and acknowledge earlier
+        // entries.
         self.runtime.sleep(self.config.election_timeout).await;
         self.stop.stop(StopReason::Removed);
     }
 
-    /// Asks the other members whether this one was removed. Raft stops talking to a removed member,
-    /// which may therefore never get the entry about it; a member that has applied the removal says
-    /// so in answer to any request.
-    async fn ask_whether_removed(&self) {
+    /// Checks with the other members whether this one was removed. Raft stops replicating to a
+    /// removed member, which may therefore never receive the removal entry. A peer that has applied
+    /// the removal reports it in response to any request.
+    async fn check_if_removed(&self) {
         let others =
             self.members.list().into_iter().filter(|member| member.id != self.identity.member_id);
-        let ask = |other: Member| async move {
-            let question = PeerMessage::Members(pb::Members {});
-            // A member that does not answer is asked again in the next round.
-            let _ = self.peers.call_peer(other.id, question, self.config.election_timeout).await;
+        let query = |other: Member| async move {
+            let request = PeerMessage::Members(pb::Members {});
+            // A member that does not respond is retried in the next round.
+            let _ = self.peers.call_peer(other.id, request, self.config.election_timeout).await;
         };
-        join_all(others.map(ask)).await;
+        join_all(others.map(query)).await;
     }
 }

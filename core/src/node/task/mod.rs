@@ -7,7 +7,7 @@ pub(super) mod corruption;
 pub(super) mod flush;
 pub(super) mod initial_members;
 pub(super) mod leases;
-pub(super) mod log_room;
+pub(super) mod log_space;
 pub(super) mod membership;
 pub(super) mod protocol;
 pub(super) mod publish;

@@ -1,4 +1,4 @@
-//! How the leader raises the protocol that its cluster uses. See [`crate::protocol`].
+//! How the leader upgrades the protocol that its cluster uses. See [`crate::protocol`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,28 +9,28 @@ use crate::api::coraclepb;
 use crate::api::coraclepb::ProtocolSet;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::cluster::Members;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::platform::Runtime;
-use crate::protocol::newest_of;
+use crate::protocol::newest_from_reported;
 
-/// How often the leader asks the members which protocols they know.
+/// How often the leader polls the members for the newest protocol that they support.
 const PROTOCOL_TICK: Duration = Duration::from_secs(1);
 
-/// Proposes the newest protocol that all members know.
+/// Proposes the newest protocol that all members support.
 pub(in crate::node) struct ProtocolUpgrader {
     peers: Arc<PeerClient>,
     proposer: Arc<Proposer>,
     members: Arc<Members>,
     config: Arc<NodeConfig>,
     runtime: Runtime,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
 }
 
 impl ProtocolUpgrader {
@@ -41,39 +41,41 @@ impl ProtocolUpgrader {
             members: handles.state.members.clone(),
             config: handles.config.clone(),
             runtime: handles.runtime,
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
         })
     }
 
-    /// On the leader: asks the members which protocols they know, until the cluster uses this
+    /// On the leader: polls the members for their supported protocols, until the cluster uses this
     /// member's newest one.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         while !self.members.protocol.is_at_least(self.members.protocol.newest()) {
             self.runtime.sleep(PROTOCOL_TICK).await;
-            let role = self.leadership.role();
+            let role = self.leader_state.role();
             if !role.is_leader {
                 continue;
             }
-            if let Some(protocol) = self.known_to_all().await
+            if let Some(protocol) = self.newest_common_protocol().await
                 && protocol > self.members.protocol.get()
             {
-                // If this fails, the next round tries again.
+                // If this fails, the next round retries.
                 let set = CommandRequest::ProtocolSet(ProtocolSet { protocol });
                 let _ = self.proposer.propose_as_leader(role.term, set).await;
             }
         }
     }
 
-    /// The newest protocol that every member knows; `None` if one of them does not answer.
-    async fn known_to_all(&self) -> Option<u32> {
-        let asked = self.peers.others().into_iter().map(async |id| {
-            let question = PeerMessage::Members(coraclepb::Members {});
-            match self.peers.call_peer(id, question, self.config.election_timeout).await {
-                Ok(PeerAnswer::Members(answer)) => Some(newest_of(answer.newest_protocol)),
+    /// The newest protocol that every member supports; `None` if any member does not respond.
+    async fn newest_common_protocol(&self) -> Option<u32> {
+        let requests = self.peers.peer_ids().into_iter().map(async |id| {
+            let request = PeerMessage::Members(coraclepb::Members {});
+            match self.peers.call_peer(id, request, self.config.election_timeout).await {
+                Ok(PeerReply::Members(response)) => {
+                    Some(newest_from_reported(response.newest_protocol))
+                }
                 _ => None,
             }
         });
-        let others: Option<Vec<u32>> = join_all(asked).await.into_iter().collect();
+        let others: Option<Vec<u32>> = join_all(requests).await.into_iter().collect();
         others?.into_iter().chain([self.members.protocol.newest()]).min()
     }
 }

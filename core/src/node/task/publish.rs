@@ -9,7 +9,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
-use crate::node::divergence::Comparison;
+use crate::node::divergence::DivergenceDetector;
 use crate::node::handles::{Handles, LostCluster};
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
@@ -17,9 +17,10 @@ use crate::node::request_path::propose::Proposer;
 use crate::platform::Runtime;
 
 /// How often [`Publisher::published`] checks the member table.
-const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
+const PUBLISH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Retries until the member is published, and lets the host wait for that.
+/// Publishes this member's attributes with retries, and lets the host wait until they are in the
+/// member table.
 pub(in crate::node) struct Publisher {
     leader: Arc<LeaderTracker>,
     proposer: Arc<Proposer>,
@@ -28,7 +29,7 @@ pub(in crate::node) struct Publisher {
     identity: MemberIdentity,
     runtime: Runtime,
     lost_cluster: Arc<LostCluster>,
-    comparison: Arc<Comparison>,
+    divergence: Arc<DivergenceDetector>,
 }
 
 impl Publisher {
@@ -41,7 +42,7 @@ impl Publisher {
             identity: handles.identity,
             runtime: handles.runtime,
             lost_cluster: handles.lost_cluster.clone(),
-            comparison: handles.comparison.clone(),
+            divergence: handles.divergence.clone(),
         })
     }
 
@@ -53,10 +54,10 @@ impl Publisher {
                 name: self.config.name.clone(),
                 client_urls: self.config.advertise_client_urls.clone(),
             };
-            // An error needs no handling: the loop checks the table and tries again.
+            // An error needs no handling: the loop checks the table and retries.
             let publish = CommandRequest::MemberPublish(publish);
             let _ = self.proposer.propose(&Identity::Internal, publish).await;
-            if self.leader.pause_for_leader().await.is_err() {
+            if self.leader.wait_before_retry().await.is_err() {
                 return;
             }
         }
@@ -69,7 +70,7 @@ impl Publisher {
     /// removed: a later start without that flag must not bring them back.
     ///
     /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
-    /// after a restart could be told that there is no leader, and would end.
+    /// after a restart could be told that there is no leader, and be cancelled.
     pub(in crate::node) async fn published(&self) {
         let is_electing = || {
             !self.leader.has_leader()
@@ -80,9 +81,9 @@ impl Publisher {
                 || is_electing()
                 || self.lost_cluster.has_members.load(Ordering::Acquire)
         };
-        // A member that refuses clients must still tell them why.
-        while is_waiting() && self.comparison.refusal().is_none() {
-            self.runtime.sleep(PUBLISHED_LOOKS).await;
+        // A member that rejects clients must still start serving, to return the error to them.
+        while is_waiting() && self.divergence.rejection().is_none() {
+            self.runtime.sleep(PUBLISH_POLL_INTERVAL).await;
         }
     }
 

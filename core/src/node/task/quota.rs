@@ -14,27 +14,27 @@ use crate::node::handles::Handles;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
-use crate::node::request_path::read_index::Reader;
-use crate::node::space::SpaceKeeper;
+use crate::node::request_path::read_index::ReadIndexBatcher;
+use crate::node::space::SpaceReclaimer;
 use crate::quota::{Quota, put_cost};
 
 /// Checks writes against alarms and the quota.
 pub struct QuotaGuard {
     leader: Arc<LeaderTracker>,
-    reader: Arc<Reader>,
+    read_index: Arc<ReadIndexBatcher>,
     proposer: Arc<Proposer>,
     alarms: Arc<Alarms>,
     backend: Arc<Backend>,
     quota: Arc<Quota>,
     identity: MemberIdentity,
-    space: Arc<SpaceKeeper>,
+    space: Arc<SpaceReclaimer>,
 }
 
 impl QuotaGuard {
     pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> Arc<Self> {
         Arc::new(QuotaGuard {
             leader: path.leader.clone(),
-            reader: path.reader.clone(),
+            read_index: path.read_index.clone(),
             proposer: path.proposer.clone(),
             alarms: handles.state.alarms.clone(),
             backend: handles.state.backend.clone(),
@@ -46,13 +46,13 @@ impl QuotaGuard {
 
     /// The error with which this member would reject even the smallest put, because of an alarm or
     /// its quota. Raises no alarm.
-    pub fn put_refusal(&self) -> Option<Error> {
+    pub fn put_rejection(&self) -> Option<Error> {
         let cost = put_cost(&pb::PutRequest::default());
-        let fits = self.quota.admits(self.backend.size(), cost);
-        self.alarm_refusal().or((!fits).then_some(Error::NoSpace))
+        let fits = self.quota.has_room(self.backend.size(), cost);
+        self.alarm_error().or((!fits).then_some(Error::NoSpace))
     }
 
-    fn alarm_refusal(&self) -> Option<Error> {
+    fn alarm_error(&self) -> Option<Error> {
         match self.alarms.is_raised(AlarmType::Corrupt) {
             true => Some(Error::Corrupt),
             false => self.alarms.is_raised(AlarmType::Nospace).then_some(Error::NoSpace),
@@ -61,18 +61,19 @@ impl QuotaGuard {
 
     /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
     pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        if let Some(refusal) = self.alarm_refusal() {
-            // The alarm may have ended in an entry that this member has not applied. The write is
-            // not simply proposed, because refused writes would fill the log of a full disk.
-            Box::pin(self.reader.linearize()).await.map_err(|_| refusal)?;
-            self.alarm_refusal().map_or(Ok(()), Err)?;
+        if let Some(error) = self.alarm_error() {
+            // The alarm may have been disarmed by an entry that this member has not applied. The
+            // write is not simply proposed, because rejected writes would fill the log on a full
+            // disk.
+            Box::pin(self.read_index.linearize()).await.map_err(|_| error)?;
+            self.alarm_error().map_or(Ok(()), Err)?;
         }
-        if self.quota.admits(self.backend.size(), cost)
-            || Box::pin(self.space.wait_for_room(cost)).await
+        if self.quota.has_room(self.backend.size(), cost)
+            || Box::pin(self.space.wait_for_space(cost)).await
         {
             return Ok(());
         }
-        // If there is no leader to raise the alarm, the request is rejected all the same.
+        // If there is no leader to raise the alarm, the request is rejected anyway.
         let _ = self.raise_no_space().await;
         Err(Error::NoSpace)
     }
@@ -93,12 +94,12 @@ impl QuotaGuard {
     pub(in crate::node) async fn watch_quota(self: Arc<Self>) {
         loop {
             self.quota.exceeded.notified().await;
-            if self.space.wait_for_room(put_cost(&pb::PutRequest::default())).await {
+            if self.space.wait_for_space(put_cost(&pb::PutRequest::default())).await {
                 continue;
             }
             while !self.alarms.is_raised(AlarmType::Nospace) && self.raise_no_space().await.is_err()
             {
-                if self.leader.pause_for_leader().await.is_err() {
+                if self.leader.wait_before_retry().await.is_err() {
                     return;
                 }
             }

@@ -1,4 +1,4 @@
-//! Follows this member's role in Raft, and does what a new leader has to do first.
+//! Tracks this member's Raft role, and runs the initial tasks of a new leader.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::cluster::MemberIdentity;
 use crate::lease::Lessor;
 use crate::node::failure::stop::{Spawner, StopReason, StopSignal};
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::member_change::MemberChanges;
@@ -16,7 +16,7 @@ use crate::platform::Clock;
 use crate::raft::{RaftGroup, Role};
 use crate::trace::{self, Event, Trace};
 
-/// The only writer of the role in `Leadership`.
+/// Reacts to role changes. It is the only writer of the role in `LeaderState`.
 pub(in crate::node) struct RoleMonitor {
     leader: Arc<LeaderTracker>,
     member_changes: Arc<MemberChanges>,
@@ -27,7 +27,7 @@ pub(in crate::node) struct RoleMonitor {
     spawner: Spawner,
     clock: Clock,
     consensus: Arc<dyn RaftGroup>,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
     trace: Trace,
 }
@@ -48,34 +48,34 @@ impl RoleMonitor {
             spawner: handles.spawner.clone(),
             clock: handles.clock.clone(),
             consensus: handles.consensus.clone(),
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
             stop: handles.stop.clone(),
             trace: handles.trace.clone(),
         })
     }
 
-    /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
+    /// Keeps the node's `LeaderState` current, and starts and stops the lessor's clock.
     pub(in crate::node) async fn follow_role(self: Arc<Self>) {
-        self.consensus.follow_role(&|role| self.take_role(role)).await;
+        self.consensus.follow_role(&|role| self.update_role(role)).await;
         self.stop.stop(StopReason::Fatal("raft has stopped".to_owned()));
     }
 
-    pub(in crate::node) fn take_role(self: &Arc<Self>, role: Role) {
-        let former = self.leadership.update(role);
+    pub(in crate::node) fn update_role(self: &Arc<Self>, role: Role) {
+        let former = self.leader_state.update(role);
         if former == role {
             return;
         }
         self.trace.emit(|| Event::Role { role: role.state, term: role.term, leader: role.leader });
-        self.tell_role(former, role);
+        self.log_role_change(former, role);
         match (former.is_leader, role.is_leader) {
             // Another member may have led between two terms of this leader.
             (true, true) if former.term == role.term => {}
             (_, true) => {
-                self.lessor.note_elected(role.term, self.clock.now());
+                self.lessor.record_elected(role.term, self.clock.now());
                 self.member_changes.request_round();
                 self.spawner.spawn_on(self, |this| async move {
-                    this.initial_members.forget_lost_members().await;
-                    this.initial_members.propose_first_members().await;
+                    this.initial_members.remove_lost_members().await;
+                    this.initial_members.propose_initial_members().await;
                 });
                 self.spawner.spawn_on(self, |this| async move {
                     let caught_up = this.consensus.wait_applied_after(role.term - 1);
@@ -85,15 +85,15 @@ impl RoleMonitor {
                 });
             }
             (true, false) => {
-                self.member_changes.refuse_writes();
+                self.member_changes.reject_writes();
                 self.lessor.demote();
             }
             (false, false) => {}
         }
     }
 
-    /// Logs a change of role in the words of etcd's raft, which operators search for.
-    fn tell_role(&self, former: Role, role: Role) {
+    /// Logs a role change with the messages of etcd's raft, which operators search for.
+    fn log_role_change(&self, former: Role, role: Role) {
         let (own, term) = (self.identity.member_id, role.term);
         // etcd reports learners as followers.
         let state = |role: Role| match role.state {

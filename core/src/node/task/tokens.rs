@@ -11,7 +11,7 @@ use crate::platform::{Clock, Runtime};
 /// How often unused simple tokens are removed.
 const TOKEN_TICK: Duration = Duration::from_secs(1);
 
-/// Each member expires its tokens on its own.
+/// Removes expired simple tokens. Each member does this independently.
 pub(in crate::node) struct TokenExpirer {
     auth: Arc<AuthStore>,
     config: Arc<NodeConfig>,

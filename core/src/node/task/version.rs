@@ -1,7 +1,7 @@
 //! The cluster's version, which is that of its oldest member, and downgrades. CL-07, MNT-09.
 //!
-//! The leader asks the members for their versions and records the cluster's. etcd asks for ever;
-//! here the leader stops asking once the cluster has the leader's own version.
+//! The leader polls the members for their versions and records the cluster version. etcd polls
+//! forever; here the leader stops once the cluster version equals its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use crate::api::coraclepb::ClusterVersionSet;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::api::{coraclepb, etcdserverpb as pb};
 use crate::apply::Reply;
 use crate::auth::Identity;
@@ -19,17 +19,17 @@ use crate::cluster::{ClusterVersion, MemberIdentity, Members, Version};
 use crate::error::Error;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
-use crate::node::leader::state::Leadership;
+use crate::node::leader::state::LeaderState;
 use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
-use crate::node::request_path::propose::{Proposer, mismatch};
+use crate::node::request_path::propose::{Proposer, unexpected_reply};
 use crate::node::version::{OLDEST_VERSION, OWN_VERSION};
 use crate::platform::Runtime;
 
-/// How often the leader asks the members for their versions.
+/// How often the leader polls the members for their versions.
 const VERSION_TICK: Duration = Duration::from_secs(1);
-/// The same in a cluster that has no version yet, and how many of these attempts may fail before it
-/// gets the oldest one.
+/// The poll interval while the cluster has no version yet, and how many polls may fail before it
+/// falls back to the oldest version.
 const UNDECIDED_TICK: Duration = Duration::from_millis(200);
 const UNDECIDED_ATTEMPTS: u32 = 20;
 
@@ -42,7 +42,7 @@ pub(in crate::node) struct VersionMonitor {
     config: Arc<NodeConfig>,
     identity: MemberIdentity,
     runtime: Runtime,
-    leadership: Arc<Leadership>,
+    leader_state: Arc<LeaderState>,
 }
 
 impl VersionMonitor {
@@ -55,7 +55,7 @@ impl VersionMonitor {
             config: handles.config.clone(),
             identity: handles.identity,
             runtime: handles.runtime,
-            leadership: handles.leadership.clone(),
+            leader_state: handles.leader_state.clone(),
         })
     }
 
@@ -68,28 +68,28 @@ impl VersionMonitor {
         let info = pb::DowngradeInfo { enabled, target_version };
         match self.proposer.propose(who, CommandRequest::DowngradeInfoSet(info)).await? {
             Reply::ClusterVersion => Ok(()),
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
     /// Records `version` as the cluster's.
     pub(in crate::node) async fn set_cluster_version(&self, version: Version) -> Result<(), Error> {
-        let set = ClusterVersionSet { version: version.full() };
+        let set = ClusterVersionSet { version: version.to_semver() };
         let set = CommandRequest::ClusterVersionSet(set);
         match self.proposer.propose(&Identity::Internal, set).await? {
             Reply::ClusterVersion => Ok(()),
-            other => Err(mismatch(other)),
+            other => Err(unexpected_reply(other)),
         }
     }
 
-    /// On the leader: brings the cluster's version in line with the members'.
-    pub(in crate::node) async fn follow_versions(self: Arc<Self>) {
+    /// On the leader: keeps the cluster version in sync with the members' versions.
+    pub(in crate::node) async fn monitor_versions(self: Arc<Self>) {
         let mut failed_attempts = 0;
         loop {
             let undecided = self.version.get().is_none();
             self.runtime.sleep(if undecided { UNDECIDED_TICK } else { VERSION_TICK }).await;
-            let is_leader = self.leadership.role().is_leader;
-            let decided = is_leader && self.find_cluster_version().await;
+            let is_leader = self.leader_state.role().is_leader;
+            let decided = is_leader && self.update_cluster_version().await;
             failed_attempts = if decided || !is_leader { 0 } else { failed_attempts + 1 };
             if failed_attempts >= UNDECIDED_ATTEMPTS && self.version.get().is_none() {
                 self.record_cluster_version(OLDEST_VERSION).await;
@@ -97,57 +97,57 @@ impl VersionMonitor {
         }
     }
 
-    /// Records the version that follows from the members', if it is another one. Returns false if a
-    /// member did not tell its version.
-    pub(in crate::node) async fn find_cluster_version(&self) -> bool {
+    /// Derives the cluster version from the members' versions, and records it if it has changed.
+    /// Returns false if a member did not report its version.
+    pub(in crate::node) async fn update_cluster_version(&self) -> bool {
         let (cluster, downgrade) = (self.version.get(), self.version.downgrade());
         if cluster == Some(OWN_VERSION) && !downgrade.enabled {
             return true;
         }
         let Some(versions) = self.member_versions().await else { return false };
-        if let Some(version) = decide(cluster, &versions, &downgrade) {
+        if let Some(version) = next_cluster_version(cluster, &versions, &downgrade) {
             self.record_cluster_version(version).await;
         }
         true
     }
 
-    /// On the leader: ends a downgrade when every member runs the target version.
+    /// On the leader: completes a downgrade when every member runs the target version.
     pub(in crate::node) async fn finish_downgrades(self: Arc<Self>) {
         loop {
             self.runtime.sleep(self.config.downgrade_check_time.max(VERSION_TICK)).await;
             let downgrade = self.version.downgrade();
-            if !self.leadership.role().is_leader || !downgrade.enabled {
+            if !self.leader_state.role().is_leader || !downgrade.enabled {
                 continue;
             }
             let Ok(target) = downgrade.target_version.parse::<Version>() else { continue };
             let Some(versions) = self.member_versions().await else { continue };
             if versions.iter().all(|version| *version == target) {
                 crate::log!(info, "cluster-version" = %target, "the cluster has been downgraded");
-                // If this fails, the next round tries again.
+                // If this fails, the next round retries.
                 let _ = self.set_downgrade(&Identity::Internal, false, String::new()).await;
             }
         }
     }
 
     async fn record_cluster_version(&self, version: Version) {
-        // If this fails, the next round or the next leader tries again.
+        // If this fails, the next round or the next leader retries.
         let _ = self.set_cluster_version(version).await;
     }
 
-    /// The versions of all members; `None` if one of them does not answer.
+    /// The versions of all members; `None` if one of them does not respond.
     async fn member_versions(&self) -> Option<Vec<Version>> {
         let members = self.members.list();
-        let asked = members.iter().map(|member| self.version_of(member.id));
-        join_all(asked).await.into_iter().collect()
+        let requests = members.iter().map(|member| self.version_of(member.id));
+        join_all(requests).await.into_iter().collect()
     }
 
     async fn version_of(&self, id: u64) -> Option<Version> {
         if id == self.identity.member_id {
             return Some(OWN_VERSION);
         }
-        let question = PeerMessage::Members(coraclepb::Members {});
-        match self.peers.call_peer(id, question, self.config.election_timeout).await {
-            Ok(PeerAnswer::Members(answer)) => answer.server_version.parse().ok(),
+        let request = PeerMessage::Members(coraclepb::Members {});
+        match self.peers.call_peer(id, request, self.config.election_timeout).await {
+            Ok(PeerReply::Members(response)) => response.server_version.parse().ok(),
             _ => None,
         }
     }
@@ -155,7 +155,7 @@ impl VersionMonitor {
 
 /// The version that the cluster must change to, if any. The rules are etcd's: down only by one
 /// version and only for a downgrade, up to the oldest member's.
-fn decide(
+fn next_cluster_version(
     cluster: Option<Version>,
     members: &[Version],
     downgrade: &pb::DowngradeInfo,
@@ -164,7 +164,8 @@ fn decide(
     let Some(cluster) = cluster else { return Some(lowest) };
     if downgrade.enabled {
         let target = downgrade.target_version.parse().ok()?;
-        let steps_down = cluster.one_lower() == Some(target) && lowest.one_lower() == Some(target);
+        let steps_down =
+            cluster.previous_minor() == Some(target) && lowest.previous_minor() == Some(target);
         return steps_down.then_some(target);
     }
     (cluster < lowest).then_some(lowest)
@@ -195,7 +196,7 @@ mod tests {
             (Some(7), &[][..], &none, None),
         ] {
             let members: Vec<_> = members.iter().map(|minor| of(*minor)).collect();
-            let decided = decide(cluster.map(of), &members, downgrade);
+            let decided = next_cluster_version(cluster.map(of), &members, downgrade);
             assert_eq!(decided, expected.map(of), "{cluster:?} {members:?} {downgrade:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Calls and transfers that are given up must leave nothing behind.
+//! Cancelled calls and abandoned snapshot transfers must not leak resources.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +16,20 @@ use crate::raft::types::AsyncRuntime;
 /// The ID of the member that sends snapshots.
 const SENDER: u64 = 7;
 
-/// Passes the first chunk of a snapshot to member `tag`, and waits at most `patience` for the
-/// answer.
-fn begin_transfer(cluster: &Cluster, tag: Tag, patience: Duration) {
+/// Sends the first chunk of a snapshot to member `tag`, and waits up to `max_wait` for the
+/// response.
+fn begin_transfer(cluster: &Cluster, tag: Tag, max_wait: Duration) {
     let node = cluster.nodes[&tag].clone();
-    let vote = Vote { term: node.handles.leadership.term(), node_id: SENDER, committed: true };
+    let vote = Vote { term: node.handles.leader_state.term(), node_id: SENDER, committed: true };
     let chunk = SnapshotChunk { vote: Some(vote), ..SnapshotChunk::default() };
     cluster.run_on(tag, async move {
         let _ =
-            StepRuntime::timeout(patience, node.snapshot_receiver.receive_snapshot(SENDER, chunk))
+            StepRuntime::timeout(max_wait, node.snapshot_receiver.receive_snapshot(SENDER, chunk))
                 .await;
     });
 }
 
-/// Whether member `tag` has the file of a transfer, and how many transfers its metrics count.
+/// Whether member `tag` has a partial snapshot file, and how many transfers its metrics count.
 fn transfers(cluster: &Cluster, tag: Tag) -> (bool, u64) {
     let has_file = cluster.disk(tag).open("db-0000000000000002", false).is_ok();
     (has_file, cluster.nodes[&tag].meters().peer(SENDER).snapshots_receiving.get())
@@ -48,7 +48,7 @@ fn the_unfinished_snapshot_of_a_former_leader_is_removed() {
 }
 
 #[test]
-fn a_snapshot_whose_next_chunk_does_not_come_is_removed() {
+fn a_stalled_snapshot_transfer_is_removed() {
     let cluster = Cluster::with(1, |config| {
         config.heartbeat_interval = Duration::from_millis(500);
         config.election_timeout = Duration::from_secs(5);
@@ -60,7 +60,7 @@ fn a_snapshot_whose_next_chunk_does_not_come_is_removed() {
 }
 
 #[test]
-fn a_transfer_ends_if_its_connection_breaks_while_a_chunk_is_written() {
+fn a_transfer_is_aborted_if_its_connection_breaks_during_a_chunk_write() {
     let cluster = Cluster::with(1, |config| config.streams_catch_up = false);
     cluster.slow_down(1, "backend", Duration::from_millis(100));
     begin_transfer(&cluster, 1, Duration::from_millis(10));
@@ -87,19 +87,19 @@ fn reads_leave_no_tasks_on_a_member_that_applies_nothing() {
     let leader = cluster.leader();
     let behind = cluster.others(leader)[0];
     cluster.run(Duration::from_secs(1));
-    cluster.lose(move |sent| {
+    cluster.drop_messages(move |sent| {
         sent.to == behind
             && matches!(sent.request, Request::AppendEntries(append) if !append.entries.is_empty())
     });
     cluster.put(leader, "key", "value");
-    // Each task holds the reader.
-    let holders = || Arc::strong_count(&cluster.nodes[&behind].path.reader);
+    // Each task holds a reference to the `ReadIndexBatcher`.
+    let holders = || Arc::strong_count(&cluster.nodes[&behind].path.read_index);
     let before = holders();
     for _ in 0..20 {
         let node = cluster.nodes[&behind].clone();
-        let patience = Duration::from_millis(20);
+        let max_wait = Duration::from_millis(20);
         let read = async move {
-            StepRuntime::timeout(patience, node.path.reader.linearize()).await.is_ok()
+            StepRuntime::timeout(max_wait, node.path.read_index.linearize()).await.is_ok()
         };
         assert!(!cluster.run_on(behind, read));
     }
@@ -108,7 +108,7 @@ fn reads_leave_no_tasks_on_a_member_that_applies_nothing() {
 }
 
 #[test]
-fn a_lock_that_is_given_up_at_any_moment_leaves_no_key_and_no_watcher() {
+fn a_lock_call_cancelled_at_any_point_leaks_no_key_or_watcher() {
     let cluster = Cluster::new(3);
     let follower = cluster.others(cluster.leader())[0];
     let node = cluster.nodes[&follower].clone();
@@ -118,8 +118,8 @@ fn a_lock_that_is_given_up_at_any_moment_leaves_no_key_and_no_watcher() {
             node.lease_grant(&Caller::Internal, grant).await.unwrap();
             let lock = node.lock(&Caller::Internal, LockRequest { name: "q".into(), lease: id });
             // The first session gets the lock.
-            let patience = Duration::from_millis(if id == 1 { 1_000 } else { id as u64 - 2 });
-            assert_eq!(StepRuntime::timeout(patience, lock).await.is_ok(), id == 1);
+            let max_wait = Duration::from_millis(if id == 1 { 1_000 } else { id as u64 - 2 });
+            assert_eq!(StepRuntime::timeout(max_wait, lock).await.is_ok(), id == 1);
         }
         StepRuntime::sleep(Duration::from_secs(1)).await;
         let all = pb::RangeRequest { key: "q".into(), range_end: "r".into(), ..<_>::default() };

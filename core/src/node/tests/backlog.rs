@@ -1,4 +1,4 @@
-//! Leases, watches and the leadership, while members fall behind with applying or expiry.
+//! Tests leases, watches and leadership while members lag in apply or lease expiry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use super::cluster::{CLIENT, Cluster, On};
+use super::cluster::{CLIENT, Cluster, RunOnCluster};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
@@ -17,7 +17,7 @@ use crate::node::{KeepAliveStep, NodeConfig, NodeWatch};
 use crate::platform::step::{StepRuntime, Tag};
 use crate::raft::types::AsyncRuntime;
 
-const BY: &Caller = &Caller::Internal;
+const CALLER: &Caller = &Caller::Internal;
 const LEASE: i64 = 7;
 const TTL: i64 = 3;
 
@@ -25,42 +25,44 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// A deletion is a long entry. A leader hands over after 10 s without progress.
+/// Makes each deletion a long entry, applied on the backend's worker. A leader then transfers
+/// leadership after 10 s without progress.
 fn slow_deletions(config: &mut NodeConfig) {
     config.limits.step_keys = 1;
     (config.heartbeat_interval, config.election_timeout) = (seconds(1) / 10, seconds(2));
 }
 
-/// Keeps the members `tags` from applying for between `length` and twice as long.
-fn stall(cluster: &Cluster, tags: &[Tag], length: Duration) {
+/// Stalls apply on the members `tags` for between `length` and twice as long.
+fn stall_apply(cluster: &Cluster, tags: &[Tag], length: Duration) {
     cluster.run(seconds(1));
     tags.iter().for_each(|tag| cluster.slow_down(*tag, "backend", length));
     let node = cluster.nodes[&cluster.leader()].clone();
     let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
-    drop(cluster.spawn_on(CLIENT, async move { node.delete_range(BY, delete).await }));
+    drop(cluster.spawn_on(CLIENT, async move { node.delete_range(CALLER, delete).await }));
     cluster.run(seconds(1) / 20);
     tags.iter().for_each(|tag| cluster.slow_down(*tag, "backend", Duration::ZERO));
 }
 
 fn grant(cluster: &Cluster, ttl: i64) {
     let node = &cluster.nodes[&cluster.leader()];
-    node.lease_grant(BY, pb::LeaseGrantRequest { id: LEASE, ttl }).on(cluster).unwrap();
+    node.lease_grant(CALLER, pb::LeaseGrantRequest { id: LEASE, ttl }).on(cluster).unwrap();
 }
 
 /// Renews the lease at `tag`, and returns how long that took.
 fn renew(cluster: &Cluster, tag: Tag) -> Result<Duration, Error> {
-    let (begun, request) = (cluster.executor.now(), pb::LeaseKeepAliveRequest { id: LEASE });
-    let renewed = cluster.nodes[&tag].lease_keep_alive(BY, request).on(cluster)?;
+    let (started, request) = (cluster.executor.now(), pb::LeaseKeepAliveRequest { id: LEASE });
+    let renewed = cluster.nodes[&tag].lease_keep_alive(CALLER, request).on(cluster)?;
     assert!(renewed.ttl > 0, "the lease has expired");
-    Ok(cluster.executor.now() - begun)
+    Ok(cluster.executor.now() - started)
 }
 
-/// Sends puts to `tag`, each after the commit of the one before. Returns how many were rejected.
+/// Sends `count` puts to `tag`, each after the previous one has committed. Returns how many were
+/// rejected.
 fn put_one_by_one(cluster: &Cluster, tag: Tag, count: usize) -> usize {
     let is_rejected = |_: &usize| {
         let node = cluster.nodes[&tag].clone();
         let put = pb::PutRequest { key: "k".into(), ..Default::default() };
-        let mut result = cluster.spawn_on(tag, async move { node.put(BY, put).await });
+        let mut result = cluster.spawn_on(tag, async move { node.put(CALLER, put).await });
         cluster.run(Duration::from_millis(if cluster.nodes.len() > 1 { 5 } else { 1 }));
         matches!(result.try_recv(), Ok(Some(Err(Error::RequestTooManyRequests))))
     };
@@ -71,7 +73,7 @@ fn put_one_by_one(cluster: &Cluster, tag: Tag, count: usize) -> usize {
 fn lease_08_a_new_leader_starts_the_clock_when_it_has_applied_earlier_terms() {
     let mut cluster = Cluster::with(3, slow_deletions);
     grant(&cluster, TTL);
-    stall(&cluster, &[1, 2, 3], seconds(11));
+    stall_apply(&cluster, &[1, 2, 3], seconds(11));
     cluster.kill(cluster.leader());
     let tag = cluster.others(0)[0];
     let timeouts = (0..20).take_while(|_| renew(&cluster, tag).is_err()).count();
@@ -81,22 +83,22 @@ fn lease_08_a_new_leader_starts_the_clock_when_it_has_applied_earlier_terms() {
 }
 
 #[test]
-fn lim_02_renewals_continue_behind_more_commits_than_the_gap() {
+fn lim_02_renewals_continue_when_the_apply_backlog_exceeds_the_gap() {
     let cluster = Cluster::with(1, slow_deletions);
     grant(&cluster, 60);
-    stall(&cluster, &[1], seconds(8));
+    stall_apply(&cluster, &[1], seconds(8));
     assert_eq!(put_one_by_one(&cluster, 1, 5_010), 10);
     assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO));
 }
 
 #[test]
-fn lim_02_forwarded_writes_are_rejected_past_the_gap_and_do_not_use_up_the_connection() {
+fn lim_02_forwarded_writes_are_rejected_past_the_gap_and_do_not_saturate_the_connection() {
     let cluster = Cluster::with(3, |config| {
         slow_deletions(config);
         (config.limits.commit_apply_gap, config.limits.forwarded_messages) = (400, 300);
     });
     let leader = cluster.leader();
-    stall(&cluster, &[leader], seconds(8));
+    stall_apply(&cluster, &[leader], seconds(8));
     assert!(put_one_by_one(&cluster, cluster.others(leader)[0], 410) > 0);
     let progress = cluster.nodes[&leader].progress();
     assert_eq!(progress.committed - progress.applied, 401);
@@ -104,13 +106,13 @@ fn lim_02_forwarded_writes_are_rejected_past_the_gap_and_do_not_use_up_the_conne
 }
 
 #[test]
-fn a_follower_limits_its_unanswered_messages_with_writes() {
+fn a_follower_limits_its_forwarded_messages_in_flight() {
     let cluster = Cluster::with(3, |config| config.limits.forwarded_messages = 5);
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
     cluster.run(seconds(1));
     cluster.route(move |sent, _| {
-        let is_write = matches!(sent.request, Request::Propose(_)) && !sent.is_answer;
+        let is_write = matches!(sent.request, Request::Propose(_)) && !sent.is_response;
         counted.fetch_add(is_write.into(), Ordering::Relaxed);
         Some(if is_write { seconds(1) } else { Duration::ZERO })
     });
@@ -129,7 +131,7 @@ fn a_lagging_follower_bounds_its_backlog_and_still_confirms_renewals() {
     });
     grant(&cluster, 60);
     let (leader, followers) = (cluster.leader(), cluster.others(cluster.leader()));
-    stall(&cluster, &followers, seconds(4));
+    stall_apply(&cluster, &followers, seconds(4));
     put_one_by_one(&cluster, leader, 100);
     for follower in &followers {
         let progress = cluster.nodes[follower].progress();
@@ -141,15 +143,15 @@ fn a_lagging_follower_bounds_its_backlog_and_still_confirms_renewals() {
 }
 
 #[test]
-fn a_leader_that_works_through_one_large_batch_of_commits_keeps_leading() {
+fn a_leader_keeps_leadership_while_it_applies_a_large_batch() {
     let cluster = Cluster::with(3, |config| config.limits.step_keys = 1);
-    let (leader, term) = (cluster.leader(), cluster.nodes[&1].handles.leadership.term());
+    let (leader, term) = (cluster.leader(), cluster.nodes[&1].handles.leader_state.term());
     cluster.slow_down(leader, "backend", Duration::from_millis(50));
     let node = &cluster.nodes[&leader];
     let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
-    let deletions = (0..40).map(|_| node.delete_range(BY, delete.clone()));
+    let deletions = (0..40).map(|_| node.delete_range(CALLER, delete.clone()));
     futures_util::future::try_join_all(deletions).on(&cluster).unwrap();
-    assert_eq!(node.handles.leadership.term(), term);
+    assert_eq!(node.handles.leader_state.term(), term);
 }
 
 #[test]
@@ -164,10 +166,10 @@ fn lease_05_a_checkpointed_lease_is_renewed_behind_a_full_backlog_with_one_entry
     let checkpoint = CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints });
     node.path
         .proposer
-        .propose_as_leader(node.handles.leadership.term(), checkpoint)
+        .propose_as_leader(node.handles.leader_state.term(), checkpoint)
         .on(&cluster)
         .unwrap();
-    stall(&cluster, &[1], seconds(8));
+    stall_apply(&cluster, &[1], seconds(8));
     assert!(put_one_by_one(&cluster, 1, 10) > 0);
     let last = node.progress().last_log_index;
     (0..3).for_each(|_| assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO)));
@@ -183,7 +185,7 @@ fn lease_09_renewals_that_time_out_behind_a_backlog_keep_the_lease() {
         config.fast_lease_keep_alive = false;
     });
     grant(&cluster, 30);
-    stall(&cluster, &[1], seconds(60));
+    stall_apply(&cluster, &[1], seconds(60));
     let times_out = |_: &usize| {
         cluster.run(seconds(9));
         renew(&cluster, 1).is_err()
@@ -193,27 +195,27 @@ fn lease_09_renewals_that_time_out_behind_a_backlog_keep_the_lease() {
 }
 
 #[test]
-fn lease_09_an_unknown_lease_behind_a_backlog_does_not_end_the_stream_of_others() {
+fn lease_09_an_unknown_lease_behind_a_backlog_does_not_close_a_shared_stream() {
     for at_leader in [true, false] {
         let cluster = Cluster::with(3, slow_deletions);
         let leader = cluster.leader();
         grant(&cluster, 60);
-        stall(&cluster, &[leader], seconds(4));
+        stall_apply(&cluster, &[leader], seconds(4));
         let tag = if at_leader { leader } else { cluster.others(leader)[0] };
-        let mut stream = cluster.nodes[&tag].keep_alive(BY);
+        let mut stream = cluster.nodes[&tag].keep_alive(CALLER);
         let mut requests =
             [LEASE, 8, 8, LEASE].map(|id| Ok(pb::LeaseKeepAliveRequest { id })).into_iter();
-        let (begun, mut answers) = (cluster.executor.now(), Vec::new());
+        let (started, mut responses) = (cluster.executor.now(), Vec::new());
         loop {
             match stream.next(async { requests.next() }).on(&cluster).unwrap() {
-                KeepAliveStep::Read => {}
-                KeepAliveStep::Answer(it) => {
-                    answers.push((it.ttl, cluster.executor.now() - begun < seconds(2)))
+                KeepAliveStep::RequestRead => {}
+                KeepAliveStep::Respond(it) => {
+                    responses.push((it.ttl, cluster.executor.now() - started < seconds(2)))
                 }
                 KeepAliveStep::End => break,
             }
         }
-        assert_eq!(answers, [(60, true), (60, true), (0, false)]);
+        assert_eq!(responses, [(60, true), (60, true), (0, false)]);
     }
 }
 
@@ -226,7 +228,7 @@ fn lease_05_a_forwarded_renewal_of_an_expired_lease_does_not_wait_for_a_whole_ba
     for _ in 0..1_000 {
         let delete = pb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
         let node = node.clone();
-        drop(cluster.spawn_on(CLIENT, async move { node.delete_range(BY, delete).await }));
+        drop(cluster.spawn_on(CLIENT, async move { node.delete_range(CALLER, delete).await }));
     }
     cluster.run(seconds(TTL as u64 + 1));
     let renewal = node.lease.handle_lease_keep_alive(&Identity::Internal, LEASE).on(&cluster);
@@ -234,27 +236,28 @@ fn lease_05_a_forwarded_renewal_of_an_expired_lease_does_not_wait_for_a_whole_ba
 }
 
 #[test]
-fn lease_06_requests_for_the_time_to_live_do_not_use_up_the_connection() {
+fn lease_06_ttl_requests_do_not_saturate_the_connection() {
     let cluster = Cluster::with(3, slow_deletions);
     let leader = cluster.leader();
     grant(&cluster, 60);
-    stall(&cluster, &[leader], seconds(2));
+    stall_apply(&cluster, &[leader], seconds(2));
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
-    cluster.lose(move |sent| {
-        let is_asked = matches!(sent.request, Request::LeaseTimeToLive(_)) && !sent.is_answer;
-        counted.fetch_add(is_asked.into(), Ordering::Relaxed);
+    cluster.drop_messages(move |sent| {
+        let is_request = matches!(sent.request, Request::LeaseTimeToLive(_)) && !sent.is_response;
+        counted.fetch_add(is_request.into(), Ordering::Relaxed);
         false
     });
     let node = cluster.nodes[&cluster.others(leader)[0]].clone();
-    let answers = cluster.spawn_on(CLIENT, async move {
-        let ask =
-            |_| node.lease_time_to_live(BY, pb::LeaseTimeToLiveRequest { id: LEASE, keys: false });
-        futures_util::future::try_join_all((0..300).map(ask)).await
+    let responses = cluster.spawn_on(CLIENT, async move {
+        let query = |_| {
+            node.lease_time_to_live(CALLER, pb::LeaseTimeToLiveRequest { id: LEASE, keys: false })
+        };
+        futures_util::future::try_join_all((0..300).map(query)).await
     });
     cluster.run(seconds(1));
     assert_eq!(sent.load(Ordering::Relaxed), 256);
-    cluster.wait(answers).unwrap();
+    cluster.wait(responses).unwrap();
 }
 
 #[test]
@@ -265,7 +268,7 @@ fn lease_03_expiry_outruns_a_storm_of_grants_at_all_members() {
         let node = cluster.nodes[&tag].clone();
         drop(cluster.spawn_on(tag, async move {
             loop {
-                _ = node.lease_grant(BY, pb::LeaseGrantRequest { id: 0, ttl: 1 }).await;
+                _ = node.lease_grant(CALLER, pb::LeaseGrantRequest { id: 0, ttl: 1 }).await;
             }
         }));
     }
@@ -279,8 +282,8 @@ fn lease_03_expiry_outruns_a_storm_of_grants_at_all_members() {
     grant(&cluster, TTL);
 }
 
-/// One member whose watch hub keeps two revisions, and a watcher of `k` with previous values.
-fn watched(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch) {
+/// A single member whose watch hub keeps two revisions, and a watcher of `k` with `prev_kv`.
+fn cluster_with_watcher(adjust: fn(&mut NodeConfig)) -> (Cluster, NodeWatch) {
     let mut cluster = Cluster::unstarted(1);
     let small = |config: &mut NodeConfig| {
         (config.limits.watch_ring_revisions, config.limits.watch_batch_bytes) = (2, 1);
@@ -306,22 +309,25 @@ fn put_and_compact(cluster: &Cluster, puts: usize, bytes: usize) {
     (0..puts).for_each(|_| cluster.put(1, "k", vec![1; bytes]));
     let node = &cluster.nodes[&1];
     let request = pb::CompactionRequest { revision: node.progress().revision, physical: false };
-    node.compact(BY, request).on(cluster).unwrap();
+    node.compact(CALLER, request).on(cluster).unwrap();
 }
 
 #[test]
 fn watch_09_compaction_and_defragmentation_wait_for_a_watcher_that_keeps_reading() {
-    let (cluster, mut watch) = watched(|_| ());
+    let (cluster, mut watch) = cluster_with_watcher(|_| ());
     let node = cluster.nodes[&1].clone();
     put_and_compact(&cluster, 5, 100_000);
     let operator = node.clone();
-    let defragment = async move { operator.defragment(BY, pb::DefragmentRequest {}).await };
+    let defragment = async move { operator.defragment(CALLER, pb::DefragmentRequest {}).await };
     let mut defragmented = cluster.spawn_on(1, defragment);
     for _ in 0..5 {
         cluster.run(seconds(15));
         assert!(watch_from(&cluster, 3).next().on(&cluster).unwrap().canceled, "a new watcher");
         assert!(defragmented.try_recv().unwrap().is_none());
-        assert!(!node.handles.space.own_space().defragments, "other members may take their turns");
+        assert!(
+            !node.handles.space.local_space().defragments,
+            "other members may take their turns"
+        );
         let events = watch.next().on(&cluster).unwrap().events;
         assert!(events.len() == 1 && events[0].prev_kv.is_some());
     }
@@ -330,21 +336,21 @@ fn watch_09_compaction_and_defragmentation_wait_for_a_watcher_that_keeps_reading
 }
 
 #[test]
-fn watch_09_a_watcher_that_has_stopped_reading_holds_no_history() {
+fn watch_09_a_stalled_watcher_pins_no_history() {
     for (stopped_before, wait) in [(0, 19..22), (25, 0..2)] {
-        let (cluster, mut watch) = watched(|_| ());
+        let (cluster, mut watch) = cluster_with_watcher(|_| ());
         cluster.run(seconds(stopped_before));
         put_and_compact(&cluster, 5, 10);
-        let begun = cluster.executor.now();
+        let started = cluster.executor.now();
         cluster.nodes[&1].compactor.finish_compaction().on(&cluster).unwrap();
-        assert!(wait.contains(&(cluster.executor.now() - begun).as_secs()));
+        assert!(wait.contains(&(cluster.executor.now() - started).as_secs()));
         assert!(watch.next().on(&cluster).unwrap().canceled);
     }
 }
 
 #[test]
-fn watch_09_a_watcher_that_was_idle_for_long_is_not_taken_for_stalled() {
-    let (cluster, mut watch) = watched(|_| ());
+fn watch_09_an_idle_watcher_is_not_treated_as_stalled() {
+    let (cluster, mut watch) = cluster_with_watcher(|_| ());
     assert!(cluster.executor.enter(CLIENT, || watch.next().now_or_never()).is_none());
     cluster.run(seconds(30));
     put_and_compact(&cluster, 5, 10);
@@ -354,7 +360,8 @@ fn watch_09_a_watcher_that_was_idle_for_long_is_not_taken_for_stalled() {
 
 #[test]
 fn mnt_02_a_slow_watcher_is_cancelled_before_its_history_exceeds_the_quota() {
-    let (cluster, mut watch) = watched(|config| config.quota_backend_bytes = 1_000_000);
+    let (cluster, mut watch) =
+        cluster_with_watcher(|config| config.quota_backend_bytes = 1_000_000);
     for _ in 0..40 {
         put_and_compact(&cluster, 5, 10_000);
         cluster.run(seconds(1) / 4);
@@ -365,7 +372,7 @@ fn mnt_02_a_slow_watcher_is_cancelled_before_its_history_exceeds_the_quota() {
 
 #[test]
 fn mnt_02_a_slow_watcher_causes_no_alarm_on_a_nearly_full_member_with_fast_writes() {
-    let (cluster, _watch) = watched(|config| config.quota_backend_bytes = 8_000_000);
+    let (cluster, _watch) = cluster_with_watcher(|config| config.quota_backend_bytes = 8_000_000);
     (0..600).for_each(|number| cluster.put(1, format!("other{number}"), vec![1; 10_000]));
     for _ in 0..40 {
         put_and_compact(&cluster, 10, 10_000);
@@ -376,14 +383,14 @@ fn mnt_02_a_slow_watcher_causes_no_alarm_on_a_nearly_full_member_with_fast_write
 
 #[test]
 fn mnt_02_a_watcher_delays_the_recovery_from_nospace_only_briefly() {
-    let (cluster, _watch) = watched(|_| ());
+    let (cluster, _watch) = cluster_with_watcher(|_| ());
     let node = &cluster.nodes[&1];
     (0..5).for_each(|_| cluster.put(1, "k", "v"));
     let (action, alarm) = (pb::alarm_request::AlarmAction::Activate, pb::AlarmType::Nospace);
     let raise = pb::AlarmRequest { action: action.into(), member_id: 1, alarm: alarm.into() };
-    node.alarm(BY, raise).on(&cluster).unwrap();
+    node.alarm(CALLER, raise).on(&cluster).unwrap();
     put_and_compact(&cluster, 0, 0);
     let defragment =
-        async { StepRuntime::timeout(seconds(3), node.defragment(BY, <_>::default())).await };
+        async { StepRuntime::timeout(seconds(3), node.defragment(CALLER, <_>::default())).await };
     assert!(matches!(defragment.on(&cluster), Ok(Ok(_))));
 }

@@ -1,10 +1,10 @@
-//! A member that was down returns from the log while that is cheaper, and otherwise from a snapshot
-//! that fills the link.
+//! A member that was down catches up from the log while that is cheaper, and otherwise from a
+//! snapshot that saturates the link.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cluster::{Cluster, On};
+use super::cluster::{Cluster, RunOnCluster};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
@@ -12,12 +12,12 @@ use crate::node::NodeConfig;
 use crate::platform::step::Tag;
 use crate::sync::Mutex;
 
-const PLENTY: u64 = 1 << 40;
+const AMPLE_FREE_BYTES: u64 = 1 << 40;
 const CHUNK_BYTES: usize = 10_000;
-/// Keys with values of one chunk each.
-const STORED: usize = 200;
-/// Many more writes than the log usually keeps.
-const MISSED: usize = 600;
+/// The number of keys in the store, each with a value the size of one chunk.
+const STORED_KEYS: usize = 200;
+/// The number of writes that the absent member misses: far more than the log usually keeps.
+const MISSED_WRITES: usize = 600;
 
 fn short_log(config: &mut NodeConfig) {
     config.snapshot_count = 20;
@@ -25,7 +25,7 @@ fn short_log(config: &mut NodeConfig) {
     config.limits.snapshot_chunk_bytes = CHUNK_BYTES;
 }
 
-fn keeping(config: &mut NodeConfig) {
+fn retaining_log(config: &mut NodeConfig) {
     short_log(config);
     config.keeps_log_for_lagging = true;
 }
@@ -37,39 +37,39 @@ struct Outage {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Absent {
+enum AbsentRole {
     Follower,
     Leader,
 }
 
 #[derive(Debug, PartialEq)]
-enum Source {
+enum CatchUpSource {
     Log,
     Snapshot,
 }
 
-/// The chunks on their way to the absent member.
+/// Statistics of the snapshot chunks sent to the absent member.
 #[derive(Default)]
-struct Chunks {
+struct ChunkStats {
     sent: usize,
     in_flight: usize,
-    most_in_flight: usize,
+    max_in_flight: usize,
     transfers: usize,
-    copies: usize,
+    retransmissions: usize,
 }
 
 impl Outage {
-    fn begin(adjust: fn(&mut NodeConfig), free_bytes: Option<u64>, absent: Absent) -> Outage {
+    fn begin(adjust: fn(&mut NodeConfig), free_bytes: Option<u64>, absent: AbsentRole) -> Outage {
         let mut cluster = Cluster::with(3, adjust);
         cluster.disks.values().for_each(|disk| disk.set_free_bytes(free_bytes));
         let leader = cluster.leader();
-        for number in 0..STORED {
+        for number in 0..STORED_KEYS {
             cluster.put(leader, format!("stored{number}"), vec![1; CHUNK_BYTES]);
         }
         cluster.run(Duration::from_secs(1));
         let absent = match absent {
-            Absent::Follower => cluster.others(leader)[0],
-            Absent::Leader => leader,
+            AbsentRole::Follower => cluster.others(leader)[0],
+            AbsentRole::Leader => leader,
         };
         cluster.kill(absent);
         Outage { cluster, absent }
@@ -77,7 +77,7 @@ impl Outage {
 
     /// Overwrites one key, whose history is compacted, so that only the log grows.
     fn write(&self, count: usize, bytes: usize) {
-        let leader = self.cluster.only_leader();
+        let leader = self.cluster.wait_for_leader();
         let node = &self.cluster.nodes[&leader];
         let store = &node.handles.state.store;
         for _ in 0..count {
@@ -96,22 +96,22 @@ impl Outage {
     }
 
     /// Starts the absent member. `delay` returns the extra latency of the nth chunk.
-    fn resume(&mut self, delay: fn(usize) -> Duration) -> Arc<Mutex<Chunks>> {
-        let chunks = Arc::new(Mutex::new(Chunks::default()));
+    fn resume(&mut self, delay: fn(usize) -> Duration) -> Arc<Mutex<ChunkStats>> {
+        let chunks = Arc::new(Mutex::new(ChunkStats::default()));
         let counted = chunks.clone();
         self.cluster.route(move |sent, _| {
             let (Request::Snapshot(chunk), mut chunks) = (sent.request, counted.lock()) else {
                 return Some(Duration::ZERO);
             };
-            if sent.is_answer {
+            if sent.is_response {
                 chunks.in_flight -= 1;
                 return Some(Duration::ZERO);
             }
             chunks.sent += 1;
             chunks.in_flight += 1;
-            chunks.most_in_flight = chunks.most_in_flight.max(chunks.in_flight);
+            chunks.max_in_flight = chunks.max_in_flight.max(chunks.in_flight);
             chunks.transfers += usize::from(chunk.offset == 0 && !chunk.again);
-            chunks.copies += usize::from(chunk.again);
+            chunks.retransmissions += usize::from(chunk.again);
             Some(delay(chunks.sent))
         });
         self.cluster.start(self.absent);
@@ -119,7 +119,7 @@ impl Outage {
     }
 
     fn await_catch_up(&self) {
-        let leader = self.cluster.only_leader();
+        let leader = self.cluster.wait_for_leader();
         self.cluster.until("the member catches up", |nodes| {
             nodes[&self.absent].progress().applied == nodes[&leader].progress().applied
         });
@@ -127,19 +127,19 @@ impl Outage {
         assert_eq!(hash(self.absent), hash(leader));
     }
 
-    fn end(&mut self) -> Source {
+    fn catch_up(&mut self) -> CatchUpSource {
         let chunks = self.resume(|_| Duration::ZERO);
         self.await_catch_up();
-        if chunks.lock().sent == 0 { Source::Log } else { Source::Snapshot }
+        if chunks.lock().sent == 0 { CatchUpSource::Log } else { CatchUpSource::Snapshot }
     }
 }
 
 #[test]
-fn an_absent_member_returns_from_the_log_which_then_shrinks() {
-    for absent in [Absent::Follower, Absent::Leader] {
-        let mut outage = Outage::begin(keeping, Some(PLENTY), absent);
-        outage.write(MISSED, 100);
-        assert_eq!(outage.end(), Source::Log, "{absent:?}");
+fn an_absent_member_catches_up_from_the_log_which_is_then_purged() {
+    for absent in [AbsentRole::Follower, AbsentRole::Leader] {
+        let mut outage = Outage::begin(retaining_log, Some(AMPLE_FREE_BYTES), absent);
+        outage.write(MISSED_WRITES, 100);
+        assert_eq!(outage.catch_up(), CatchUpSource::Log, "{absent:?}");
         outage.write(1, 100);
         for tag in 1..=3 {
             assert!(outage.log_length(tag) < 60, "{absent:?}: {}", outage.log_length(tag));
@@ -149,40 +149,40 @@ fn an_absent_member_returns_from_the_log_which_then_shrinks() {
 
 #[test]
 fn the_log_for_an_absent_member_survives_a_change_of_leader() {
-    let mut outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, 100);
-    let leader = outage.cluster.only_leader();
+    let mut outage = Outage::begin(retaining_log, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, 100);
+    let leader = outage.cluster.wait_for_leader();
     outage.cluster.kill(leader);
-    assert_eq!(outage.end(), Source::Log);
+    assert_eq!(outage.catch_up(), CatchUpSource::Log);
 }
 
 #[test]
 fn the_log_for_an_absent_member_survives_restarts_of_the_others() {
-    let mut outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, 100);
+    let mut outage = Outage::begin(retaining_log, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, 100);
     for tag in outage.cluster.others(outage.absent) {
         outage.cluster.stop(tag);
         outage.cluster.start(tag);
         outage.write(30, 100);
     }
-    assert_eq!(outage.end(), Source::Log);
+    assert_eq!(outage.catch_up(), CatchUpSource::Log);
 }
 
 #[test]
 fn the_log_is_not_kept_if_applying_it_at_once_could_exceed_the_quota() {
     let with_small_quota = |config: &mut NodeConfig| {
-        keeping(config);
+        retaining_log(config);
         config.quota_backend_bytes = 4 << 20;
     };
-    let mut outage = Outage::begin(with_small_quota, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, 2_500);
-    assert_eq!(outage.end(), Source::Snapshot);
+    let mut outage = Outage::begin(with_small_quota, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, 2_500);
+    assert_eq!(outage.catch_up(), CatchUpSource::Snapshot);
 }
 
 #[test]
-fn a_leader_with_a_fixed_retention_asks_no_follower_to_keep_more() {
-    let mut cluster = Cluster::with(3, keeping);
-    cluster.disks.values().for_each(|disk| disk.set_free_bytes(Some(PLENTY)));
+fn followers_retain_no_extra_log_under_a_leader_with_a_fixed_retention() {
+    let mut cluster = Cluster::with(3, retaining_log);
+    cluster.disks.values().for_each(|disk| disk.set_free_bytes(Some(AMPLE_FREE_BYTES)));
     let former = cluster.leader();
     let fixed = cluster.others(former)[0];
     cluster.stop(fixed);
@@ -191,7 +191,7 @@ fn a_leader_with_a_fixed_retention_asks_no_follower_to_keep_more() {
     cluster.run(Duration::from_secs(1));
     let request = pb::MoveLeaderRequest { target_id: cluster.nodes[&fixed].member_id() };
     cluster.nodes[&former].move_leader(&Caller::Internal, request).on(&cluster).unwrap();
-    (0..MISSED).for_each(|_| cluster.put(fixed, "key", ""));
+    (0..MISSED_WRITES).for_each(|_| cluster.put(fixed, "key", ""));
     cluster.run(Duration::from_secs(1));
     assert!(cluster.raft(former).log_length() < 60, "{}", cluster.raft(former).log_length());
 }
@@ -199,48 +199,51 @@ fn a_leader_with_a_fixed_retention_asks_no_follower_to_keep_more() {
 #[test]
 fn slow_reads_of_the_log_for_a_lagging_member_delay_no_write() {
     let with_small_cache = |config: &mut NodeConfig| {
-        keeping(config);
+        retaining_log(config);
         config.limits.log_cache_bytes = 1_000;
     };
-    let mut outage = Outage::begin(with_small_cache, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, 100);
-    let leader = outage.cluster.only_leader();
+    let mut outage = Outage::begin(with_small_cache, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, 100);
+    let leader = outage.cluster.wait_for_leader();
     outage.cluster.slow_down(leader, "wal-reader", Duration::from_secs(5));
     outage.resume(|_| Duration::ZERO);
     outage.cluster.run(Duration::from_secs(1));
     assert!(outage.cluster.serves(leader));
     let applied = |tag| outage.cluster.nodes[&tag].progress().applied;
-    assert!(applied(outage.absent) + MISSED as u64 <= applied(leader), "the read is in progress");
+    assert!(
+        applied(outage.absent) + MISSED_WRITES as u64 <= applied(leader),
+        "the read is in progress"
+    );
     outage.await_catch_up();
 }
 
 #[test]
 fn the_log_is_not_kept_once_a_snapshot_is_smaller() {
-    let mut outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, CHUNK_BYTES);
+    let mut outage = Outage::begin(retaining_log, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, CHUNK_BYTES);
     for tag in outage.cluster.others(outage.absent) {
         assert!(outage.log_length(tag) < 60, "{}", outage.log_length(tag));
     }
-    assert_eq!(outage.end(), Source::Snapshot);
+    assert_eq!(outage.catch_up(), CatchUpSource::Snapshot);
 }
 
 #[test]
 fn the_log_is_not_kept_unless_the_database_has_room_to_reach_its_quota() {
     for free_bytes in [None, Some(1 << 30)] {
-        let mut outage = Outage::begin(keeping, free_bytes, Absent::Follower);
-        outage.write(MISSED, 100);
-        assert_eq!(outage.end(), Source::Snapshot, "{free_bytes:?}");
+        let mut outage = Outage::begin(retaining_log, free_bytes, AbsentRole::Follower);
+        outage.write(MISSED_WRITES, 100);
+        assert_eq!(outage.catch_up(), CatchUpSource::Snapshot, "{free_bytes:?}");
     }
 }
 
 #[test]
 fn the_log_is_purged_when_another_program_fills_the_disk() {
-    let outage = Outage::begin(keeping, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, 100);
-    // The follower is first, because it keeps no more than the leader.
-    let leader = outage.cluster.only_leader();
+    let outage = Outage::begin(retaining_log, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, 100);
+    // Checks the follower first, because it retains no more log than the leader.
+    let leader = outage.cluster.wait_for_leader();
     for tag in [outage.cluster.others(leader)[0], leader] {
-        assert!(outage.log_length(tag) > MISSED as u64);
+        assert!(outage.log_length(tag) > MISSED_WRITES as u64);
         outage.cluster.disk(tag).set_free_bytes(Some(1 << 30));
         outage.cluster.run(Duration::from_secs(1));
         assert!(outage.log_length(tag) < 60, "{}", outage.log_length(tag));
@@ -249,35 +252,35 @@ fn the_log_is_purged_when_another_program_fills_the_disk() {
 
 #[test]
 fn a_fixed_retention_ignores_absent_members() {
-    let mut outage = Outage::begin(short_log, Some(PLENTY), Absent::Follower);
-    outage.write(MISSED, 100);
-    assert_eq!(outage.end(), Source::Snapshot);
+    let mut outage = Outage::begin(short_log, Some(AMPLE_FREE_BYTES), AbsentRole::Follower);
+    outage.write(MISSED_WRITES, 100);
+    assert_eq!(outage.catch_up(), CatchUpSource::Snapshot);
 }
 
 #[test]
-fn chunks_fill_a_long_link_and_may_overtake_each_other() {
-    let mut outage = Outage::begin(short_log, None, Absent::Follower);
+fn chunks_are_pipelined_on_a_high_latency_link_and_may_be_reordered() {
+    let mut outage = Outage::begin(short_log, None, AbsentRole::Follower);
     outage.write(60, 100);
     let chunks =
         outage.resume(|number| Duration::from_millis(if number % 3 == 0 { 15 } else { 5 }));
     outage.await_catch_up();
     let chunks = chunks.lock();
-    assert!(chunks.most_in_flight > 16, "{}", chunks.most_in_flight);
-    assert_eq!((chunks.transfers, chunks.copies), (1, 0));
+    assert!(chunks.max_in_flight > 16, "{}", chunks.max_in_flight);
+    assert_eq!((chunks.transfers, chunks.retransmissions), (1, 0));
 }
 
 #[test]
 fn a_congested_link_gets_one_chunk_at_a_time() {
-    let mut outage = Outage::begin(short_log, None, Absent::Follower);
+    let mut outage = Outage::begin(short_log, None, AbsentRole::Follower);
     outage.write(60, 100);
     let chunks = outage.resume(|_| Duration::from_millis(200));
     outage.await_catch_up();
-    assert_eq!(chunks.lock().most_in_flight, 1);
+    assert_eq!(chunks.lock().max_in_flight, 1);
 }
 
 #[test]
 fn a_receiver_without_a_window_gets_one_chunk_at_a_time() {
-    let mut outage = Outage::begin(short_log, None, Absent::Follower);
+    let mut outage = Outage::begin(short_log, None, AbsentRole::Follower);
     outage.write(60, 100);
     outage.cluster.adjust = |config| {
         short_log(config);
@@ -285,24 +288,24 @@ fn a_receiver_without_a_window_gets_one_chunk_at_a_time() {
     };
     let chunks = outage.resume(|_| Duration::from_millis(5));
     outage.await_catch_up();
-    assert_eq!(chunks.lock().most_in_flight, 1);
+    assert_eq!(chunks.lock().max_in_flight, 1);
 }
 
 #[test]
-fn a_transfer_ends_when_the_entries_after_its_snapshot_are_purged() {
+fn a_transfer_is_aborted_when_the_entries_after_its_snapshot_are_purged() {
     let with_small_quota = |config: &mut NodeConfig| {
         short_log(config);
-        // The log for a transfer is limited to the quota and two segments.
+        // The log retained for a transfer is limited to the quota plus two segments.
         config.quota_backend_bytes = 16 << 20;
     };
-    let mut outage = Outage::begin(with_small_quota, None, Absent::Follower);
+    let mut outage = Outage::begin(with_small_quota, None, AbsentRole::Follower);
     outage.write(60, 100);
     let chunks = outage.resume(|_| Duration::ZERO);
-    // The first chunk is still being written when the transfer must end.
+    // The first chunk is still being written when the transfer has to be aborted.
     outage.cluster.slow_down(outage.absent, "backend", Duration::from_secs(20));
     outage.cluster.eventually("the transfer begins", || (chunks.lock().sent > 0).then_some(()));
     // Deletions of a missing key enlarge only the log.
-    let leader = &outage.cluster.nodes[&outage.cluster.only_leader()];
+    let leader = &outage.cluster.nodes[&outage.cluster.wait_for_leader()];
     for _ in 0..100 {
         let request = pb::DeleteRangeRequest { key: vec![1; 250_000].into(), ..Default::default() };
         leader.delete_range(&Caller::Internal, request).on(&outage.cluster).unwrap();

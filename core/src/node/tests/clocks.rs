@@ -1,10 +1,10 @@
-//! Tests the times of revisions while a clock is wrong.
+//! Tests revision timestamps while a clock is wrong.
 
 use std::time::Duration;
 
 use coracle_api::moment::MomentRequest;
 
-use super::cluster::{Cluster, On};
+use super::cluster::{Cluster, RunOnCluster};
 use crate::auth::Caller;
 use crate::error::Error;
 
@@ -35,7 +35,7 @@ fn probes_find_a_wrong_clock_and_a_dead_link_between_followers() {
     assert!(heard_by(one).clock_ahead_ms.unwrap().abs_diff(600_000) < 100);
     cluster.partition(&[one], &[other]);
     cluster.run(Duration::from_secs(10));
-    assert!(heard_by(one).is_silent && heard_by(one).quiet >= Duration::from_secs(10));
+    assert!(heard_by(one).is_silent && heard_by(one).silent_for >= Duration::from_secs(10));
     assert!(!heard_by(leader).is_silent);
     cluster.heal();
     cluster.run(Duration::from_secs(3));
@@ -51,7 +51,7 @@ fn revision_at(cluster: &Cluster, unix_millis: u64) -> Result<i64, Error> {
         .map(|it| it.revision)
 }
 
-/// Sets the clock of a single member, and lets a second pass around one write.
+/// Sets the clock of the single member `ahead_millis` ahead, writes once, and runs for a second.
 fn write_with_clock(cluster: &Cluster, ahead_millis: u64) {
     cluster.set_clock(1, ahead_millis);
     cluster.put(1, "k", "v");
@@ -65,7 +65,7 @@ fn single_member() -> Cluster {
 }
 
 #[test]
-fn a_short_jump_costs_only_the_times_of_its_own_writes() {
+fn only_writes_during_a_short_clock_jump_lack_timestamps() {
     let cluster = single_member();
     for ahead in [0, YEAR, 0, 0] {
         write_with_clock(&cluster, ahead);
@@ -82,7 +82,7 @@ fn a_short_jump_costs_only_the_times_of_its_own_writes() {
 }
 
 #[test]
-fn a_jump_that_lasts_is_accepted_and_times_are_refused_after_its_correction() {
+fn a_persistent_clock_jump_is_accepted_and_time_lookups_fail_after_its_correction() {
     let cluster = single_member();
     write_with_clock(&cluster, 0);
     for ahead in [YEAR, 0] {
@@ -98,7 +98,7 @@ fn a_jump_that_lasts_is_accepted_and_times_are_refused_after_its_correction() {
 }
 
 #[test]
-fn a_member_that_starts_a_year_ahead_doubts_its_clock() {
+fn a_member_that_starts_a_year_ahead_distrusts_its_clock() {
     let mut cluster = single_member();
     write_with_clock(&cluster, 0);
     cluster.stop(1);

@@ -1,5 +1,5 @@
-//! A cluster on the step executor: one thread, memory disks, messages that take a millisecond each
-//! way. A test sees every message and decides which ones are lost.
+//! A test cluster on the step executor: one thread, in-memory disks, and a millisecond of latency
+//! each way. A test sees every message and decides which ones are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -32,45 +32,46 @@ const LATENCY: Duration = Duration::from_millis(1);
 /// How long a member must have been up to count as healthy.
 pub(crate) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Virtual time after which a test gives up waiting.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The tag of tasks that belong to no node, and so survive its end.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The tag of tasks that belong to no node, and so survive a node's crash.
 pub(crate) const CLIENT: Tag = 0;
 
 pub(crate) type TestNode = Node;
 
 /// A message between two members, as the test's filter sees it.
 #[derive(Clone, Copy)]
-pub(crate) struct Sent<'a> {
+pub(crate) struct SentMessage<'a> {
     pub from: Tag,
     pub to: Tag,
     pub request: &'a Request,
-    /// The answer to the request, on its way back.
-    pub is_answer: bool,
+    /// Whether this is the response to `request`, rather than the request itself.
+    pub is_response: bool,
 }
 
-/// Sees each message when it is sent, with the answer if it is one. Returns how much longer it
-/// takes, or `None` if it is lost.
-type Routing = Arc<dyn Fn(Sent<'_>, Option<&Response>) -> Option<Duration> + Send + Sync>;
+/// A hook that sees each message when it is sent, with the response if it is one. Returns the extra
+/// delay, or `None` to drop the message.
+type RoutingHook =
+    Arc<dyn Fn(SentMessage<'_>, Option<&Response>) -> Option<Duration> + Send + Sync>;
 
-/// The running nodes, the messages to lose, and the slow disks.
+/// The state shared by all test platforms: the running nodes and the injected faults.
 #[derive(Default)]
-struct Board {
+struct TestEnvironment {
     nodes: Mutex<BTreeMap<Tag, Weak<TestNode>>>,
     repairs: Mutex<BTreeMap<Tag, Weak<Repair>>>,
     journals: Mutex<BTreeMap<Tag, Arc<Journal>>>,
-    routing: Mutex<Option<Routing>>,
-    /// How much longer than [`LATENCY`] a message takes one way.
+    routing: Mutex<Option<RoutingHook>>,
+    /// The extra one-way delay of every message, on top of [`LATENCY`].
     delay: Mutex<Duration>,
-    /// How long each job of a node's worker takes.
-    slow: Mutex<BTreeMap<(Tag, String), Duration>>,
+    /// The duration of each job, by node and worker name.
+    job_durations: Mutex<BTreeMap<(Tag, String), Duration>>,
     /// How many random numbers each node has taken from its platform.
-    random: Mutex<BTreeMap<Tag, usize>>,
-    /// Releases that nodes report instead of their real one.
+    random_draws: Mutex<BTreeMap<Tag, usize>>,
+    /// The releases that nodes report instead of their real one.
     releases: Mutex<BTreeMap<Tag, Option<&'static str>>>,
-    /// How often each node has sent its list of members.
-    introductions: Mutex<BTreeMap<Tag, usize>>,
-    /// How many milliseconds the wall clocks of nodes are ahead.
-    clocks: Mutex<BTreeMap<Tag, u64>>,
+    /// How many `Members` responses each node has sent.
+    members_responses: Mutex<BTreeMap<Tag, usize>>,
+    /// How far each node's wall clock is ahead, in milliseconds.
+    clock_offsets: Mutex<BTreeMap<Tag, u64>>,
 }
 
 struct TestPlatform {
@@ -78,20 +79,20 @@ struct TestPlatform {
     tag: Tag,
     disk: Arc<MemoryDisk>,
     executor: Executor,
-    board: Arc<Board>,
+    env: Arc<TestEnvironment>,
 }
 
 struct TestTransport {
     from: Tag,
     executor: Executor,
-    board: Arc<Board>,
+    env: Arc<TestEnvironment>,
 }
 
-/// The nodes, by number from 1.
+/// A test cluster. Its nodes are identified by tags, numbered from 1.
 pub(crate) struct Cluster {
     pub executor: Executor,
     pub nodes: BTreeMap<Tag, Arc<TestNode>>,
-    board: Arc<Board>,
+    env: Arc<TestEnvironment>,
     pub disks: BTreeMap<Tag, Arc<MemoryDisk>>,
     size: Tag,
     /// Changes the configuration of nodes that start from now on.
@@ -112,8 +113,8 @@ impl Platform for TestPlatform {
     }
 
     fn transport(&self) -> Arc<dyn Transport> {
-        let (executor, board) = (self.executor.clone(), self.board.clone());
-        Arc::new(TestTransport { from: self.tag, executor, board })
+        let (executor, env) = (self.executor.clone(), self.env.clone());
+        Arc::new(TestTransport { from: self.tag, executor, env })
     }
 
     fn monotonic(&self) -> Duration {
@@ -122,16 +123,16 @@ impl Platform for TestPlatform {
 
     fn unix_millis(&self) -> u64 {
         self.executor.now().as_millis() as u64
-            + self.board.clocks.lock().get(&self.tag).unwrap_or(&0)
+            + self.env.clock_offsets.lock().get(&self.tag).unwrap_or(&0)
     }
 
     fn random(&self) -> u64 {
-        *self.board.random.lock().entry(self.tag).or_default() += 1;
+        *self.env.random_draws.lock().entry(self.tag).or_default() += 1;
         self.executor.enter(self.tag, || self.executor.random())
     }
 
     fn journal(&self) -> Arc<Journal> {
-        self.board.journals.lock().entry(self.tag).or_default().clone()
+        self.env.journals.lock().entry(self.tag).or_default().clone()
     }
 
     fn trace(&self) -> Trace {
@@ -139,8 +140,8 @@ impl Platform for TestPlatform {
     }
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {
-        let (board, key) = (self.board.clone(), (self.tag, name.to_owned()));
-        let latency = move || board.slow.lock().get(&key).copied().unwrap_or_default();
+        let (env, key) = (self.env.clone(), (self.tag, name.to_owned()));
+        let latency = move || env.job_durations.lock().get(&key).copied().unwrap_or_default();
         Arc::new(StepWorker::new(&self.executor, self.tag, Arc::new(latency)))
     }
 }
@@ -152,64 +153,64 @@ impl Transport for TestTransport {
         request: PeerRequest,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
-        let (from, executor, board) = (self.from, self.executor.clone(), self.board.clone());
+        let (from, executor, env) = (self.from, self.executor.clone(), self.env.clone());
         let to = (1..10).find(|tag| target.urls.contains(&url(*tag)));
         Box::pin(async move {
             let to = to.ok_or_else(|| TransportError::Unreachable("no such node".to_owned()))?;
             // A request that was sent arrives even if its caller gives up.
-            let (sender, answer) = oneshot::channel();
-            let delivery = deliver(executor.clone(), board, from, to, request);
+            let (sender, reply) = oneshot::channel();
+            let delivery = deliver(executor.clone(), env, from, to, request);
             executor.spawn(from, async move {
                 let _ = sender.send(StepRuntime::timeout(timeout, delivery).await.ok());
             });
-            answer.await.ok().flatten().unwrap_or(Err(TransportError::Timeout(timeout)))
+            reply.await.ok().flatten().unwrap_or(Err(TransportError::Timeout(timeout)))
         })
     }
 }
 
-/// Delivers one call, which never returns if its request or answer is lost.
+/// Delivers one call. Never returns if the request or the response is dropped.
 async fn deliver(
     executor: Executor,
-    board: Arc<Board>,
+    env: Arc<TestEnvironment>,
     from: Tag,
     to: Tag,
     request: PeerRequest,
 ) -> Result<PeerResponse, TransportError> {
     let content = request.request.clone();
-    let route = |answer: Option<&Response>| {
-        let routing = board.routing.lock().clone();
+    let route = |reply: Option<&Response>| {
+        let routing = env.routing.lock().clone();
         let Some((routing, request)) = routing.zip(content.as_ref()) else {
             return Some(Duration::ZERO);
         };
-        let (from, to) = if answer.is_some() { (to, from) } else { (from, to) };
-        routing(Sent { from, to, request, is_answer: answer.is_some() }, answer)
+        let (from, to) = if reply.is_some() { (to, from) } else { (from, to) };
+        routing(SentMessage { from, to, request, is_response: reply.is_some() }, reply)
     };
     let Some(more) = route(None) else { return std::future::pending().await };
-    let delay = *board.delay.lock();
+    let delay = *env.delay.lock();
     StepRuntime::sleep(LATENCY + delay + more).await;
-    let node = board.nodes.lock().get(&to).and_then(Weak::upgrade);
-    let repair = |tag| board.repairs.lock().get(&tag).and_then(Weak::upgrade);
-    let sender_id = board.nodes.lock().get(&from).and_then(Weak::upgrade).map(|it| it.member_id());
+    let node = env.nodes.lock().get(&to).and_then(Weak::upgrade);
+    let repair = |tag| env.repairs.lock().get(&tag).and_then(Weak::upgrade);
+    let sender_id = env.nodes.lock().get(&from).and_then(Weak::upgrade).map(|it| it.member_id());
     let sender_id = sender_id.or(repair(from).map(|it| it.identity().member_id)).unwrap_or(0);
     if let Some(repair) = repair(to) {
-        return Ok(repair.answer(sender_id, request));
+        return Ok(repair.handle_peer(sender_id, request));
     }
     let node = node.ok_or_else(|| TransportError::Unreachable("no process".to_owned()))?;
-    let (sender, answer) = oneshot::channel();
+    let (sender, reply) = oneshot::channel();
     executor.spawn(to, async move {
         // Fails if the caller has given up.
         let _ = sender.send(node.handle_peer(sender_id, request).await);
     });
-    let mut answer = answer.await.map_err(|_| TransportError::Broken("it crashed".to_owned()))?;
-    if let Some(Response::Members(members)) = &mut answer.response {
-        *board.introductions.lock().entry(to).or_default() += 1;
-        if let Some(Some(release)) = board.releases.lock().get(&to) {
+    let mut reply = reply.await.map_err(|_| TransportError::Broken("it crashed".to_owned()))?;
+    if let Some(Response::Members(members)) = &mut reply.response {
+        *env.members_responses.lock().entry(to).or_default() += 1;
+        if let Some(Some(release)) = env.releases.lock().get(&to) {
             members.server_version = (*release).to_owned();
         }
     }
-    let Some(more) = route(answer.response.as_ref()) else { return std::future::pending().await };
+    let Some(more) = route(reply.response.as_ref()) else { return std::future::pending().await };
     StepRuntime::sleep(LATENCY + delay + more).await;
-    Ok(answer)
+    Ok(reply)
 }
 
 impl Cluster {
@@ -218,12 +219,12 @@ impl Cluster {
         Cluster::with(size, |_| ())
     }
 
-    /// The same; `adjust` changes every member's configuration.
+    /// Like `new`, but `adjust` changes every member's configuration.
     pub(crate) fn with(size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
         Cluster::seeded(1, size, adjust)
     }
 
-    /// The same with another seed.
+    /// Like `with`, but with the given random seed.
     pub(crate) fn seeded(seed: u64, size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
         let mut cluster =
             Cluster { executor: Executor::new(seed), adjust, ..Cluster::unstarted(size) };
@@ -236,7 +237,7 @@ impl Cluster {
         Cluster {
             executor: Executor::new(1),
             nodes: BTreeMap::new(),
-            board: Arc::default(),
+            env: Arc::default(),
             disks: BTreeMap::new(),
             size,
             adjust: |_| (),
@@ -252,7 +253,7 @@ impl Cluster {
         }
         self.until("every member knows one leader", |nodes| {
             let leaders: Vec<_> =
-                nodes.values().map(|node| node.handles.leadership.role().leader).collect();
+                nodes.values().map(|node| node.handles.leader_state.role().leader).collect();
             leaders[0].is_some() && leaders.iter().all(|leader| *leader == leaders[0])
         });
     }
@@ -262,12 +263,12 @@ impl Cluster {
         self.try_start(tag).expect("a node starts");
     }
 
-    /// The same for a disk on which the start may fail.
+    /// Like `start`, but returns the error if startup fails.
     pub(crate) fn try_start(&mut self, tag: Tag) -> Result<(), StartError> {
         self.start_with(tag, self.adjust)
     }
 
-    /// The same with a configuration of its own.
+    /// Like `try_start`, but `adjust` replaces the cluster's configuration hook for this start.
     pub(crate) fn start_with(
         &mut self,
         tag: Tag,
@@ -279,17 +280,17 @@ impl Cluster {
             .check_before_serving()
             .on(self)
             .inspect_err(|_| self.executor.crash(tag))?;
-        self.board.nodes.lock().insert(tag, Arc::downgrade(&node));
+        self.env.nodes.lock().insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
         Ok(())
     }
 
-    /// Begins the repair of member `tag`, whose start must fail. `None` if there is no repair.
+    /// Starts the repair of member `tag`, whose startup must fail. `None` if no repair is possible.
     pub(crate) fn begin_repair(&mut self, tag: Tag) -> Option<oneshot::Receiver<bool>> {
         let error = self.try_start(tag).expect_err("the start finds damage");
         let (config, platform) = self.prepare(tag, self.adjust);
-        let repair = Arc::new(Repair::after::<StepRuntime>(&error, config, platform)?);
-        self.board.repairs.lock().insert(tag, Arc::downgrade(&repair));
+        let repair = Arc::new(Repair::for_error::<StepRuntime>(&error, config, platform)?);
+        self.env.repairs.lock().insert(tag, Arc::downgrade(&repair));
         Some(self.spawn_on(tag, async move { repair.run().await }))
     }
 
@@ -322,7 +323,7 @@ impl Cluster {
             tag,
             disk: self.disks.entry(tag).or_default().clone(),
             executor: self.executor.clone(),
-            board: self.board.clone(),
+            env: self.env.clone(),
         };
         (config, Arc::new(platform))
     }
@@ -335,7 +336,7 @@ impl Cluster {
 
     /// Kills member `tag`. Its disk keeps everything that was written.
     pub(crate) fn kill(&mut self, tag: Tag) {
-        self.board.nodes.lock().remove(&tag);
+        self.env.nodes.lock().remove(&tag);
         self.executor.crash(tag);
         self.nodes.remove(&tag);
     }
@@ -343,12 +344,12 @@ impl Cluster {
     /// Removes member `id`, whose node `tag` is down, and adds that node as a new member with an
     /// empty disk.
     pub(crate) fn add_again(&mut self, tag: Tag, id: u64, leader: Tag) {
-        self.replace(tag, id, leader);
+        self.replace_member(tag, id, leader);
         self.start(tag);
     }
 
-    /// The same without starting the new member.
-    pub(crate) fn replace(&mut self, tag: Tag, id: u64, leader: Tag) {
+    /// Like `add_again`, but does not start the new member.
+    pub(crate) fn replace_member(&mut self, tag: Tag, id: u64, leader: Tag) {
         let node = self.nodes[&leader].clone();
         let changed = self.run_on(leader, async move {
             node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await?;
@@ -387,9 +388,9 @@ impl Cluster {
         &self.disks[&tag]
     }
 
-    /// Makes every job of this worker of member `tag` take this long from now on.
+    /// Makes each later job of `worker` on member `tag` take `duration`.
     pub(crate) fn slow_down(&self, tag: Tag, worker: &str, duration: Duration) {
-        self.board.slow.lock().insert((tag, worker.to_owned()), duration);
+        self.env.job_durations.lock().insert((tag, worker.to_owned()), duration);
     }
 
     /// How many random numbers openraft has drawn on member `tag`. It draws from the same sequence
@@ -399,52 +400,55 @@ impl Cluster {
         let again = Executor::new(seed);
         let mut sequence = (0..10_000).map(|_| again.enter(tag, || again.random()));
         let all = sequence.position(|number| number == next).expect("the same sequence");
-        all - self.board.random.lock().get(&tag).copied().unwrap_or_default()
+        all - self.env.random_draws.lock().get(&tag).copied().unwrap_or_default()
     }
 
-    /// Loses from now on the messages for which `losing` is true.
-    pub(crate) fn lose(&self, losing: impl Fn(Sent<'_>) -> bool + Send + Sync + 'static) {
-        self.route(move |sent, _| (!losing(sent)).then_some(Duration::ZERO));
+    /// From now on, drops the messages for which `should_drop` is true.
+    pub(crate) fn drop_messages(
+        &self,
+        should_drop: impl Fn(SentMessage<'_>) -> bool + Send + Sync + 'static,
+    ) {
+        self.route(move |sent, _| (!should_drop(sent)).then_some(Duration::ZERO));
     }
 
-    /// Replaces the [`Routing`].
+    /// Replaces the [`RoutingHook`].
     pub(crate) fn route(
         &self,
-        routing: impl Fn(Sent<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
+        routing: impl Fn(SentMessage<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
     ) {
-        *self.board.routing.lock() = Some(Arc::new(routing));
+        *self.env.routing.lock() = Some(Arc::new(routing));
     }
 
-    /// Loses from now on all messages between the nodes of `left` and those of `right`.
+    /// From now on, drops all messages between the nodes of `left` and those of `right`.
     pub(crate) fn partition(&self, left: &[Tag], right: &[Tag]) {
         let (left, right) = (left.to_vec(), right.to_vec());
         let crosses = move |from, to| left.contains(&from) && right.contains(&to);
-        self.lose(move |sent| crosses(sent.from, sent.to) || crosses(sent.to, sent.from));
+        self.drop_messages(move |sent| crosses(sent.from, sent.to) || crosses(sent.to, sent.from));
     }
 
     /// Makes node `tag` report `release`; `None` restores its real one.
-    pub(crate) fn pretend(&self, tag: Tag, release: Option<&'static str>) {
-        self.board.releases.lock().insert(tag, release);
+    pub(crate) fn fake_release(&self, tag: Tag, release: Option<&'static str>) {
+        self.env.releases.lock().insert(tag, release);
     }
 
     /// Sets the wall clock of node `tag` this far ahead of the virtual time.
     pub(crate) fn set_clock(&self, tag: Tag, ahead_millis: u64) {
-        self.board.clocks.lock().insert(tag, ahead_millis);
+        self.env.clock_offsets.lock().insert(tag, ahead_millis);
     }
 
-    /// How often node `tag` has sent its list of members.
-    pub(crate) fn introductions(&self, tag: Tag) -> usize {
-        self.board.introductions.lock().get(&tag).copied().unwrap_or_default()
+    /// How many `Members` responses node `tag` has sent.
+    pub(crate) fn members_responses(&self, tag: Tag) -> usize {
+        self.env.members_responses.lock().get(&tag).copied().unwrap_or_default()
     }
 
-    /// Makes every message take this much longer from now on.
+    /// From now on, adds `delay` to every message.
     pub(crate) fn delay(&self, delay: Duration) {
-        *self.board.delay.lock() = delay;
+        *self.env.delay.lock() = delay;
     }
 
-    /// Loses nothing from now on.
+    /// Heals the network: no more messages are dropped.
     pub(crate) fn heal(&self) {
-        *self.board.routing.lock() = None;
+        *self.env.routing.lock() = None;
     }
 
     /// Starts `work` as a task of node `tag`; the receiver gets its result.
@@ -461,7 +465,7 @@ impl Cluster {
         receiver
     }
 
-    /// Runs `work` as a task of node `tag`, and lets time pass until it ends.
+    /// Runs `work` as a task of node `tag`, and advances virtual time until it completes.
     pub(crate) fn run_on<T: Send + 'static>(
         &self,
         tag: Tag,
@@ -471,12 +475,12 @@ impl Cluster {
         self.wait(result)
     }
 
-    /// Lets time pass until a started task ends.
+    /// Advances virtual time until a spawned task completes.
     pub(crate) fn wait<T>(&self, mut result: oneshot::Receiver<T>) -> T {
         self.eventually("a task ends", || result.try_recv().expect("its node did not crash"))
     }
 
-    /// Lets time pass until `find` returns a value.
+    /// Advances virtual time until `find` returns a value.
     pub(crate) fn eventually<T>(&self, what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         let mut found = None;
         self.until(what, |_| {
@@ -486,13 +490,13 @@ impl Cluster {
         found.expect("the wait has ended")
     }
 
-    /// Lets time pass until `condition` holds.
+    /// Advances virtual time until `condition` holds.
     pub(crate) fn until(
         &self,
         what: &str,
         mut condition: impl FnMut(&BTreeMap<Tag, Arc<TestNode>>) -> bool,
     ) {
-        let deadline = self.executor.now() + PATIENCE;
+        let deadline = self.executor.now() + WAIT_TIMEOUT;
         self.executor.run_until_idle();
         while !condition(&self.nodes) {
             let next = self.executor.next_timer().filter(|next| *next <= deadline);
@@ -502,7 +506,7 @@ impl Cluster {
         }
     }
 
-    /// Lets this much time pass.
+    /// Advances virtual time by `duration`.
     pub(crate) fn run(&self, duration: Duration) {
         let end = self.executor.now() + duration;
         self.executor.run_until_idle();
@@ -514,18 +518,18 @@ impl Cluster {
         self.executor.run_until_idle();
     }
 
-    /// The member that leads, by its own account, in the newest term.
+    /// Of the members that consider themselves leader, the one with the highest term.
     pub(crate) fn leader(&self) -> Tag {
         let leading =
-            self.nodes.iter().filter(|(_, node)| node.handles.leadership.role().is_leader);
-        let newest = leading.max_by_key(|(_, node)| node.handles.leadership.role().term);
+            self.nodes.iter().filter(|(_, node)| node.handles.leader_state.role().is_leader);
+        let newest = leading.max_by_key(|(_, node)| node.handles.leader_state.role().term);
         *newest.expect("a member leads").0
     }
 
-    /// Lets time pass until exactly one member leads by its own account; returns it.
-    pub(crate) fn only_leader(&self) -> Tag {
+    /// Advances virtual time until exactly one member considers itself leader, and returns it.
+    pub(crate) fn wait_for_leader(&self) -> Tag {
         self.until("one leader", |nodes| {
-            nodes.values().filter(|node| node.handles.leadership.role().is_leader).count() == 1
+            nodes.values().filter(|node| node.handles.leader_state.role().is_leader).count() == 1
         });
         self.leader()
     }
@@ -535,15 +539,15 @@ impl Cluster {
         self.nodes.keys().copied().filter(|other| *other != tag).collect()
     }
 
-    /// Whether node `tag` confirms a write and a linearizable read within a second.
+    /// Whether node `tag` completes a write and a linearizable read within a second.
     pub(crate) fn serves(&self, tag: Tag) -> bool {
         let node = self.nodes[&tag].clone();
         let calls = async move {
             let put = pb::PutRequest { key: "served".into(), ..Default::default() };
             node.put(&Caller::Internal, put).await.is_ok()
-                && node.path.reader.linearize().await.is_ok()
+                && node.path.read_index.linearize().await.is_ok()
         };
-        let limit = Duration::from_secs(1) + *self.board.delay.lock() * 16;
+        let limit = Duration::from_secs(1) + *self.env.delay.lock() * 16;
         self.run_on(tag, async move { StepRuntime::timeout(limit, calls).await.unwrap_or(false) })
     }
 
@@ -556,11 +560,11 @@ impl Cluster {
     }
 }
 
-/// Takes the place of `.await` in a test.
-pub(crate) trait On: Future + Sized {
-    /// Lets the time of `cluster` pass until this future ends.
+/// Replaces `.await` in synchronous test code.
+pub(crate) trait RunOnCluster: Future + Sized {
+    /// Advances the virtual time of `cluster` until this future completes.
     fn on(self, cluster: &Cluster) -> Self::Output {
-        let (mut future, woken) = (pin!(self), Arc::new(Woken(true.into())));
+        let (mut future, woken) = (pin!(self), Arc::new(WakeFlag(true.into())));
         let waker = Waker::from(woken.clone());
         let mut poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
         cluster.eventually("a call ends", || {
@@ -575,11 +579,11 @@ pub(crate) trait On: Future + Sized {
     }
 }
 
-impl<F: Future> On for F {}
+impl<F: Future> RunOnCluster for F {}
 
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prost::Message;
 
-use super::cluster::{Cluster, On};
+use super::cluster::{Cluster, RunOnCluster};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::{LogId, PeerRequest, Vote, VoteRequest};
 use crate::api::etcdserverpb as pb;
@@ -15,14 +15,14 @@ use crate::node::NodeConfig;
 use crate::platform::step::Tag;
 
 const SECOND: Duration = Duration::from_secs(1);
-const LARGE: usize = 4_000;
+const LARGE_VALUE_BYTES: usize = 4_000;
 
-fn etcds_timing(config: &mut NodeConfig) {
+fn etcd_default_timing(config: &mut NodeConfig) {
     (config.heartbeat_interval, config.election_timeout) = (SECOND / 10, SECOND);
 }
 
-fn settled(seed: u64, size: Tag) -> (Cluster, Tag) {
-    let cluster = Cluster::seeded(seed, size, etcds_timing);
+fn stable_cluster(seed: u64, size: Tag) -> (Cluster, Tag) {
+    let cluster = Cluster::seeded(seed, size, etcd_default_timing);
     cluster.run(SECOND * 3);
     let leader = cluster.leader();
     (cluster, leader)
@@ -47,7 +47,7 @@ fn put(cluster: &Cluster, tag: Tag, bytes: usize) -> impl Future<Output = bool> 
 /// Whether a put and a linearizable read succeed within the request timeout.
 fn serves(cluster: &Cluster, tag: Tag, bytes: usize) -> bool {
     cluster.run_on(tag, put(cluster, tag, bytes))
-        && cluster.nodes[&tag].path.reader.linearize().on(cluster).is_ok()
+        && cluster.nodes[&tag].path.read_index.linearize().on(cluster).is_ok()
 }
 
 /// Starts a put at each of `tags` four times per second. Returns how many have failed.
@@ -60,23 +60,26 @@ fn failed_puts(cluster: &Cluster, tags: &[Tag], bytes: usize, seconds: u32) -> u
     puts.into_iter().map(|put| cluster.wait(put)).filter(|is_ok| !is_ok).count()
 }
 
-/// Loses the requests that do not fit into one packet, on the links for which `is_lossy` is true.
-fn lose_large(cluster: &Cluster, is_lossy: impl Fn(Tag, Tag) -> bool + Send + Sync + 'static) {
-    cluster.lose(move |sent| {
-        let is_large = || PeerRequest::of(sent.request.clone()).encoded_len() > 1_400;
-        !sent.is_answer && is_lossy(sent.from, sent.to) && is_large()
+/// Drops the requests that do not fit in one packet, on the links for which `is_lossy` is true.
+fn drop_large_requests(
+    cluster: &Cluster,
+    is_lossy: impl Fn(Tag, Tag) -> bool + Send + Sync + 'static,
+) {
+    cluster.drop_messages(move |sent| {
+        let is_large = || PeerRequest::new(sent.request.clone()).encoded_len() > 1_400;
+        !sent.is_response && is_lossy(sent.from, sent.to) && is_large()
     });
 }
 
 #[test]
 fn equally_slow_members_keep_their_leader_and_serve() {
     for (size, millis) in [(3, 500), (3, 2_300), (3, 6_000), (5, 2_300), (5, 6_000)] {
-        let (cluster, _) = settled(1, size);
+        let (cluster, _) = stable_cluster(1, size);
         let first_term = term(&cluster);
         slow_down_all(&cluster, millis);
         for tag in (1..=size).cycle().take(6) {
             assert!(serves(&cluster, tag, 1), "{size} members, {millis} ms");
-            // The slowest sync may not have ended yet.
+            // The slowest fsync may not have completed yet.
             cluster.run(SECOND);
         }
         assert_eq!(term(&cluster), first_term, "{size} members, {millis} ms");
@@ -86,10 +89,10 @@ fn equally_slow_members_keep_their_leader_and_serve() {
 #[test]
 fn equally_slow_members_serve_overlapping_writes() {
     for millis in [500, 1_500, 2_300] {
-        let (cluster, _) = settled(1, 3);
+        let (cluster, _) = stable_cluster(1, 3);
         let first_term = term(&cluster);
         slow_down_all(&cluster, millis);
-        // The leader's time limit for entries must first grow.
+        // Warm-up: the leader's replication timeout must grow first.
         failed_puts(&cluster, &[1, 2, 3], 1, 10);
         assert_eq!(failed_puts(&cluster, &[1, 2, 3], 1, 20), 0, "{millis} ms");
         assert_eq!(term(&cluster), first_term, "{millis} ms");
@@ -98,7 +101,7 @@ fn equally_slow_members_serve_overlapping_writes() {
 
 #[test]
 fn a_follower_behind_a_slow_link_serves_within_about_a_round_trip() {
-    let (cluster, leader) = settled(1, 3);
+    let (cluster, leader) = stable_cluster(1, 3);
     let far = cluster.others(leader)[0];
     // Two round trips would exceed the request timeout.
     cluster.route(move |sent, _| Some(SECOND * 2 * u32::from(sent.from == far || sent.to == far)));
@@ -113,8 +116,8 @@ fn entries_are_sent_once_over_a_reliable_transport() {
     cluster.run(SECOND * 3);
     let (leader, sent) = (cluster.leader(), Arc::new(AtomicUsize::new(0)));
     let count = sent.clone();
-    cluster.lose(move |message| {
-        if let (Request::AppendEntries(append), false) = (message.request, message.is_answer) {
+    cluster.drop_messages(move |message| {
+        if let (Request::AppendEntries(append), false) = (message.request, message.is_response) {
             count.fetch_add(append.entries.len(), Ordering::Relaxed);
         }
         false
@@ -126,7 +129,7 @@ fn entries_are_sent_once_over_a_reliable_transport() {
 
 #[test]
 fn a_bare_majority_of_slow_members_keeps_its_leader() {
-    let (mut cluster, leader) = settled(1, 3);
+    let (mut cluster, leader) = stable_cluster(1, 3);
     let first_term = term(&cluster);
     cluster.kill(cluster.others(leader)[0]);
     slow_down_all(&cluster, 6_000);
@@ -140,7 +143,7 @@ fn slow_members_elect_a_leader() {
         for (size, millis, slow_ones) in
             [(3, 1_500, 1), (3, 4_600, 2), (5, 4_600, 4), (3, 6_000, 2)]
         {
-            let (mut cluster, leader) = settled(seed, size);
+            let (mut cluster, leader) = stable_cluster(seed, size);
             let others = cluster.others(leader);
             for tag in &others[..slow_ones] {
                 cluster.slow_down(*tag, "wal", Duration::from_millis(millis));
@@ -155,7 +158,7 @@ fn slow_members_elect_a_leader() {
 
 #[test]
 fn slow_members_transfer_the_leadership_in_one_term() {
-    let (cluster, leader) = settled(1, 3);
+    let (cluster, leader) = stable_cluster(1, 3);
     let (first_term, successor) = (term(&cluster), cluster.others(leader)[0]);
     slow_down_all(&cluster, 1_500);
     failed_puts(&cluster, &[leader], 1, 5);
@@ -169,12 +172,12 @@ fn slow_members_transfer_the_leadership_in_one_term() {
 
 #[test]
 fn an_earlier_outage_does_not_lengthen_the_pause_of_a_failed_transfer() {
-    let (cluster, leader) = settled(1, 3);
+    let (cluster, leader) = stable_cluster(1, 3);
     let away = cluster.others(leader)[0];
-    cluster.lose(move |sent| sent.from == away || sent.to == away);
+    cluster.drop_messages(move |sent| sent.from == away || sent.to == away);
     assert!(serves(&cluster, leader, 1));
     cluster.run(SECOND * 15);
-    cluster.lose(|_| false);
+    cluster.drop_messages(|_| false);
     cluster.run(SECOND * 15);
     cluster.slow_down(away, "wal", SECOND * 1_000_000);
     let (node, target_id) = (cluster.nodes[&leader].clone(), cluster.nodes[&away].member_id());
@@ -189,23 +192,23 @@ fn an_earlier_outage_does_not_lengthen_the_pause_of_a_failed_transfer() {
 }
 
 #[test]
-fn one_slow_vote_does_not_hold_back_the_only_member_that_can_win() {
+fn one_slow_vote_does_not_block_the_only_member_that_can_win() {
     for seed in 0..4 {
-        let (mut cluster, leader) = settled(seed, 3);
+        let (mut cluster, leader) = stable_cluster(seed, 3);
         let [longer, shorter] = cluster.others(leader)[..] else { panic!("two followers") };
         cluster.kill(shorter);
         assert!(serves(&cluster, leader, 1));
         cluster.run(SECOND);
         cluster.slow_down(longer, "wal", SECOND * 8);
         cluster.kill(leader);
-        cluster.start_with(shorter, etcds_timing).unwrap();
+        cluster.start_with(shorter, etcd_default_timing).unwrap();
         let first_term = cluster.nodes[&longer].info().term;
-        // It begins to write its vote, and then finds no voter.
+        // The member starts to persist its vote, and then finds no other voter.
         cluster.run(SECOND * 5);
         cluster.kill(shorter);
         cluster.run(SECOND * 7);
         cluster.slow_down(longer, "wal", Duration::ZERO);
-        cluster.start_with(shorter, etcds_timing).unwrap();
+        cluster.start_with(shorter, etcd_default_timing).unwrap();
         cluster.run(SECOND * 5);
         let info = cluster.nodes[&longer].info();
         assert!(info.is_leader && info.term > first_term + 1, "seed {seed}");
@@ -213,14 +216,14 @@ fn one_slow_vote_does_not_hold_back_the_only_member_that_can_win() {
 }
 
 #[test]
-fn a_hung_leader_is_replaced_by_slow_members_and_by_older_ones() {
+fn a_hung_leader_is_replaced_by_slow_members_and_by_older_releases() {
     for (millis, are_older) in [(2_300, false), (0, true), (300, true)] {
-        let (mut cluster, leader) = settled(1, 3);
+        let (mut cluster, leader) = stable_cluster(1, 3);
         let others = cluster.others(leader);
         for tag in others.iter().filter(|_| are_older) {
             cluster.kill(*tag);
             let older = |config: &mut NodeConfig| {
-                etcds_timing(config);
+                etcd_default_timing(config);
                 config.tolerates_slowness = false;
             };
             cluster.start_with(*tag, older).unwrap();
@@ -238,38 +241,42 @@ fn a_hung_leader_is_replaced_by_slow_members_and_by_older_ones() {
 #[test]
 fn a_leader_that_receives_no_large_requests_is_replaced() {
     for (size, is_inbound_only) in [(3, true), (3, false), (5, true)] {
-        let (cluster, leader) = settled(1, size);
+        let (cluster, leader) = stable_cluster(1, size);
         let others = cluster.others(leader);
-        lose_large(&cluster, move |from, to| to == leader || (from == leader && !is_inbound_only));
+        drop_large_requests(&cluster, move |from, to| {
+            to == leader || (from == leader && !is_inbound_only)
+        });
         // Only one follower has clients, and their small writes succeed.
         for _ in 0..20 {
-            drop(cluster.spawn_on(others[0], put(&cluster, others[0], LARGE)));
+            drop(cluster.spawn_on(others[0], put(&cluster, others[0], LARGE_VALUE_BYTES)));
             cluster.run(SECOND / 2);
             drop(cluster.spawn_on(others[0], put(&cluster, others[0], 1)));
             cluster.run(SECOND / 2);
         }
         assert_ne!(cluster.leader(), leader, "{size} members");
-        assert_eq!(failed_puts(&cluster, &others, LARGE, 10), 0, "{size} members");
+        assert_eq!(failed_puts(&cluster, &others, LARGE_VALUE_BYTES, 10), 0, "{size} members");
     }
 }
 
 #[test]
 fn a_leader_that_sends_no_large_entries_is_replaced() {
-    let (cluster, leader) = settled(1, 3);
-    lose_large(&cluster, move |from, _| from == leader);
-    failed_puts(&cluster, &[leader], LARGE, 15);
-    assert_eq!(failed_puts(&cluster, &cluster.others(leader), LARGE, 10), 0);
+    let (cluster, leader) = stable_cluster(1, 3);
+    drop_large_requests(&cluster, move |from, _| from == leader);
+    failed_puts(&cluster, &[leader], LARGE_VALUE_BYTES, 15);
+    assert_eq!(failed_puts(&cluster, &cluster.others(leader), LARGE_VALUE_BYTES, 10), 0);
 }
 
 #[test]
 fn the_leader_stays_if_another_one_would_lose_large_requests_too() {
     for is_everywhere in [false, true] {
-        let (cluster, leader) = settled(1, 3);
+        let (cluster, leader) = stable_cluster(1, 3);
         let (first_term, others) = (term(&cluster), cluster.others(leader));
         let faulty = others[0];
-        lose_large(&cluster, move |from, to| is_everywhere || from == faulty || to == faulty);
+        drop_large_requests(&cluster, move |from, to| {
+            is_everywhere || from == faulty || to == faulty
+        });
         let writers = if is_everywhere { &others[..] } else { &others[..1] };
-        assert_eq!(failed_puts(&cluster, writers, LARGE, 30), writers.len() * 120);
+        assert_eq!(failed_puts(&cluster, writers, LARGE_VALUE_BYTES, 30), writers.len() * 120);
         assert!(serves(&cluster, others[1], 1));
         assert_eq!(term(&cluster), first_term);
     }
@@ -278,7 +285,7 @@ fn the_leader_stays_if_another_one_would_lose_large_requests_too() {
 #[test]
 fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
     fn without_pre_vote(config: &mut NodeConfig) {
-        etcds_timing(config);
+        etcd_default_timing(config);
         (config.pre_vote, config.tolerates_slowness) = (false, false);
     }
     let terms_after_vote = |adjust: fn(&mut NodeConfig)| {
@@ -289,9 +296,9 @@ fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
             (cluster.nodes[&voter].handles.consensus.clone(), cluster.others(voter));
         let (term, node_id) = (term(&cluster) + 1, cluster.nodes[&others[0]].info().member_id);
         cluster.partition(&[voter], &others);
-        // A heartbeat that arrives together with the request would take precedence over it.
+        // A heartbeat that arrives together with the vote request would take precedence over it.
         cluster.run(SECOND / 10);
-        // The sync outlasts every election timeout.
+        // The fsync outlasts any election timeout.
         cluster.slow_down(voter, "wal", SECOND * 3);
         let request = VoteRequest {
             vote: Some(Vote { term, node_id, committed: false }),

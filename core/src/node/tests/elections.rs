@@ -1,4 +1,4 @@
-//! Which members win elections, and how soon.
+//! Tests which members win elections, and how quickly.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::api::coraclepb::{Vote, VoteRequest};
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 
-/// Without pre-votes, each attempt of a member that cannot win raises the term.
+/// Without pre-votes, each campaign of a member that cannot win raises the term.
 #[test]
 fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
     let mut waits = Duration::ZERO;
@@ -15,50 +15,51 @@ fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
         let mut cluster = Cluster::seeded(seed, 3, |config| config.pre_vote = false);
         let leader = cluster.leader();
         let lacking = cluster.others(leader)[0];
-        cluster.lose(move |sent| sent.from == lacking || sent.to == lacking);
+        cluster.drop_messages(move |sent| sent.from == lacking || sent.to == lacking);
         cluster.put(leader, "a", "1");
         cluster.kill(leader);
-        // A vote takes almost half an election timeout.
+        // Persisting a vote takes almost half an election timeout.
         for member in cluster.others(leader) {
             cluster.slow_down(member, "wal", Duration::from_millis(40));
         }
         cluster.heal();
         let begin = cluster.executor.now();
         cluster.until("a leader", |nodes| {
-            nodes.values().any(|node| node.handles.leadership.role().is_leader)
+            nodes.values().any(|node| node.handles.leader_state.role().is_leader)
         });
         waits += cluster.executor.now() - begin;
     }
-    // If the member stands again sooner than others, the elections take three times as long.
+    // If the lagging member campaigned again before the others, this would take three times as
+    // long.
     assert!(waits < Duration::from_secs(70), "{waits:?}");
 }
 
 #[test]
-fn a_member_stands_in_a_later_term_than_the_candidates_that_it_has_refused() {
+fn a_member_campaigns_in_a_later_term_than_the_candidates_that_it_rejected() {
     let cluster = Cluster::with(3, |config| config.pre_vote = false);
     let voter = cluster.others(cluster.leader())[0];
     cluster.run(Duration::from_secs(1));
-    cluster.lose(|_| true);
+    cluster.drop_messages(|_| true);
     cluster.run(Duration::from_millis(300));
     let node = cluster.nodes[&voter].clone();
-    let vote = Some(Vote { term: 100, node_id: node.others()[0], committed: false });
+    let vote = Some(Vote { term: 100, node_id: node.peer_ids()[0], committed: false });
     let without_log = VoteRequest { vote, ..Default::default() };
-    let answer =
+    let response =
         cluster.run_on(voter, async move { node.handles.consensus.vote(without_log).await });
-    assert!(!answer.unwrap().granted);
+    assert!(!response.unwrap().granted);
     cluster.run(Duration::from_millis(300));
-    assert!(cluster.nodes[&voter].handles.leadership.role().term > 100);
+    assert!(cluster.nodes[&voter].handles.leader_state.role().term > 100);
 }
 
-/// Until a restarted member has heard a leader, it asks the others for the ends of their logs. Such
-/// an answer counts as much as a refusal.
+/// Until a restarted member has heard from a leader, it queries the others for their last log ids.
+/// A response that shows a longer log counts like a rejected vote.
 #[test]
 fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() {
     let mut waits = Duration::ZERO;
     for seed in 1..=40 {
         let mut cluster = Cluster::seeded(seed, 3, |config| config.pre_vote = false);
         let leader = cluster.leader();
-        cluster.lose(move |sent| sent.from == leader || sent.to == leader);
+        cluster.drop_messages(move |sent| sent.from == leader || sent.to == leader);
         // Only the leader gets this entry, so only it can win.
         let node = cluster.nodes[&leader].clone();
         let put = pb::PutRequest { key: "a".into(), ..Default::default() };
@@ -66,7 +67,7 @@ fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() 
         cluster.run(Duration::from_millis(20));
         for member in 1..=3 {
             cluster.kill(member);
-            // A vote takes almost half an election timeout.
+            // Persisting a vote takes almost half an election timeout.
             cluster.slow_down(member, "wal", Duration::from_millis(40));
         }
         cluster.heal();
@@ -75,27 +76,28 @@ fn restarted_members_that_lack_entries_do_not_prevent_the_election_of_another() 
             cluster.start(member);
         }
         cluster.until("a leader", |nodes| {
-            nodes.values().any(|node| node.handles.leadership.role().is_leader)
+            nodes.values().any(|node| node.handles.leader_state.role().is_leader)
         });
         waits += cluster.executor.now() - begin;
     }
     assert!(waits < Duration::from_secs(20), "{waits:?}");
 }
 
-/// Rule 1. Successive leaders fail, because an old draw would only show after an election.
+/// Rule 1. Several leaders fail in turn, because a stale random timeout would only show after an
+/// election.
 #[test]
 fn a_silent_leader_is_replaced_soon_after_the_election_timeout() {
     let mut pauses = Vec::new();
     let mut cluster = Cluster::with(3, |config| config.redraws_election_timeout = true);
     for _ in 0..25 {
         cluster.run(Duration::from_millis(500));
-        let leader = cluster.only_leader();
-        let term = cluster.nodes[&leader].handles.leadership.role().term;
+        let leader = cluster.wait_for_leader();
+        let term = cluster.nodes[&leader].handles.leader_state.role().term;
         cluster.kill(leader);
         let begin = cluster.executor.now();
-        let successor = cluster.only_leader();
+        let successor = cluster.wait_for_leader();
         pauses.push((cluster.executor.now() - begin).as_millis());
-        assert_eq!(cluster.nodes[&successor].handles.leadership.role().term, term + 1);
+        assert_eq!(cluster.nodes[&successor].handles.leader_state.role().term, term + 1);
         cluster.start(leader);
     }
     pauses.sort_unstable();
@@ -104,16 +106,16 @@ fn a_silent_leader_is_replaced_soon_after_the_election_timeout() {
 }
 
 #[test]
-fn a_leader_that_fails_just_after_its_election_is_replaced_as_soon() {
+fn a_leader_that_fails_right_after_its_election_is_replaced_just_as_quickly() {
     for seed in 1..=10 {
         let mut cluster = Cluster::seeded(seed, 5, |config| config.redraws_election_timeout = true);
         cluster.run(Duration::from_millis(500));
-        cluster.kill(cluster.only_leader());
-        let leader = cluster.only_leader();
+        cluster.kill(cluster.wait_for_leader());
+        let leader = cluster.wait_for_leader();
         cluster.run(Duration::from_millis(10));
         cluster.kill(leader);
         let begin = cluster.executor.now();
-        cluster.only_leader();
+        cluster.wait_for_leader();
         let pause = (cluster.executor.now() - begin).as_millis();
         assert!((100..=160).contains(&pause), "seed {seed}: {pause} ms");
     }

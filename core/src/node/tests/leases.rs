@@ -1,4 +1,4 @@
-//! Leases, when leaders change and when there are many.
+//! Tests leases across leader changes and in large numbers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,40 +25,42 @@ fn grant(cluster: &Cluster, tag: Tag) {
     granted.expect("a grant on a healthy cluster");
 }
 
-/// Seconds left, according to the leader `node`.
-fn left(cluster: &Cluster, node: &TestNode) -> i64 {
+/// The lease's remaining TTL in seconds, according to the leader `node`.
+fn remaining_ttl(cluster: &Cluster, node: &TestNode) -> i64 {
     let lease = node.handles.state.lessor.time_to_live(LEASE, cluster.executor.now());
     lease.expect("the lease exists").remaining
 }
 
 #[test]
 fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
-    // With this timeout, the lease expires before the leader resigns.
+    // With this timeout, the lease expires before the leader steps down.
     let cluster = Cluster::with(3, |config| config.election_timeout = Duration::from_secs(2));
     let deposed = cluster.leader();
     grant(&cluster, deposed);
     cluster.run(Duration::from_secs(TTL as u64 - 1));
-    // The lease expires while no other member hears the leader.
-    cluster.lose(move |sent| sent.from == deposed || sent.to == deposed);
+    // The lease expires while the leader is isolated.
+    cluster.drop_messages(move |sent| sent.from == deposed || sent.to == deposed);
     cluster.until("the others have a leader", |nodes| {
-        nodes.iter().any(|(tag, node)| *tag != deposed && node.handles.leadership.role().is_leader)
+        nodes
+            .iter()
+            .any(|(tag, node)| *tag != deposed && node.handles.leader_state.role().is_leader)
     });
     let next = cluster.leader();
     assert_ne!(next, deposed);
-    // The old leader finds the lease expired, and asks whether it still leads.
+    // The old leader finds the lease expired, and tries to confirm its leadership.
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.nodes[&deposed].meters().leases_expired.get(), 1);
     cluster.heal();
     cluster.until("the old leader follows", |nodes| {
-        nodes[&deposed].handles.leadership.role().leader
-            == nodes[&next].handles.leadership.role().leader
+        nodes[&deposed].handles.leader_state.role().leader
+            == nodes[&next].handles.leader_state.role().leader
     });
     cluster.run(Duration::from_secs(5));
     assert!(
         cluster.nodes[&next].handles.state.lessor.exists(LEASE),
         "its time began anew with the next leader"
     );
-    assert!(left(&cluster, &cluster.nodes[&next]) > 0);
+    assert!(remaining_ttl(&cluster, &cluster.nodes[&next]) > 0);
 }
 
 #[test]
@@ -68,8 +70,8 @@ fn lease_06_a_lease_that_was_just_granted_shows_a_second_less() {
     grant(&cluster, leader);
     let node = cluster.nodes[&leader].clone();
     let request = pb::LeaseTimeToLiveRequest { id: LEASE, keys: false };
-    let ask = async move { node.lease_time_to_live(&Caller::Internal, request).await };
-    let shown = cluster.run_on(leader, ask).expect("an answer");
+    let query = async move { node.lease_time_to_live(&Caller::Internal, request).await };
+    let shown = cluster.run_on(leader, query).expect("an answer");
     assert_eq!((shown.ttl, shown.granted_ttl), (TTL - 1, TTL));
 }
 
@@ -79,9 +81,9 @@ fn lease_09_a_new_leader_renews_no_lease_that_its_log_revokes() {
     let leader = cluster.leader();
     grant(&cluster, leader);
     cluster.run(Duration::from_secs(1));
-    // The others write the revocation to their logs, and do not learn that it is committed.
+    // The followers log the revocation, but do not learn that it is committed.
     let known = cluster.nodes[&leader].progress().applied;
-    cluster.lose(move |sent| {
+    cluster.drop_messages(move |sent| {
         let Request::AppendEntries(append) = sent.request else { return false };
         sent.from == leader && append.leader_commit.is_some_and(|commit| commit.index > known)
     });
@@ -93,7 +95,7 @@ fn lease_09_a_new_leader_renews_no_lease_that_its_log_revokes() {
     let others = cluster.others(leader);
     assert!(others.iter().all(|other| cluster.nodes[other].handles.state.lessor.exists(LEASE)));
     cluster.kill(leader);
-    // These clients wait for the next leader, which answers them as early as it can.
+    // These renewals wait for the next leader, which responds as early as it can.
     let renewals: Vec<_> = others
         .into_iter()
         .map(|other| {
@@ -115,52 +117,52 @@ fn lease_10_a_leader_without_a_quorum_renews_nothing() {
     let leader = cluster.leader();
     grant(&cluster, leader);
     cluster.run(Duration::from_secs(5));
-    cluster.lose(move |sent| sent.from == leader || sent.to == leader);
+    cluster.drop_messages(move |sent| sent.from == leader || sent.to == leader);
     let node = cluster.nodes[&leader].clone();
     let request = pb::LeaseKeepAliveRequest { id: LEASE };
-    let asked = node.clone();
+    let isolated = node.clone();
     let renewed = cluster
-        .run_on(leader, async move { asked.lease_keep_alive(&Caller::Internal, request).await });
+        .run_on(leader, async move { isolated.lease_keep_alive(&Caller::Internal, request).await });
     assert_eq!(renewed, Err(Error::NoLeader), "a member without a quorum does not lead");
     assert_eq!(node.meters().leases_renewed.get(), 0);
 }
 
 #[test]
-fn a_renewal_that_a_silent_leader_does_not_answer_goes_to_the_next_leader() {
+fn a_renewal_sent_to_an_unresponsive_leader_is_retried_on_the_next_leader() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     grant(&cluster, leader);
-    cluster.lose(move |sent| sent.from == leader || sent.to == leader);
+    cluster.drop_messages(move |sent| sent.from == leader || sent.to == leader);
     let through = cluster.others(leader)[0];
     let (node, request) =
         (cluster.nodes[&through].clone(), pb::LeaseKeepAliveRequest { id: LEASE });
     let renew = async move { node.lease_keep_alive(&Caller::Internal, request).await };
-    let begun = cluster.executor.now();
+    let started = cluster.executor.now();
     assert_eq!(cluster.run_on(through, renew).map(|renewed| renewed.ttl), Ok(TTL));
-    assert!(cluster.executor.now() - begun < Duration::from_secs(1));
+    assert!(cluster.executor.now() - started < Duration::from_secs(1));
 }
 
 #[test]
-fn lease_08_a_leader_whose_term_changed_starts_the_clock_anew() {
+fn lease_08_a_leader_whose_term_changed_restarts_the_lease_clock() {
     let cluster = Cluster::new(1);
     let node = cluster.nodes[&1].clone();
     grant(&cluster, 1);
     cluster.run(Duration::from_secs(15));
-    assert!(left(&cluster, &node) <= 5);
-    // Another member led for a moment, which this one did not notice.
-    let mut role = node.handles.leadership.role();
+    assert!(remaining_ttl(&cluster, &node) <= 5);
+    // Simulates that another member led briefly, unnoticed by this one.
+    let mut role = node.handles.leader_state.role();
     role.term += 2;
     let again = node.clone();
-    cluster.run_on(1, async move { again.role_monitor.take_role(role) });
+    cluster.run_on(1, async move { again.role_monitor.update_role(role) });
     assert!(!node.handles.state.lessor.is_primary(), "it has applied no entry of that term");
     node.path.primary.start_lease_clock(role.term);
-    assert_eq!(left(&cluster, &node), TTL);
+    assert_eq!(remaining_ttl(&cluster, &node), TTL);
     // A change of role within a term does not restart the clock.
     cluster.run(Duration::from_secs(5));
     role.leader = None;
     let again = node.clone();
-    cluster.run_on(1, async move { again.role_monitor.take_role(role) });
-    assert!(left(&cluster, &node) <= TTL - 4);
+    cluster.run_on(1, async move { again.role_monitor.update_role(role) });
+    assert!(remaining_ttl(&cluster, &node) <= TTL - 4);
 }
 
 #[test]
@@ -169,18 +171,18 @@ fn lease_10_a_follower_does_not_forward_commands_of_leaders() {
     let leader = cluster.leader();
     grant(&cluster, leader);
     let follower = cluster.others(leader)[0];
-    cluster.lose(|sent| {
+    cluster.drop_messages(|sent| {
         assert!(!matches!(sent.request, Request::Propose(_)), "it is not forwarded");
         false
     });
     for (tag, terms_ago) in [(follower, 0), (leader, 1)] {
         let node = cluster.nodes[&tag].clone();
-        let term = node.handles.leadership.role().term - terms_ago;
+        let term = node.handles.leader_state.role().term - terms_ago;
         let revoke = pb::LeaseRevokeRequest { id: LEASE };
         let revoke = crate::api::coraclepb::command::Request::LeaseRevoke(revoke);
-        let refused = cluster
+        let result = cluster
             .run_on(tag, async move { node.path.proposer.propose_as_leader(term, revoke).await });
-        assert_eq!(refused, Err(Error::NotLeader));
+        assert_eq!(result, Err(Error::NotLeader));
     }
     assert!(cluster.nodes[&leader].handles.state.lessor.exists(LEASE));
 }
@@ -193,7 +195,8 @@ fn grant_many(cluster: &Cluster, tag: Tag, ids: std::ops::Range<i64>, ttl: i64) 
     });
 }
 
-/// The answers to renewals of `ids` on one stream that then ends with `last`, and its result.
+/// Renews `ids` on one stream, which then ends with the error `last`, if any. Returns the responses
+/// and the stream's result.
 async fn renew_all(
     node: Arc<TestNode>,
     ids: Vec<i64>,
@@ -202,36 +205,36 @@ async fn renew_all(
     let mut renewals = node.keep_alive(&Caller::Internal);
     let requests = ids.into_iter().map(|id| Ok(pb::LeaseKeepAliveRequest { id }));
     let mut requests = requests.chain(last.map(Err));
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     loop {
         match renewals.next(async { requests.next() }).await {
-            Ok(KeepAliveStep::Read) => {}
-            Ok(KeepAliveStep::Answer(answer)) => answers.push(answer),
-            ended => return (answers, ended.map(drop)),
+            Ok(KeepAliveStep::RequestRead) => {}
+            Ok(KeepAliveStep::Respond(response)) => responses.push(response),
+            ended => return (responses, ended.map(drop)),
         }
     }
 }
 
 #[test]
-fn lease_05_renewals_of_a_stream_overlap_at_each_member_and_are_answered_in_order() {
+fn lease_05_renewals_of_a_stream_run_concurrently_on_any_member_and_complete_in_order() {
     let cluster = Cluster::with(3, |config| config.limits.overlapping_renewals = 100);
     let leader = cluster.leader();
     grant_many(&cluster, leader, 1..300, TTL);
     cluster.delay(Duration::from_millis(10));
     for (tag, last) in [(leader, None), (cluster.others(leader)[0], Some(Error::Canceled))] {
-        let (node, begun) = (cluster.nodes[&tag].clone(), cluster.executor.now());
+        let (node, started) = (cluster.nodes[&tag].clone(), cluster.executor.now());
         let ids = Vec::from_iter((1..=300).rev());
-        let (answers, end) = cluster.run_on(tag, renew_all(node, ids.clone(), last.clone()));
-        assert!(answers.iter().map(|answer| answer.id).eq(ids));
-        assert!(answers.iter().all(|it| it.ttl == if it.id == 300 { 0 } else { TTL }));
+        let (responses, end) = cluster.run_on(tag, renew_all(node, ids.clone(), last.clone()));
+        assert!(responses.iter().map(|response| response.id).eq(ids));
+        assert!(responses.iter().all(|it| it.ttl == if it.id == 300 { 0 } else { TTL }));
         assert_eq!(end.err(), last);
-        let round_trips = (cluster.executor.now() - begun).as_millis() / 20;
+        let round_trips = (cluster.executor.now() - started).as_millis() / 20;
         assert!((3..15).contains(&round_trips), "{round_trips}");
     }
 }
 
 #[test]
-fn lease_09_a_renewal_that_waits_for_the_log_does_not_hold_up_those_behind_it() {
+fn lease_09_a_renewal_that_waits_for_the_log_does_not_block_later_renewals() {
     let cluster = Cluster::with(1, |config| config.limits.step_keys = 0);
     grant(&cluster, 1);
     cluster.slow_down(1, "backend", Duration::from_millis(800));
@@ -257,15 +260,15 @@ fn lease_03_thousands_of_expired_leases_are_revoked_at_once() {
 }
 
 #[test]
-fn streams_that_begin_one_after_another_stay_within_the_members_limit() {
+fn keep_alive_streams_opened_in_sequence_stay_within_the_renewal_limit() {
     let cluster = Cluster::with(3, |config| config.limits.overlapping_renewals = 100);
     let leader = cluster.leader();
     grant(&cluster, leader);
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
-    cluster.lose(move |sent| {
+    cluster.drop_messages(move |sent| {
         let is_renewal = matches!(sent.request, Request::LeaseKeepAlive(_));
-        counted.fetch_add(usize::from(is_renewal && !sent.is_answer), Ordering::Relaxed);
+        counted.fetch_add(usize::from(is_renewal && !sent.is_response), Ordering::Relaxed);
         is_renewal
     });
     let tag = cluster.others(leader)[0];

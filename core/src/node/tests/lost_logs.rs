@@ -1,9 +1,9 @@
-//! Members whose files are old, lost, or another member's.
+//! Tests members whose files are stale, lost, or copied from another member.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::cluster::{Cluster, HEALTH_INTERVAL, Sent};
+use super::cluster::{Cluster, HEALTH_INTERVAL, SentMessage};
 use crate::api::coraclepb::Entry;
 use crate::api::coraclepb::entry::Payload;
 use crate::api::coraclepb::peer_request::Request;
@@ -13,9 +13,9 @@ use crate::node::StopReason;
 use crate::platform::step::Tag;
 use crate::platform::{Disk, MemoryDisk};
 
-/// Prefixes of the names of the log's files and of the database's.
-const LOG: &str = "wal-";
-const DATABASE: &str = "db-";
+/// The file name prefixes of the WAL and of the database.
+const WAL_PREFIX: &str = "wal-";
+const DATABASE_PREFIX: &str = "db-";
 
 pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
@@ -29,8 +29,8 @@ pub(super) fn files(disk: &MemoryDisk) -> Files {
     disk.list().unwrap().into_iter().map(read).collect()
 }
 
-/// Makes `copy` the files of `disk` whose names begin with `prefix`.
-pub(super) fn put_back(disk: &MemoryDisk, copy: &Files, prefix: &str) {
+/// Replaces the files of `disk` whose names start with `prefix` with those in `copy`.
+pub(super) fn restore_files(disk: &MemoryDisk, copy: &Files, prefix: &str) {
     for name in disk.list().unwrap().iter().filter(|name| name.starts_with(prefix)) {
         disk.remove(name).unwrap();
     }
@@ -39,9 +39,8 @@ pub(super) fn put_back(disk: &MemoryDisk, copy: &Files, prefix: &str) {
     }
 }
 
-/// A cluster of three in which one follower has crashed, and a copy of that follower's files from
-/// before the last write, which it has acknowledged. The last part is the leader and the other
-/// member.
+/// Returns a cluster of three, a crashed follower, a copy of that follower's files from before the
+/// last write that it acknowledged, and the tags of the leader and the other member.
 fn with_old_copy(seed: u64) -> (Cluster, Tag, Files, [Tag; 2]) {
     let mut cluster = Cluster::seeded(seed, 3, |_| ());
     let leader = cluster.leader();
@@ -50,15 +49,15 @@ fn with_old_copy(seed: u64) -> (Cluster, Tag, Files, [Tag; 2]) {
     cluster.run(Duration::from_millis(500));
     let copy = files(cluster.disk(follower));
     // Only the leader and the follower must get the next write.
-    cut_off(&cluster, [leader, other]);
+    cut_link(&cluster, [leader, other]);
     cluster.put(leader, "a", "acknowledged");
     cluster.kill(follower);
     (cluster, follower, copy, [leader, other])
 }
 
-/// Loses all messages between these two.
-fn cut_off(cluster: &Cluster, [one, other]: [Tag; 2]) {
-    cluster.lose(move |sent| {
+/// Drops all messages between two members.
+fn cut_link(cluster: &Cluster, [one, other]: [Tag; 2]) {
+    cluster.drop_messages(move |sent| {
         [sent.from, sent.to] == [one, other] || [sent.to, sent.from] == [one, other]
     });
 }
@@ -78,7 +77,7 @@ fn value(cluster: &Cluster, through: Tag) -> String {
 fn a_member_that_lost_acknowledged_entries_stops_and_does_not_start_again() {
     let (mut cluster, follower, copy, [leader, _]) = with_old_copy(1);
     cluster.heal();
-    put_back(cluster.disk(follower), &copy, "");
+    restore_files(cluster.disk(follower), &copy, "");
     cluster.start(follower);
     cluster.until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
     let Some(StopReason::Fatal(reason)) = stop_reason(&cluster, follower) else {
@@ -86,25 +85,25 @@ fn a_member_that_lost_acknowledged_entries_stops_and_does_not_start_again() {
     };
     assert!(reason.contains("Was the raft log corrupted, truncated, or lost?"), "{reason}");
     cluster.kill(follower);
-    // It stays down even if there is no leader that could tell it.
+    // The member still fails to start when there is no leader to reveal the loss.
     cluster.kill(leader);
-    let refused = cluster.try_start(follower).expect_err("it knows now").to_string();
-    assert_eq!(refused, reason);
+    let start_error = cluster.try_start(follower).expect_err("it knows now").to_string();
+    assert_eq!(start_error, reason);
 }
 
 #[test]
 fn a_member_with_an_old_log_does_not_elect_a_leader_without_acknowledged_writes() {
     for seed in 1..=5 {
         let (mut cluster, follower, copy, [leader, other]) = with_old_copy(seed);
-        // The other member takes the leader for dead and needs one more vote.
+        // The other member considers the leader dead, and needs one more vote.
         cluster.run(Duration::from_secs(1));
-        put_back(cluster.disk(follower), &copy, "");
+        restore_files(cluster.disk(follower), &copy, "");
         // The leader takes longer to reach the follower again than the other member does.
         let (executor, back) = (cluster.executor.clone(), cluster.executor.now());
-        cluster.lose(move |Sent { from, to, is_answer, .. }| {
+        cluster.drop_messages(move |SentMessage { from, to, is_response, .. }| {
             let apart = [from, to] == [leader, other] || [to, from] == [leader, other];
             let is_late = executor.now() < back + Duration::from_secs(1);
-            apart || (is_late && !is_answer && [from, to] == [leader, follower])
+            apart || (is_late && !is_response && [from, to] == [leader, follower])
         });
         cluster.start(follower);
         cluster.run(Duration::from_secs(3));
@@ -116,16 +115,18 @@ fn a_member_with_an_old_log_does_not_elect_a_leader_without_acknowledged_writes(
     }
 }
 
-/// The old copy is the member that the other one needs for a majority. The leader is paused for a
-/// moment, and an answer takes 60 % of an election timeout.
+/// The other member needs the rolled-back member for a majority. The leader is paused briefly, and
+/// a round trip takes 60 % of an election timeout.
 #[test]
-fn a_member_with_an_old_log_waits_for_answers_on_a_slow_network() {
+fn a_member_with_an_old_log_waits_for_responses_on_a_slow_network() {
     for seed in 1..=20 {
         let (mut cluster, follower, copy, [leader, other]) = with_old_copy(seed);
-        put_back(cluster.disk(follower), &copy, "");
+        restore_files(cluster.disk(follower), &copy, "");
         cluster.delay(Duration::from_millis(30));
-        // The leader sends nothing, but still answers.
-        cluster.lose(move |Sent { from, is_answer, .. }| from == leader && !is_answer);
+        // The leader sends no requests, but still responds.
+        cluster.drop_messages(move |SentMessage { from, is_response, .. }| {
+            from == leader && !is_response
+        });
         cluster.start(follower);
         cluster.run(Duration::from_secs(3));
         if stop_reason(&cluster, follower).is_some() {
@@ -145,13 +146,13 @@ fn a_member_that_lost_only_unacknowledged_entries_continues() {
     cluster.put(leader, "a", "old");
     cluster.run(Duration::from_millis(500));
     let copy = files(cluster.disk(follower));
-    cluster.lose(move |sent| sent.is_answer && sent.from == follower);
+    cluster.drop_messages(move |sent| sent.is_response && sent.from == follower);
     cluster.put(leader, "a", "new");
     cluster.until("it has the entry", |nodes| {
         nodes[&follower].progress().last_log_index == nodes[&leader].progress().last_log_index
     });
     cluster.kill(follower);
-    put_back(cluster.disk(follower), &copy, "");
+    restore_files(cluster.disk(follower), &copy, "");
     cluster.heal();
     cluster.start(follower);
     cluster.until("it has caught up", |nodes| {
@@ -162,7 +163,7 @@ fn a_member_that_lost_only_unacknowledged_entries_continues() {
 }
 
 #[test]
-fn a_log_that_does_not_fit_the_database_is_refused() {
+fn a_log_that_does_not_match_the_database_is_rejected() {
     let (mut cluster, follower, old, [leader, other]) = with_old_copy(1);
     cluster.heal();
     cluster.start(follower);
@@ -171,39 +172,39 @@ fn a_log_that_does_not_fit_the_database_is_refused() {
     let whole = files(cluster.disk(follower));
     let nothing = Files::new();
     let others = files(cluster.disk(other));
-    let mut refused = |prefix, copy: &Files| {
-        put_back(cluster.disk(follower), &whole, "");
-        put_back(cluster.disk(follower), copy, prefix);
-        let refused = cluster.try_start(follower).err().map(|error| error.to_string());
-        if refused.is_none() {
+    let mut start_error = |prefix, copy: &Files| {
+        restore_files(cluster.disk(follower), &whole, "");
+        restore_files(cluster.disk(follower), copy, prefix);
+        let start_error = cluster.try_start(follower).err().map(|error| error.to_string());
+        if start_error.is_none() {
             cluster.run(Duration::from_secs(1));
             assert_eq!(stop_reason(&cluster, follower), None);
             cluster.kill(follower);
         }
-        refused.unwrap_or_default()
+        start_error.unwrap_or_default()
     };
     for (prefix, copy, expected) in [
-        (LOG, &nothing, "there is no log in the member's directory, and the database"),
-        (LOG, &old, "the log in the member's directory ends at entry"),
-        (LOG, &others, "are not of the same member"),
-        (LOG, &whole, ""),
+        (WAL_PREFIX, &nothing, "there is no log in the member's directory, and the database"),
+        (WAL_PREFIX, &old, "the log in the member's directory ends at entry"),
+        (WAL_PREFIX, &others, "are not of the same member"),
+        (WAL_PREFIX, &whole, ""),
         // The log has everything that an older or missing database lacks.
-        (DATABASE, &old, ""),
-        (DATABASE, &nothing, ""),
+        (DATABASE_PREFIX, &old, ""),
+        (DATABASE_PREFIX, &nothing, ""),
     ] {
-        let refused = refused(prefix, copy);
-        assert!(refused.contains(expected), "{refused}");
-        assert_eq!(refused.is_empty(), expected.is_empty(), "{refused}");
+        let start_error = start_error(prefix, copy);
+        assert!(start_error.contains(expected), "{start_error}");
+        assert_eq!(start_error.is_empty(), expected.is_empty(), "{start_error}");
     }
     assert_eq!(value(&cluster, leader), "acknowledged");
 }
 
-/// What an operator does with a member that stopped because it lost its log.
+/// The operator's procedure for a member that stopped because it lost its log.
 #[test]
 fn a_lost_member_is_removed_and_added_again() {
     let (mut cluster, follower, copy, [leader, _]) = with_old_copy(1);
     cluster.heal();
-    put_back(cluster.disk(follower), &copy, "");
+    restore_files(cluster.disk(follower), &copy, "");
     cluster.start(follower);
     cluster.until("it stops", |nodes| nodes[&follower].handles.stop.reason().is_some());
     let id = cluster.nodes[&follower].member_id();
@@ -229,7 +230,7 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
         nodes[&LEARNER].progress().applied == nodes[&leader].progress().applied
     });
     cluster.run(HEALTH_INTERVAL);
-    cluster.lose(|Sent { to, request, .. }| match request {
+    cluster.drop_messages(|SentMessage { to, request, .. }| match request {
         Request::AppendEntries(append) => {
             let is_membership =
                 |entry: &Entry| matches!(entry.payload, Some(Payload::Membership(_)));
@@ -257,7 +258,7 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
         cluster.start(*voter);
     }
     cluster.until("one of them leads", |nodes| {
-        voters.iter().any(|voter| nodes[voter].handles.leadership.role().is_leader)
+        voters.iter().any(|voter| nodes[voter].handles.leader_state.role().is_leader)
     });
 }
 
@@ -279,11 +280,11 @@ fn a_snapshot_with_the_lost_entries_arrives_before_the_member_stops() {
     write(&cluster);
     cluster.run(Duration::from_millis(500));
     cluster.kill(follower);
-    // These are no longer in the leader's log either, which therefore sends a snapshot.
+    // These entries get purged from the leader's log too, so it sends a snapshot.
     write(&cluster);
     cluster.run(Duration::from_millis(500));
-    put_back(cluster.disk(follower), &copy, "");
-    // It records the loss before it stops.
+    restore_files(cluster.disk(follower), &copy, "");
+    // A slow WAL delays the stop, because the member records the loss first.
     cluster.slow_down(follower, "wal", Duration::from_millis(90));
     cluster.start(follower);
     cluster.run(Duration::from_secs(5));

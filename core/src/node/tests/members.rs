@@ -20,7 +20,7 @@ fn cl_01_cl_03_members_change_only_after_the_others_were_connected_for_some_time
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
-    let change = || {
+    let change_membership = || {
         let (adding, removing) = (node.clone(), node.clone());
         let other = cluster.nodes[&cluster.others(leader)[0]].member_id();
         let add = pb::MemberAddRequest {
@@ -33,21 +33,21 @@ fn cl_01_cl_03_members_change_only_after_the_others_were_connected_for_some_time
             (removed, adding.member_add(&Caller::Internal, add).await.map(drop))
         })
     };
-    assert_eq!(change(), (Err(Error::Unhealthy), Err(Error::Unhealthy)));
+    assert_eq!(change_membership(), (Err(Error::Unhealthy), Err(Error::Unhealthy)));
     cluster.run(HEALTH_INTERVAL);
-    assert_eq!(change(), (Ok(()), Ok(())));
+    assert_eq!(change_membership(), (Ok(()), Ok(())));
 }
 
 #[test]
-fn a_first_leader_whose_proposals_time_out_still_records_all_first_members() {
+fn a_first_leader_whose_proposals_time_out_still_records_all_initial_members() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let unrecorded = || {
         cluster.nodes.values().map(|node| node.handles.state.members.unrecorded_seeds().len()).max()
     };
     assert_ne!(unrecorded(), Some(0));
-    // Heartbeats are answered, so that the leader stays.
-    cluster.lose(move |sent| {
+    // Heartbeats still get through, so the leader is not replaced.
+    cluster.drop_messages(move |sent| {
         matches!(sent.request, Request::AppendEntries(message) if !message.entries.is_empty())
     });
     cluster.run(Duration::from_secs(10));
@@ -58,7 +58,7 @@ fn a_first_leader_whose_proposals_time_out_still_records_all_first_members() {
 }
 
 #[test]
-fn a_further_member_is_added_only_after_all_first_members_are_in_the_log() {
+fn a_new_member_is_added_only_after_all_initial_members_are_in_the_log() {
     let cluster = Cluster::new(5);
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
@@ -67,12 +67,12 @@ fn a_further_member_is_added_only_after_all_first_members_are_in_the_log() {
     let add = CommandRequest::MemberAdd(MemberAdd { member: Some(member), max_learners: None });
     let added = cluster
         .run_on(leader, async move { node.path.proposer.propose(&Identity::Internal, add).await });
-    // The answer has the members that the log had at this entry.
+    // The response lists the members that the log had at this entry.
     assert!(matches!(&added, Ok(Reply::Members(members)) if members.len() == 6), "{added:?}");
 }
 
 #[test]
-fn cl_03_once_a_removal_is_confirmed_the_remaining_members_decide_alone() {
+fn cl_03_after_a_confirmed_removal_the_remaining_members_form_the_quorum() {
     for removes_leader in [false, true] {
         let mut cluster = Cluster::new(2);
         cluster.run(HEALTH_INTERVAL);
@@ -110,8 +110,12 @@ fn cl_03_a_member_whose_removal_fails_votes_again() {
     assert!(cluster.serves(leaving));
 }
 
-/// Asks `leader` to add node `tag` as a voter, or to remove it if it is a member.
-fn change(cluster: &Cluster, leader: Tag, tag: Tag) -> oneshot::Receiver<Result<(), Error>> {
+/// Requests that `leader` add node `tag` as a voter, or remove it if it is a member.
+fn change_membership(
+    cluster: &Cluster,
+    leader: Tag,
+    tag: Tag,
+) -> oneshot::Receiver<Result<(), Error>> {
     let (node, by) = (cluster.nodes[&leader].clone(), &Caller::Internal);
     let member = cluster.nodes.get(&tag).map(|member| member.member_id());
     let add = pb::MemberAddRequest { peer_ur_ls: vec![url(tag)], is_learner: false };
@@ -129,12 +133,12 @@ fn no_lease_is_revoked_between_the_two_entries_of_a_change() {
     cluster.run(HEALTH_INTERVAL);
     let leader = cluster.leader();
     let node = cluster.nodes[&leader].clone();
-    let _removal = change(&cluster, leader, cluster.others(leader)[0]);
+    let _removal = change_membership(&cluster, leader, cluster.others(leader)[0]);
     cluster.until("Raft has three voters", |_| node.reporter().raft_voters().len() == 3);
     let (revoked, listed) = cluster.run_on(leader, async move {
         let revoke = CommandRequest::LeaseRevoke(pb::LeaseRevokeRequest { id: 7 });
         let revoked =
-            node.path.proposer.propose_as_leader(node.handles.leadership.term(), revoke).await;
+            node.path.proposer.propose_as_leader(node.handles.leader_state.term(), revoke).await;
         (revoked.map(drop), node.handles.state.members.list().len())
     });
     assert_eq!((revoked, listed), (Err(Error::LeaseNotFound), 3));
@@ -144,7 +148,7 @@ fn no_lease_is_revoked_between_the_two_entries_of_a_change() {
 fn cl_01_a_second_voter_counts_before_it_has_started() {
     let mut cluster = Cluster::new(1);
     cluster.run(HEALTH_INTERVAL);
-    assert_eq!(cluster.wait(change(&cluster, 1, 2)), Ok(()));
+    assert_eq!(cluster.wait(change_membership(&cluster, 1, 2)), Ok(()));
     assert!(!cluster.serves(1));
     cluster.kill(1);
     cluster.start(1);
@@ -159,7 +163,7 @@ fn cl_01_an_added_voter_helps_to_replace_a_leader_that_failed_before_its_start()
         let mut cluster = Cluster::new(size);
         cluster.run(HEALTH_INTERVAL);
         let leader = cluster.leader();
-        assert_eq!(cluster.wait(change(&cluster, leader, size + 1)), Ok(()));
+        assert_eq!(cluster.wait(change_membership(&cluster, leader, size + 1)), Ok(()));
         cluster.kill(leader);
         cluster.join(size + 1);
         assert!((0..3).any(|_| cluster.serves(size + 1)), "{size} voters and a new one");
@@ -175,7 +179,7 @@ fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_cha
             let leader = cluster.leader();
             let others = cluster.others(leader);
             let (stays, changed) = (others[0], if adds { size + 1 } else { others[1] });
-            let _change = change(&cluster, leader, changed);
+            let _change = change_membership(&cluster, leader, changed);
             cluster.run(Duration::from_millis(millis));
             cluster.kill(leader);
             cluster.run(Duration::from_secs(1));
@@ -183,7 +187,7 @@ fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_cha
             if listed > size as usize {
                 cluster.join(changed);
             }
-            // All listed voters run, except the former leader.
+            // All listed voters are running, except the former leader.
             let is_majority = listed > 2;
             let serves = (0..3).any(|_| cluster.serves(stays));
             assert_eq!(serves, is_majority, "{size} voters, {listed} after {millis} ms");
@@ -192,7 +196,7 @@ fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_cha
 }
 
 #[test]
-fn cl_03_a_member_can_be_asked_to_remove_itself() {
+fn cl_03_a_member_can_remove_itself() {
     for by_leader in [false, true] {
         let cluster = Cluster::new(3);
         cluster.run(HEALTH_INTERVAL);

@@ -1,4 +1,4 @@
-//! Nodes in virtual time: behaviour that depends on when things happen.
+//! Tests of timing-dependent node behaviour, run in virtual time.
 
 mod abandoned;
 mod backlog;
@@ -6,23 +6,23 @@ mod catch_up;
 mod clocks;
 pub(crate) mod cluster;
 mod degraded;
-mod differences;
+mod divergence;
 mod elections;
-mod harmful_requests;
-mod healing;
-mod lasting_faults;
+mod expensive_requests;
 mod leaders;
 mod leases;
-mod long_work;
+mod long_requests;
 mod lost_logs;
+mod maintenance;
 mod members;
+mod persistent_faults;
 mod reads;
 mod requests;
 mod restarts;
 mod scripts;
+mod self_healing;
 mod slow_disks;
 mod space;
-mod strangers;
-mod upkeep;
+mod unknown_peers;
 mod versions;
 mod writes;

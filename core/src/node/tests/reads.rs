@@ -1,4 +1,4 @@
-//! Reads while rights change.
+//! Tests reads while permissions change.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::apply::Reply;
 use crate::auth::{Caller, Credentials, Identity};
 use crate::error::Error;
 
-fn change(cluster: &Cluster, request: Auth) {
+fn change_auth(cluster: &Cluster, request: Auth) {
     let node = cluster.nodes[&1].clone();
     let command = Request::Auth(AuthCommand { request: Some(request) });
     let changed = cluster
@@ -35,19 +35,19 @@ fn enable_auth(cluster: &Cluster) {
         let (user, role) = (name.to_owned(), role.to_owned());
         let options = Some(UserAddOptions { no_password: true });
         let add = pb::AuthUserAddRequest { name: user.clone(), options, ..Default::default() };
-        change(cluster, Auth::UserAdd(add));
+        change_auth(cluster, Auth::UserAdd(add));
         if role != "root" {
-            change(cluster, Auth::RoleAdd(pb::AuthRoleAddRequest { name: role.clone() }));
+            change_auth(cluster, Auth::RoleAdd(pb::AuthRoleAddRequest { name: role.clone() }));
         }
-        change(cluster, Auth::UserGrantRole(pb::AuthUserGrantRoleRequest { user, role }));
+        change_auth(cluster, Auth::UserGrantRole(pb::AuthUserGrantRoleRequest { user, role }));
     }
     for (key, range_end) in [("k", "l"), ("z", "")] {
         let (key, range_end) = (key.into(), range_end.into());
         let perm = Some(Permission { perm_type: 0, key, range_end });
         let grant = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm };
-        change(cluster, Auth::RoleGrantPermission(grant));
+        change_auth(cluster, Auth::RoleGrantPermission(grant));
     }
-    change(cluster, Auth::Enable(pb::AuthEnableRequest {}));
+    change_auth(cluster, Auth::Enable(pb::AuthEnableRequest {}));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn auth_07_a_streamed_range_ends_when_permissions_change() {
     let opened = cluster.run_on(1, async move { node.range_stream(&alice, request).await });
     let mut stream = opened.expect("she may");
     assert!(stream.next().expect("a piece").is_ok());
-    change(&cluster, revoke("z"));
+    change_auth(&cluster, revoke("z"));
     assert_eq!(stream.next(), Some(Err(Error::AuthOldRevision)));
     assert_eq!(stream.next(), None);
 }

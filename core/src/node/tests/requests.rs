@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 
-use super::cluster::{CLIENT, Cluster, HEALTH_INTERVAL, On, TestNode, url};
+use super::cluster::{CLIENT, Cluster, HEALTH_INTERVAL, RunOnCluster, TestNode, url};
 use crate::api::etcdserverpb as pb;
 use crate::api::{authpb, coraclepb, mvccpb};
 use crate::auth::{Caller, Credentials};
@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::platform::step::Tag;
 use crate::trace::{Event, Listener, Trace};
 
-/// These tests make their calls without credentials.
+/// The caller of these tests, which needs no credentials.
 pub(super) const INTERNAL: Caller = Caller::Internal;
 
 pub(super) fn put(key: &str, value: &str) -> pb::PutRequest {
@@ -42,7 +42,7 @@ fn hash(cluster: &Cluster, node: &TestNode) -> (u32, i64) {
 }
 
 /// Waits until all nodes of the cluster have the same state.
-fn agree(cluster: &Cluster) {
+fn assert_converged(cluster: &Cluster) {
     let revision = {
         let mut revision = 0;
         for node in cluster.nodes.values() {
@@ -63,7 +63,7 @@ fn agree(cluster: &Cluster) {
 #[test]
 fn kv_07_a_write_through_any_member_is_read_on_every_member() {
     let cluster = Cluster::new(3);
-    cluster.only_leader();
+    cluster.wait_for_leader();
     for (number, node) in &cluster.nodes {
         let key = format!("key{number}");
         let response = node.put(&INTERNAL, put(&key, "value")).on(&cluster).expect("a put");
@@ -77,29 +77,29 @@ fn kv_07_a_write_through_any_member_is_read_on_every_member() {
             assert_eq!(value(&cluster, reader, &key).as_deref(), Some("value"));
         }
     }
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 #[test]
 fn a_stopped_leader_is_replaced_and_catches_up() {
     let mut cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     cluster.nodes[&leader].put(&INTERNAL, put("a", "1")).on(&cluster).expect("a put");
     cluster.stop(leader);
-    let next = cluster.only_leader();
+    let next = cluster.wait_for_leader();
     cluster.nodes[&next]
         .put(&INTERNAL, put("a", "2"))
         .on(&cluster)
         .expect("a put without the old leader");
     cluster.try_start(leader).expect("the old leader starts again");
     assert_eq!(value(&cluster, &cluster.nodes[&leader], "a").as_deref(), Some("2"));
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 #[test]
 fn kv_07_an_isolated_leader_serves_only_serializable_reads() {
     let cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     cluster.nodes[&leader].put(&INTERNAL, put("a", "old")).on(&cluster).expect("a put");
     let others: Vec<Tag> = cluster.nodes.keys().copied().filter(|n| *n != leader).collect();
     cluster.partition(&[leader], &others);
@@ -120,13 +120,13 @@ fn kv_07_an_isolated_leader_serves_only_serializable_reads() {
     );
     cluster.heal();
     assert_eq!(value(&cluster, isolated, "a").as_deref(), Some("new"));
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 /// Returns the leader, once no member has a pending proposal. Each member proposes its own name
 /// when it starts.
-fn quiet_leader(cluster: &Cluster) -> Tag {
-    let leader = cluster.only_leader();
+fn idle_leader(cluster: &Cluster) -> Tag {
+    let leader = cluster.wait_for_leader();
     for node in cluster.nodes.values() {
         node.published().on(cluster);
         let quiet = || (node.info().proposals_pending == 0).then_some(());
@@ -135,10 +135,10 @@ fn quiet_leader(cluster: &Cluster) -> Tag {
     leader
 }
 
-/// Sends a put to a leader that is cut off from the other members; returns the leader, the others
+/// Sends a put to a leader that is isolated from the other members. Returns the leader, the others
 /// and the pending put.
-fn put_in_vain(cluster: &Cluster) -> (Tag, Vec<Tag>, oneshot::Receiver<Error>) {
-    let leader = quiet_leader(cluster);
+fn put_on_isolated_leader(cluster: &Cluster) -> (Tag, Vec<Tag>, oneshot::Receiver<Error>) {
+    let leader = idle_leader(cluster);
     let others: Vec<Tag> = cluster.nodes.keys().copied().filter(|n| *n != leader).collect();
     cluster.partition(&[leader], &others);
     let isolated = cluster.nodes[&leader].clone();
@@ -157,7 +157,7 @@ fn put_in_vain(cluster: &Cluster) -> (Tag, Vec<Tag>, oneshot::Receiver<Error>) {
 #[test]
 fn a_write_that_was_lost_with_its_leader_fails() {
     let cluster = Cluster::new(3);
-    let (leader, others, pending) = put_in_vain(&cluster);
+    let (leader, others, pending) = put_on_isolated_leader(&cluster);
     cluster.eventually("the majority has its own leader", || {
         others.iter().find(|n| cluster.nodes[n].info().is_leader).copied()
     });
@@ -168,13 +168,13 @@ fn a_write_that_was_lost_with_its_leader_fails() {
     cluster.heal();
     assert_eq!(pending.on(&cluster).expect("no panic"), Error::TimeoutDueToLeaderFail);
     assert_eq!(value(&cluster, &cluster.nodes[&leader], "vain"), None);
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 #[test]
 fn writes_wait_for_a_new_leader_when_the_old_one_has_lost_its_quorum() {
     let cluster = Cluster::new(5);
-    let leader = quiet_leader(&cluster);
+    let leader = idle_leader(&cluster);
     let mut others = cluster.nodes.keys().copied().filter(|n| *n != leader).collect::<Vec<_>>();
     let follower = others.remove(0);
     cluster.partition(&[leader, follower], &others);
@@ -197,14 +197,14 @@ fn writes_wait_for_a_new_leader_when_the_old_one_has_lost_its_quorum() {
     for put in pending {
         put.on(&cluster).expect("no panic").expect("the next leader takes it");
     }
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 /// The follower cannot know whether the put that it forwarded took effect.
 #[test]
 fn a_forwarded_write_that_was_lost_with_its_leader_fails() {
     let cluster = Cluster::new(5);
-    let leader = quiet_leader(&cluster);
+    let leader = idle_leader(&cluster);
     let mut others = cluster.nodes.keys().copied().filter(|n| *n != leader).collect::<Vec<_>>();
     let follower = others.remove(0);
     let node = cluster.nodes[&follower].clone();
@@ -220,15 +220,15 @@ fn a_forwarded_write_that_was_lost_with_its_leader_fails() {
     });
     cluster.nodes[&next].put(&INTERNAL, put("a", "1")).on(&cluster).expect("the majority writes");
     cluster.heal();
-    let told = pending.on(&cluster).expect("no panic").expect_err("it is in no log");
-    assert_eq!(told, Error::TimeoutDueToLeaderFail);
-    agree(&cluster);
+    let error = pending.on(&cluster).expect("no panic").expect_err("it is in no log");
+    assert_eq!(error, Error::TimeoutDueToLeaderFail);
+    assert_converged(&cluster);
 }
 
 #[test]
 fn a_pending_write_fails_when_its_member_stops() {
     let mut cluster = Cluster::new(3);
-    let (leader, _, pending) = put_in_vain(&cluster);
+    let (leader, _, pending) = put_on_isolated_leader(&cluster);
     cluster.stop(leader);
     assert_eq!(pending.on(&cluster).expect("no panic"), Error::Stopped);
 }
@@ -236,7 +236,7 @@ fn a_pending_write_fails_when_its_member_stops() {
 #[test]
 fn cl_01_a_one_member_cluster_grows_before_the_new_process_runs() {
     let mut cluster = Cluster::new(1);
-    cluster.only_leader();
+    cluster.wait_for_leader();
     let first = cluster.nodes[&1].clone();
     first.put(&INTERNAL, put("a", "1")).on(&cluster).expect("a put");
     let add = pb::MemberAddRequest { peer_ur_ls: vec![url(2)], is_learner: false };
@@ -244,8 +244,8 @@ fn cl_01_a_one_member_cluster_grows_before_the_new_process_runs() {
     assert_eq!(added.members.len(), 2);
     // Like etcd, the server checks whether enough members have started before it checks the new
     // one.
-    let refused = first.member_add(&INTERNAL, add).on(&cluster).expect_err("one has not started");
-    assert_eq!(refused.message(), Error::MemberNotEnoughStarted.message());
+    let rejected = first.member_add(&INTERNAL, add).on(&cluster).expect_err("one has not started");
+    assert_eq!(rejected.message(), Error::MemberNotEnoughStarted.message());
     cluster.join(2);
     let second = cluster.nodes[&2].clone();
     assert_eq!(value(&cluster, &second, "a").as_deref(), Some("1"));
@@ -257,7 +257,7 @@ fn cl_01_a_one_member_cluster_grows_before_the_new_process_runs() {
         members.iter().all(|member| !member.client_ur_ls.is_empty()).then_some(members)
     });
     assert_eq!(both.len(), 2);
-    agree(&cluster);
+    assert_converged(&cluster);
     cluster.run(HEALTH_INTERVAL * 2);
     let id = second.member_id();
     let left = first
@@ -273,7 +273,7 @@ fn cl_01_a_one_member_cluster_grows_before_the_new_process_runs() {
 #[test]
 fn cl_04_a_learner_is_promoted_when_it_has_caught_up() {
     let mut cluster = Cluster::new(3);
-    let leader = cluster.nodes[&cluster.only_leader()].clone();
+    let leader = cluster.nodes[&cluster.wait_for_leader()].clone();
     for number in 0..50 {
         leader.put(&INTERNAL, put(&format!("k{number}"), "v")).on(&cluster).expect("a put");
     }
@@ -294,13 +294,13 @@ fn cl_04_a_learner_is_promoted_when_it_has_caught_up() {
         promoted.inspect_err(|error| assert_eq!(*error, Error::LearnerNotReady)).ok()
     });
     cluster.eventually("it knows", || (!learner.info().is_learner).then_some(()));
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 #[test]
 fn lease_04_expiry_deletes_the_keys_everywhere_in_one_revision() {
     let cluster = Cluster::new(3);
-    cluster.only_leader();
+    cluster.wait_for_leader();
     let node = cluster.nodes[&1].clone();
     let grant = pb::LeaseGrantRequest { ttl: 1, id: 77 };
     let lease = node.lease_grant(&INTERNAL, grant).on(&cluster).expect("a grant");
@@ -329,7 +329,7 @@ fn lease_04_expiry_deletes_the_keys_everywhere_in_one_revision() {
         .lease_time_to_live(&INTERNAL, pb::LeaseTimeToLiveRequest { id: 77, keys: true })
         .on(&cluster);
     assert_eq!(gone.expect("no error").ttl, -1);
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
 #[test]
@@ -374,17 +374,17 @@ fn lease_09_a_known_lease_is_renewed_without_waiting_for_pending_entries() {
 #[test]
 fn mnt_08_leadership_moves_to_the_requested_member() {
     let cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     let target = cluster.nodes.keys().copied().find(|number| *number != leader).expect("another");
     let target_id = cluster.nodes[&target].member_id();
     let request = pb::MoveLeaderRequest { target_id };
-    let refused = cluster.nodes[&target].move_leader(&INTERNAL, request).on(&cluster);
-    assert_eq!(refused.expect_err("not the leader"), Error::NotLeader);
+    let rejected = cluster.nodes[&target].move_leader(&INTERNAL, request).on(&cluster);
+    assert_eq!(rejected.expect_err("not the leader"), Error::NotLeader);
     cluster.nodes[&leader].move_leader(&INTERNAL, request).on(&cluster).expect("moved");
-    assert_eq!(cluster.only_leader(), target);
+    assert_eq!(cluster.wait_for_leader(), target);
     let unknown = pb::MoveLeaderRequest { target_id: 1 };
-    let refused = cluster.nodes[&target].move_leader(&INTERNAL, unknown).on(&cluster);
-    assert_eq!(refused.expect_err("unknown"), Error::BadLeaderTransferee);
+    let rejected = cluster.nodes[&target].move_leader(&INTERNAL, unknown).on(&cluster);
+    assert_eq!(rejected.expect_err("unknown"), Error::BadLeaderTransferee);
 }
 
 #[test]
@@ -393,10 +393,10 @@ fn a_follower_that_lacks_purged_entries_gets_a_snapshot() {
         config.snapshot_count = 50;
         config.snapshot_catchup_entries = 10;
     });
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     let lagging = cluster.nodes.keys().copied().find(|n| *n != leader).expect("another");
     cluster.stop(lagging);
-    let node = cluster.nodes[&cluster.only_leader()].clone();
+    let node = cluster.nodes[&cluster.wait_for_leader()].clone();
     let grant = node.lease_grant(&INTERNAL, pb::LeaseGrantRequest { ttl: 600, id: 5 }).on(&cluster);
     grant.expect("a grant");
     for number in 0..400 {
@@ -405,19 +405,19 @@ fn a_follower_that_lacks_purged_entries_gets_a_snapshot() {
     }
     cluster.try_start(lagging).expect("it starts again");
     assert_eq!(value(&cluster, &cluster.nodes[&lagging], "k1").as_deref(), Some("v"));
-    agree(&cluster);
+    assert_converged(&cluster);
     assert_eq!(cluster.nodes[&lagging].info().leases, 1);
     // The received state survives a restart of the node.
     cluster.stop(lagging);
     cluster.try_start(lagging).expect("it starts from the received state");
-    agree(&cluster);
+    assert_converged(&cluster);
 }
 
-/// Counts the Raft snapshots that a node makes.
+/// Counts the Raft snapshots that a node builds.
 #[derive(Default)]
-struct Snapshots(AtomicU64);
+struct SnapshotCounter(AtomicU64);
 
-impl Listener for Snapshots {
+impl Listener for SnapshotCounter {
     fn event(&self, event: Event) {
         if let Event::SnapshotBuilt { .. } = event {
             self.0.fetch_add(1, Ordering::Relaxed);
@@ -428,9 +428,9 @@ impl Listener for Snapshots {
 #[test]
 fn there_is_no_raft_snapshot_without_a_new_entry() {
     for snapshot_count in [0, 1] {
-        let snapshots = Arc::new(Snapshots::default());
+        let snapshots = Arc::new(SnapshotCounter::default());
         let mut cluster = Cluster::unstarted(1);
-        cluster.trace = Trace::to(snapshots.clone());
+        cluster.trace = Trace::with_listener(snapshots.clone());
         cluster.adjust = match snapshot_count {
             0 => |config| config.snapshot_count = 0,
             _ => |config| config.snapshot_count = 1,
@@ -452,7 +452,7 @@ fn there_is_no_raft_snapshot_without_a_new_entry() {
 }
 
 #[test]
-fn mnt_07_an_unexpected_chunk_does_not_end_the_transfer_of_a_snapshot() {
+fn mnt_07_an_unexpected_chunk_does_not_abort_a_snapshot_transfer() {
     let cluster = Cluster::new(1);
     let node = &cluster.nodes[&1];
     let chunk = |transfer, offset, data: &'static [u8]| {
@@ -461,28 +461,28 @@ fn mnt_07_an_unexpected_chunk_does_not_end_the_transfer_of_a_snapshot() {
         let request = Some(coraclepb::peer_request::Request::Snapshot(chunk));
         node.handle_peer(7, coraclepb::PeerRequest { request, ..Default::default() })
     };
-    let is_taken = |answer: coraclepb::PeerResponse| {
-        matches!(answer.response, Some(coraclepb::peer_response::Response::Snapshot(_)))
+    let is_accepted = |reply: coraclepb::PeerResponse| {
+        matches!(reply.response, Some(coraclepb::peer_response::Response::Snapshot(_)))
     };
-    // The beginning of a frame, which the next chunk continues.
-    assert!(is_taken(chunk(1, 0, b"\x10\0").on(&cluster)));
-    // Of another transfer, beyond the window, and within the window without the bytes before it.
+    // The start of a frame, which the next chunk continues.
+    assert!(is_accepted(chunk(1, 0, b"\x10\0").on(&cluster)));
+    // Unexpected chunks: from another transfer, beyond the window, and after a gap in the window.
     for (transfer, offset) in [(2, 2), (1, 1 << 30), (1, 5)] {
-        assert!(!is_taken(chunk(transfer, offset, b"stray").on(&cluster)));
+        assert!(!is_accepted(chunk(transfer, offset, b"stray").on(&cluster)));
     }
-    assert!(is_taken(chunk(1, 2, b"\0\0").on(&cluster)), "the transfer goes on");
+    assert!(is_accepted(chunk(1, 2, b"\0\0").on(&cluster)), "the transfer goes on");
     // A broken connection drops the request while its chunk is being written.
     cluster.slow_down(1, "backend", Duration::from_secs(1));
     let dropped =
         async { node.handles.runtime.timeout(Duration::from_millis(1), chunk(1, 4, b"\0")).await };
     assert!(dropped.on(&cluster).is_err());
-    assert!(is_taken(chunk(1, 5, b"\0").on(&cluster)), "the transfer goes on");
+    assert!(is_accepted(chunk(1, 5, b"\0").on(&cluster)), "the transfer goes on");
 }
 
 #[test]
 fn kv_07_a_pending_read_fails_when_its_member_stops() {
     let cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     let others: Vec<Tag> = cluster.nodes.keys().copied().filter(|n| *n != leader).collect();
     // The leader cannot confirm that it still leads, so this read waits.
     cluster.partition(&[leader], &others);
@@ -492,17 +492,17 @@ fn kv_07_a_pending_read_fails_when_its_member_stops() {
         async move { node.range(&INTERNAL, get("a")).await }
     });
     node.shutdown().on(&cluster);
-    let answers =
+    let replies =
         [waiting.on(&cluster).expect("no panic"), node.range(&INTERNAL, get("a")).on(&cluster)];
-    for answer in answers {
-        assert_eq!(answer.expect_err("it has stopped"), Error::Stopped);
+    for reply in replies {
+        assert_eq!(reply.expect_err("it has stopped"), Error::Stopped);
     }
 }
 
 #[test]
-fn auth_07_a_range_in_pieces_ends_when_its_permissions_are_revoked() {
+fn auth_07_a_range_stream_fails_when_its_permissions_are_revoked() {
     let cluster = Cluster::with(1, |config| config.client_cert_auth = true);
-    cluster.only_leader();
+    cluster.wait_for_leader();
     let node = cluster.nodes[&1].clone();
     // Each piece of the response has room for two of these values.
     let value = "v".repeat(900_000);

@@ -1,4 +1,4 @@
-//! Members that are killed and started again.
+//! Tests members that are killed and restarted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::auth::Caller;
 use crate::cluster::MemberIdentity;
 use crate::platform::step::Tag;
 
-/// Writes so much while member `tag` is cut off that it needs a snapshot afterwards.
+/// Isolates member `tag`, writes enough that it needs a snapshot, and lets it catch up.
 fn catch_up_by_snapshot(cluster: &Cluster, tag: Tag) {
-    cluster.lose(move |sent| sent.from == tag || sent.to == tag);
+    cluster.drop_messages(move |sent| sent.from == tag || sent.to == tag);
     let leader = cluster.others(tag)[0];
     for n in 0..50 {
         cluster.put(leader, format!("k{n}"), "v");
     }
-    // The leader purges no entries while it waits for the answer to them.
+    // The leader does not purge entries that are still in flight to the member.
     cluster.run(Duration::from_secs(1));
     cluster.heal();
     cluster.until("it has caught up", |nodes| {
@@ -39,7 +39,7 @@ fn with_snapshots() -> Cluster {
     })
 }
 
-fn names_one_leader(cluster: &Cluster) {
+fn wait_for_common_leader(cluster: &Cluster) {
     cluster.until("all name one leader", |nodes| {
         let leaders: Vec<u64> = nodes.values().map(|node| node.info().leader).collect();
         leaders[0] != 0 && leaders.iter().all(|leader| *leader == leaders[0])
@@ -60,7 +60,7 @@ fn cl_02_a_member_that_installed_a_snapshot_keeps_its_identity() {
     cluster.start(follower);
     let after: Vec<u64> = cluster.nodes.values().map(|node| node.member_id()).collect();
     assert_eq!(after, ids);
-    names_one_leader(&cluster);
+    wait_for_common_leader(&cluster);
     cluster.put(follower, "after", "v");
 }
 
@@ -73,7 +73,7 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
         .until("it knows the members", |nodes| !nodes[&follower].handles.state.members.is_empty());
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&follower].member_id();
-    // What the first release stored after a snapshot.
+    // Stores the leader's identity, as the first release did after installing a snapshot.
     let node = &cluster.nodes[&follower];
     let leaders = MemberIdentity {
         member_id: cluster.nodes[&leader].member_id(),
@@ -84,7 +84,7 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
     cluster.kill(follower);
     cluster.start(follower);
     assert_eq!(cluster.nodes[&follower].member_id(), id);
-    names_one_leader(&cluster);
+    wait_for_common_leader(&cluster);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_replaced_member_restarts_before_another_one_has_reached_it() {
     let former = cluster.nodes[&replaced].member_id();
     cluster.kill(replaced);
     // The member reaches the others, but they cannot connect to it.
-    cluster.lose(move |sent| sent.to == replaced && !sent.is_answer);
+    cluster.drop_messages(move |sent| sent.to == replaced && !sent.is_response);
     cluster.add_again(replaced, former, leader);
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&replaced].member_id();
@@ -105,7 +105,7 @@ fn a_replaced_member_restarts_before_another_one_has_reached_it() {
     cluster.start(replaced);
     assert_eq!(cluster.nodes[&replaced].member_id(), id);
     cluster.heal();
-    names_one_leader(&cluster);
+    wait_for_common_leader(&cluster);
     cluster.put(replaced, "after", "v");
 }
 
@@ -119,79 +119,79 @@ fn a_replacement_does_not_take_the_removed_id_from_a_member_that_lags() {
         let mut former = cluster.nodes[&replaced].member_id();
         cluster.kill(replaced);
         if !has_run {
-            cluster.replace(replaced, former, leader);
+            cluster.replace_member(replaced, former, leader);
             cluster.run(Duration::from_secs(1));
             let listed = cluster.nodes[&lagging].handles.state.members.list();
             former = listed.iter().find(|member| member.name.is_empty()).unwrap().id;
         }
-        // The new member reaches only the member that misses the replacement, for a time.
+        // For a while, the new member reaches only the member that has missed the replacement.
         let minority = [replaced, lagging];
         let executor = cluster.executor.clone();
         let end = executor.now() + Duration::from_secs(if has_run { 20 } else { 8 });
-        cluster.lose(move |sent| {
+        cluster.drop_messages(move |sent| {
             executor.now() < end && minority.contains(&sent.from) != minority.contains(&sent.to)
         });
-        cluster.replace(replaced, former, leader);
+        cluster.replace_member(replaced, former, leader);
         if has_run {
-            let refused = cluster.try_start(replaced).unwrap_err().to_string();
-            assert!(refused.contains("only a minority of the members responds"), "{refused}");
+            let error = cluster.try_start(replaced).unwrap_err().to_string();
+            assert!(error.contains("only a minority of the members responds"), "{error}");
         }
         cluster.start(replaced);
         assert_ne!(cluster.nodes[&replaced].member_id(), former);
-        names_one_leader(&cluster);
+        wait_for_common_leader(&cluster);
         cluster.put(replaced, "after", "v");
     }
 }
 
 #[test]
-fn kv_07_a_voter_keeps_the_lease_of_its_leader_over_a_restart() {
+fn kv_07_a_voter_honours_the_leader_lease_across_a_restart() {
     for seed in 1..=10 {
         let mut cluster = Cluster::seeded(seed, 3, |config| config.lease_reads = true);
         let leader = cluster.leader();
-        let [restarted, cut_off] = cluster.others(leader)[..] else { panic!("three members") };
+        let [restarted, isolated] = cluster.others(leader)[..] else { panic!("three members") };
         cluster.put(leader, "key", "old");
         // After this, no member lacks an entry.
         cluster.run(Duration::from_secs(2));
-        // One follower no longer hears the leader; the other one keeps the leader in office.
-        cluster.lose(move |sent| {
-            [leader, cut_off].contains(&sent.from) && [leader, cut_off].contains(&sent.to)
+        // One follower is isolated from the leader; the other one keeps the leader's quorum.
+        cluster.drop_messages(move |sent| {
+            [leader, isolated].contains(&sent.from) && [leader, isolated].contains(&sent.to)
         });
         cluster.run(Duration::from_secs(2));
         assert_eq!(cluster.leader(), leader);
-        assert!(reads_at_once(&mut cluster, leader), "the leader has a lease");
-        // The other follower restarts. From now on it hears only the first one, and the leader's
-        // answer to the question whether its log is complete.
+        assert!(reads_locally(&mut cluster, leader), "the leader has a lease");
+        // The other follower restarts. From now on it hears only the first follower, and the
+        // leader's response to its check whether its log is complete.
         cluster.kill(restarted);
-        cluster.lose(move |sent| {
-            let asks = sent.from == restarted && matches!(sent.request, Request::PreVote(_));
-            let is_answered = sent.to == restarted && sent.is_answer;
-            [sent.from, sent.to].contains(&leader) && !asks && !is_answered
+        cluster.drop_messages(move |sent| {
+            let is_query = sent.from == restarted && matches!(sent.request, Request::PreVote(_));
+            let is_reply = sent.to == restarted && sent.is_response;
+            [sent.from, sent.to].contains(&leader) && !is_query && !is_reply
         });
         cluster.start(restarted);
-        let others = [restarted, cut_off];
+        let others = [restarted, isolated];
         let leads = |nodes: &BTreeMap<Tag, Arc<TestNode>>, tag: Tag| {
-            nodes[&tag].handles.leadership.role().is_leader
+            nodes[&tag].handles.leader_state.role().is_leader
         };
         cluster.until("another leader", |nodes| others.iter().any(|other| leads(nodes, *other)));
         let next = others.into_iter().find(|other| leads(&cluster.nodes, *other));
         cluster.put(next.expect("one of them leads"), "key", "new");
-        assert!(!reads_at_once(&mut cluster, leader), "the former leader read an old value");
+        assert!(!reads_locally(&mut cluster, leader), "the former leader read an old value");
     }
 }
 
-/// Whether member `tag` answers a linearizable read without asking another one.
-fn reads_at_once(cluster: &mut Cluster, tag: Tag) -> bool {
+/// Whether member `tag` serves a linearizable read without contacting another member.
+fn reads_locally(cluster: &mut Cluster, tag: Tag) -> bool {
     let node = cluster.nodes[&tag].clone();
     let mut read = cluster.spawn_on(tag, async move {
         node.range(&Caller::Internal, pb::RangeRequest { key: "key".into(), ..Default::default() })
             .await
     });
     cluster.run(Duration::from_micros(100));
-    read.try_recv().expect("the member runs").is_some_and(|answer| answer.is_ok())
+    read.try_recv().expect("the member runs").is_some_and(|result| result.is_ok())
 }
 
 #[test]
-fn a_restarted_only_voter_is_ready_for_clients_when_it_leads() {
+fn a_restarted_single_voter_is_ready_for_clients_when_it_leads() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(1));
     cluster.kill(1);
@@ -205,7 +205,7 @@ fn a_restarted_only_voter_is_ready_for_clients_when_it_leads() {
 }
 
 #[test]
-fn no_part_of_a_node_keeps_its_disk_after_a_shutdown() {
+fn a_node_releases_its_disk_after_shutdown() {
     let mut cluster = Cluster::with(3, |config| config.self_healing = true);
     for tag in 1..=3 {
         cluster.put(tag, "k", "v");

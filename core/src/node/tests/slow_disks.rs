@@ -1,4 +1,5 @@
-//! Members with slow disks: what a leader sends must arrive, and must not be sent again and again.
+//! Tests members with slow disks: what a leader sends must arrive, without repeated
+//! retransmissions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,8 +16,9 @@ fn short_log(config: &mut NodeConfig) {
     config.snapshot_catchup_entries = 5;
 }
 
-/// A cluster whose member `.1` is down and lacks entries that the leader `.2` no longer has.
-fn one_needs_a_snapshot(seed: u64) -> (Cluster, Tag, Tag) {
+/// Returns a cluster, a member that is down and lacks entries that have been purged, and the
+/// leader.
+fn with_member_needing_snapshot(seed: u64) -> (Cluster, Tag, Tag) {
     let mut cluster = Cluster::seeded(seed, 3, short_log);
     let leader = cluster.leader();
     let away = cluster.others(leader)[0];
@@ -37,12 +39,12 @@ fn has_caught_up(cluster: &Cluster, away: Tag, leader: Tag) -> bool {
 #[test]
 fn a_member_whose_disk_is_slow_gets_its_snapshot_in_one_transfer() {
     for seed in 1..=2 {
-        let (mut cluster, away, leader) = one_needs_a_snapshot(seed);
+        let (mut cluster, away, leader) = with_member_needing_snapshot(seed);
         let ended = Arc::new(AtomicU64::new(0));
         let count = ended.clone();
-        cluster.lose(move |sent| {
+        cluster.drop_messages(move |sent| {
             if let Request::Snapshot(chunk) = sent.request
-                && sent.is_answer
+                && sent.is_response
                 && chunk.offset == 0
                 && !chunk.again
             {
@@ -51,7 +53,7 @@ fn a_member_whose_disk_is_slow_gets_its_snapshot_in_one_transfer() {
             false
         });
         cluster.start(away);
-        // Longer than a member waits for an answer.
+        // Each disk job takes longer than the timeout for a response.
         cluster.slow_down(away, "backend", Duration::from_secs(45));
         let begin = cluster.executor.now();
         while !has_caught_up(&cluster, away, leader) {
@@ -67,9 +69,9 @@ fn a_member_whose_disk_is_slow_gets_its_snapshot_in_one_transfer() {
 
 #[test]
 fn a_member_gets_its_snapshot_soon_after_its_host_is_back() {
-    let (mut cluster, away, leader) = one_needs_a_snapshot(1);
-    // While the host is down, nothing refuses the leader's messages.
-    cluster.lose(move |sent| sent.from == away || sent.to == away);
+    let (mut cluster, away, leader) = with_member_needing_snapshot(1);
+    // While the host is down, the leader's messages time out instead of being refused.
+    cluster.drop_messages(move |sent| sent.from == away || sent.to == away);
     cluster.run(Duration::from_secs(65));
     cluster.heal();
     cluster.start(away);
@@ -83,10 +85,10 @@ fn a_member_gets_its_snapshot_soon_after_its_host_is_back() {
 #[test]
 fn a_transfer_survives_messages_that_are_lost() {
     for seed in 1..=3 {
-        let (mut cluster, away, leader) = one_needs_a_snapshot(seed);
+        let (mut cluster, away, leader) = with_member_needing_snapshot(seed);
         let chunks = Arc::new(AtomicU64::new(0));
-        cluster.lose(move |sent| match sent.request {
-            // Every seventh message, requests and answers alike.
+        cluster.drop_messages(move |sent| match sent.request {
+            // Drops every seventh message, requests and responses alike.
             Request::Snapshot(_) => chunks.fetch_add(1, Ordering::Relaxed) % 7 == seed,
             _ => false,
         });
@@ -101,23 +103,23 @@ fn a_transfer_survives_messages_that_are_lost() {
 }
 
 #[test]
-fn a_member_whose_log_is_slow_is_sent_entries_few_times() {
+fn a_member_with_a_slow_wal_gets_few_retransmissions() {
     for seed in 1..=3 {
         let cluster = Cluster::seeded(seed, 3, |_| ());
         let leader = cluster.leader();
         let slow = cluster.others(leader)[0];
         let sent = Arc::new(AtomicU64::new(0));
         let count = sent.clone();
-        cluster.lose(move |message| {
+        cluster.drop_messages(move |message| {
             if let Request::AppendEntries(append) = message.request
-                && !message.is_answer
+                && !message.is_response
                 && message.to == slow
             {
                 count.fetch_add(append.entries.len() as u64, Ordering::Relaxed);
             }
             false
         });
-        // Thirty election timeouts for each sync.
+        // Each fsync takes thirty election timeouts.
         cluster.slow_down(slow, "wal", Duration::from_secs(3));
         let value = "v".repeat(10_000);
         for number in 0..500 {
@@ -130,7 +132,7 @@ fn a_member_whose_log_is_slow_is_sent_entries_few_times() {
             assert!(took < Duration::from_secs(600), "seed {seed}: never catches up");
             cluster.run(Duration::from_secs(1));
         }
-        // The leader may send entries again after two election timeouts without an answer.
+        // The leader may retransmit entries after two election timeouts without a response.
         let sent = sent.load(Ordering::Relaxed);
         assert!(sent < 10_000, "seed {seed}: {sent} entries for 500");
     }

@@ -1,9 +1,9 @@
-//! Members that compact, defragment and disarm NOSPACE by themselves.
+//! Tests automatic compaction, defragmentation and disarming of NOSPACE.
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, On};
-use super::healing::count;
+use super::cluster::{Cluster, RunOnCluster};
+use super::self_healing::journal_count;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller::Internal;
 use crate::error::Error;
@@ -14,7 +14,7 @@ use crate::platform::step::Tag;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn small(config: &mut NodeConfig) {
+fn small_quota(config: &mut NodeConfig) {
     (config.self_healing, config.quota_backend_bytes) = (true, 1_000_000);
 }
 
@@ -30,7 +30,7 @@ fn compact(cluster: &Cluster, tag: Tag) {
     cluster.nodes[&tag].compact(&Internal, request).on(cluster).unwrap();
 }
 
-fn fill(cluster: &Cluster) {
+fn fill_to_quota(cluster: &Cluster) {
     while put(cluster, 1).is_ok() {
         cluster.run(SECOND / 20);
     }
@@ -39,14 +39,14 @@ fn fill(cluster: &Cluster) {
 }
 
 #[test]
-fn after_a_compaction_members_defragment_in_turn_keep_their_format_and_accept_writes() {
+fn after_a_compaction_members_defragment_one_by_one_keep_their_format_and_accept_writes() {
     let mut cluster = Cluster::with(3, |config| config.limits.large_value_bytes = usize::MAX);
     (1..=3).for_each(|tag| cluster.stop(tag));
-    cluster.adjust = small;
+    cluster.adjust = small_quota;
     cluster.start_all();
-    fill(&cluster);
+    fill_to_quota(&cluster);
     (1..=3).for_each(|tag| cluster.slow_down(tag, "backend", SECOND / 50));
-    let before = [1, 2, 3].map(|tag| (tag, count(&cluster, tag, Action::Defragment)));
+    let before = [1, 2, 3].map(|tag| (tag, journal_count(&cluster, tag, Action::Defragment)));
     compact(&cluster, 1);
     cluster.until("no alarm", |nodes| {
         assert!(nodes.values().map(|node| node.meters().defrag_inflight.get()).sum::<u64>() <= 1);
@@ -54,15 +54,15 @@ fn after_a_compaction_members_defragment_in_turn_keep_their_format_and_accept_wr
     });
     for (tag, before) in before {
         put(&cluster, tag).unwrap();
-        assert_eq!(count(&cluster, tag, Action::Defragment), before + 1);
+        assert_eq!(journal_count(&cluster, tag, Action::Defragment), before + 1);
         assert!(!cluster.disk(tag).list().unwrap().iter().any(|name| name.starts_with("values-")));
     }
 }
 
 #[test]
 fn a_majority_disarms_the_alarm_and_a_member_that_returns_full_raises_it() {
-    let mut cluster = Cluster::with(3, small);
-    fill(&cluster);
+    let mut cluster = Cluster::with(3, small_quota);
+    fill_to_quota(&cluster);
     cluster.stop(3);
     compact(&cluster, 1);
     cluster.until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
@@ -73,8 +73,8 @@ fn a_majority_disarms_the_alarm_and_a_member_that_returns_full_raises_it() {
 }
 
 #[test]
-fn an_alarm_that_a_client_has_raised_stays() {
-    let cluster = Cluster::with(1, small);
+fn an_alarm_raised_by_a_client_is_not_disarmed() {
+    let cluster = Cluster::with(1, small_quota);
     let raise = pb::AlarmRequest { action: 1, member_id: 1, alarm: pb::AlarmType::Nospace as i32 };
     cluster.nodes[&1]
         .alarm(&crate::auth::Caller::Client(Default::default()), raise)
@@ -87,14 +87,14 @@ fn an_alarm_that_a_client_has_raised_stays() {
 #[test]
 fn compaction_for_space_keeps_what_fits_and_at_least_the_retention() {
     let cluster = Cluster::with(3, |config| {
-        small(config);
+        small_quota(config);
         config.auto_compaction = Some(AutoCompaction::Space(SECOND));
     });
     let mut written = Vec::new();
     for number in 0..400 {
-        let begun = cluster.executor.now();
-        written.push((put(&cluster, 1 + number % 3).unwrap(), begun));
-        // The second half writes more in a second than fits, and has to wait.
+        let started = cluster.executor.now();
+        written.push((put(&cluster, 1 + number % 3).unwrap(), started));
+        // The second half writes more per second than the quota holds, and is throttled.
         if number < 200 {
             cluster.run(SECOND / 10);
         }
@@ -106,12 +106,12 @@ fn compaction_for_space_keeps_what_fits_and_at_least_the_retention() {
 }
 
 #[test]
-fn history_that_must_stay_and_does_not_fit_raises_the_alarm_until_it_is_old() {
+fn retained_history_above_the_quota_raises_the_alarm_until_it_ages_out() {
     let cluster = Cluster::with(2, |config| {
-        small(config);
+        small_quota(config);
         config.auto_compaction = Some(AutoCompaction::Space(SECOND * 15));
     });
-    fill(&cluster);
+    fill_to_quota(&cluster);
     cluster.until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
     put(&cluster, 1).unwrap();
 }

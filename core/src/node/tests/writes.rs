@@ -1,4 +1,4 @@
-//! Writes while the leader changes.
+//! Tests writes during leader changes.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ fn txn_04_a_forwarded_command_that_cannot_be_decoded_is_not_proposed() {
     let node = cluster.nodes[&1].clone();
     let before = node.progress().last_log_index;
     let commands = vec![Bytes::from_static(b"\xffgarbage")];
-    let asked = node.clone();
-    let answer = cluster.run_on(1, async move {
-        asked.forward_receiver.handle_propose(Propose { commands }).await
+    let receiver = node.clone();
+    let response = cluster.run_on(1, async move {
+        receiver.forward_receiver.handle_propose(Propose { commands }).await
     });
-    let refused = answer.results[0].error.clone().expect("it is refused");
-    assert_eq!(refused.code, Code::InvalidArgument as u32);
+    let error = response.results[0].error.clone().expect("it is refused");
+    assert_eq!(error.code, Code::InvalidArgument as u32);
     assert_eq!(node.progress().last_log_index, before);
 }
 
@@ -32,12 +32,12 @@ fn rev_07_a_forwarded_write_is_applied_once_if_the_leader_stops_meanwhile() {
     let leader = cluster.leader();
     let through = cluster.others(leader)[0];
     cluster.put(through, "a", "before");
-    // The entries of the cluster's start must not be taken for the next write.
+    // Lets the bootstrap entries settle, so that they are not mistaken for the next write.
     cluster.run(Duration::from_secs(1));
     // From now on the leader's entries reach the others, but their acknowledgements do not reach
     // the leader, which cannot transfer leadership either.
-    cluster.lose(move |sent| match sent.request {
-        Request::AppendEntries(_) => sent.is_answer && sent.to == leader,
+    cluster.drop_messages(move |sent| match sent.request {
+        Request::AppendEntries(_) => sent.is_response && sent.to == leader,
         Request::TransferLeader(_) => true,
         _ => false,
     });

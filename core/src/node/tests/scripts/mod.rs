@@ -1,13 +1,13 @@
 //! Runs the scripts in `core/src/raft/scripts`, whose README describes the commands, and compares
-//! what happens with what they have recorded.
+//! their output with the recorded output.
 
 mod transcript;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::transcript::{Link, Listener, Transcript};
-use super::cluster::{Cluster, On, TestNode};
+use self::transcript::{LinkFault, Transcript, TranscriptListener};
+use super::cluster::{Cluster, RunOnCluster, TestNode};
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
@@ -16,15 +16,15 @@ use crate::sync::Mutex;
 use crate::trace::Trace;
 
 #[test]
-#[allow(clippy::disallowed_methods)] // The scripts are files.
-fn raft_does_what_the_scripts_have_recorded() {
+#[allow(clippy::disallowed_methods)] // File access is needed to read the scripts.
+fn raft_matches_the_recorded_scripts() {
     let mut changed = Vec::new();
     for file in std::fs::read_dir("src/raft/scripts").unwrap() {
         let path = file.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "txt") {
             println!("{}", path.display());
             let recorded = std::fs::read_to_string(&path).unwrap();
-            let played = play(&recorded);
+            let played = run_script(&recorded);
             if std::env::var_os("CORACLE_BLESS").is_some() {
                 std::fs::write(&path, played).unwrap();
             } else if played != recorded {
@@ -36,11 +36,11 @@ fn raft_does_what_the_scripts_have_recorded() {
     assert!(changed.is_empty(), "record with CORACLE_BLESS=1, and review the diff: {changed:#?}");
 }
 
-/// The script with the output of this run after each block of commands.
-fn play(text: &str) -> String {
+/// Runs a script, and returns it with the actual output after each block of commands.
+fn run_script(text: &str) -> String {
     let cluster = Cluster::unstarted(0);
     let transcript = Arc::new(Mutex::new(Transcript::new(cluster.executor.clone())));
-    let mut script = Script { cluster, transcript, flags: Vec::new() };
+    let mut script = ScriptRunner { cluster, transcript, flags: Vec::new() };
     let blocks = text.trim_end().split("\n\n").map(|block| {
         let commands = block.split("\n---").next().unwrap();
         for line in commands.lines().filter(|line| !line.starts_with('#')) {
@@ -55,7 +55,7 @@ fn play(text: &str) -> String {
     blocks.collect::<Vec<_>>().join("\n")
 }
 
-struct Script {
+struct ScriptRunner {
     cluster: Cluster,
     transcript: Arc<Mutex<Transcript>>,
     flags: Vec<String>,
@@ -73,13 +73,13 @@ fn owned(words: &[&str]) -> Vec<String> {
     words.iter().map(ToString::to_string).collect()
 }
 
-impl Script {
+impl ScriptRunner {
     fn run(&mut self, words: &[&str]) {
         let link = |from, to, kinds, delay| {
-            self.transcript.lock().links.push(Link::new(from, to, owned(kinds), delay));
+            self.transcript.lock().links.push(LinkFault::new(from, to, owned(kinds), delay));
         };
         match *words {
-            ["cluster", size, ref flags @ ..] => self.form(size.parse().unwrap(), flags),
+            ["cluster", size, ref flags @ ..] => self.bootstrap(size.parse().unwrap(), flags),
             ["run", time] => self.cluster.run(millis(time)),
             ["show", ref kinds @ ..] => self.transcript.lock().shown = owned(kinds),
             ["drop", from, to, ref kinds @ ..] => link(from, to, kinds, None),
@@ -94,14 +94,14 @@ impl Script {
             ["crash", node] => self.cluster.kill(tag(node)),
             ["stop", node] => self.cluster.stop(tag(node)),
             ["start", node, ref flags @ ..] => self.start(tag(node), flags),
-            ["closed", peer, "at", node] => self.node(node).peer_ended(self.id(peer)),
+            ["closed", peer, "at", node] => self.node(node).peer_exited(self.id(peer)),
             ["status"] => self.status(),
             [_, node, ..] => self.request(node, words),
             _ => panic!("no command: {words:?}"),
         }
     }
 
-    /// Starts a client's request, whose result is printed when it ends.
+    /// Starts a client request, whose result is printed when it completes.
     fn request(&self, name: &str, words: &[&str]) {
         let (node, transcript, words) = (self.node(name), self.transcript.clone(), owned(words));
         let id = words.get(2).filter(|word| word.starts_with('n')).map_or(0, |name| self.id(name));
@@ -112,13 +112,13 @@ impl Script {
     }
 
     /// Starts a cluster that n1 leads, and sets the time to 0.
-    fn form(&mut self, size: Tag, flags: &[&str]) {
+    fn bootstrap(&mut self, size: Tag, flags: &[&str]) {
         (self.cluster, self.flags) = (Cluster::unstarted(size), owned(flags));
         *self.transcript.lock() = Transcript::new(self.cluster.executor.clone());
         let transcript = self.transcript.clone();
-        self.cluster.route(move |sent, answer| transcript.lock().route(sent, answer));
+        self.cluster.route(move |sent, response| transcript.lock().route(sent, response));
         (1..=size).for_each(|tag| self.start(tag, &[]));
-        let leader = self.cluster.nodes[&self.cluster.only_leader()].clone();
+        let leader = self.cluster.nodes[&self.cluster.wait_for_leader()].clone();
         self.cluster.run(Duration::from_secs(6));
         let request = pb::MoveLeaderRequest { target_id: self.id("n1") };
         leader.move_leader(&Caller::Internal, request).on(&self.cluster).unwrap();
@@ -127,7 +127,8 @@ impl Script {
     }
 
     fn start(&mut self, tag: Tag, flags: &[&str]) {
-        self.cluster.trace = Trace::to(Arc::new(Listener(tag, self.transcript.clone())));
+        self.cluster.trace =
+            Trace::with_listener(Arc::new(TranscriptListener(tag, self.transcript.clone())));
         let started = self.cluster.start_with(tag, |config| {
             (config.heartbeat_interval, config.election_timeout) = (millis("100"), millis("1000"));
             config.strict_reconfig_check = false;
@@ -170,7 +171,8 @@ impl Script {
     }
 }
 
-/// `id` is that of the member which the command names after `node`.
+/// Executes the client command in `words` on `node`. `id` is the ID of the member that the command
+/// targets, if any.
 async fn call(node: &TestNode, words: &[String], id: u64) -> Result<String, Error> {
     let (by, key) = (&Caller::Internal, "key".into());
     match words[0].as_str() {

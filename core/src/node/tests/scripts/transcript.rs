@@ -1,4 +1,4 @@
-//! Routes a script's messages, and prints them and the changes of roles.
+//! Routes a script's messages, and prints them along with role changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,29 +7,38 @@ use std::time::Duration;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::node::tests::cluster::Sent;
+use crate::node::tests::cluster::SentMessage;
 use crate::platform::step::{Executor, Tag};
 use crate::sync::Mutex;
-use crate::trace::{self, Event, Note, Role, VoteRefusal};
+use crate::trace::{self, Event, Note, Role, VoteRejection};
 
-/// With the cluster's own millisecond, a message takes 10 ms.
-const DELAY: Duration = Duration::from_millis(9);
+/// Added to the cluster's own latency of 1 ms, so that a message takes 10 ms.
+const EXTRA_LATENCY: Duration = Duration::from_millis(9);
 
-/// A fault of some messages.
-pub(super) struct Link {
+/// A network fault that delays or drops the matching messages.
+pub(super) struct LinkFault {
     ends: [Option<Tag>; 2],
     kinds: Vec<String>,
-    /// `None` if they are lost.
+    /// The extra delay; `None` drops the messages.
     delay: Option<Duration>,
 }
 
-impl Link {
-    pub(super) fn new(from: &str, to: &str, kinds: Vec<String>, delay: Option<Duration>) -> Link {
-        Link { ends: [from, to].map(|name| (name != "*").then(|| super::tag(name))), kinds, delay }
+impl LinkFault {
+    pub(super) fn new(
+        from: &str,
+        to: &str,
+        kinds: Vec<String>,
+        delay: Option<Duration>,
+    ) -> LinkFault {
+        LinkFault {
+            ends: [from, to].map(|name| (name != "*").then(|| super::tag(name))),
+            kinds,
+            delay,
+        }
     }
 
-    fn affects(&self, sent: Sent<'_>, kind: &str) -> bool {
-        let is_named = |name: &String| name == kind || (name == "requests" && !sent.is_answer);
+    fn affects(&self, sent: SentMessage<'_>, kind: &str) -> bool {
+        let is_named = |name: &String| name == kind || (name == "requests" && !sent.is_response);
         self.ends[0].is_none_or(|from| from == sent.from)
             && self.ends[1].is_none_or(|to| to == sent.to)
             && (self.kinds.is_empty() || self.kinds.iter().any(is_named))
@@ -38,42 +47,46 @@ impl Link {
 
 pub(super) struct Transcript {
     pub shown: Vec<String>,
-    pub links: Vec<Link>,
+    pub links: Vec<LinkFault>,
     pub ids: BTreeMap<Tag, u64>,
     executor: Executor,
-    begun: Duration,
+    started: Duration,
     roles: BTreeMap<Tag, Role>,
-    /// Why each member has refused the request that it is about to answer.
-    refusals: BTreeMap<(Tag, u64), VoteRefusal>,
+    /// Why each member rejected the vote request that it is about to respond to.
+    rejections: BTreeMap<(Tag, u64), VoteRejection>,
     text: String,
 }
 
 impl Transcript {
     pub(super) fn new(executor: Executor) -> Transcript {
-        let (shown, links, ids, begun, roles, refusals, text) = Default::default();
-        Transcript { shown, links, ids, executor, begun, roles, refusals, text }
+        let (shown, links, ids, started, roles, rejections, text) = Default::default();
+        Transcript { shown, links, ids, executor, started, roles, rejections, text }
     }
 
     pub(super) fn begin(&mut self) {
-        (self.begun, self.text) = (self.executor.now(), String::new());
-        self.refusals.clear();
+        (self.started, self.text) = (self.executor.now(), String::new());
+        self.rejections.clear();
     }
 
     pub(super) fn print(&mut self, line: &str) {
-        self.text += &format!("{:5} {line}\n", (self.executor.now() - self.begun).as_millis());
+        self.text += &format!("{:5} {line}\n", (self.executor.now() - self.started).as_millis());
     }
 
     pub(super) fn take(&mut self) -> String {
         std::mem::take(&mut self.text)
     }
 
-    pub(super) fn route(&mut self, sent: Sent<'_>, answer: Option<&Response>) -> Option<Duration> {
+    pub(super) fn route(
+        &mut self,
+        sent: SentMessage<'_>,
+        response: Option<&Response>,
+    ) -> Option<Duration> {
         let (kind, fields) = describe(sent.request);
         let link = self.links.iter().rfind(|link| link.affects(sent, kind));
         let delay = link.map_or(Some(Duration::ZERO), |link| link.delay);
         if self.shown.iter().any(|shown| shown == kind) {
-            let text = match answer {
-                Some(answer) => format!(": {}", self.describe_answer(sent, answer)),
+            let text = match response {
+                Some(response) => format!(": {}", self.describe_response(sent, response)),
                 None => fields,
             };
             let fate = match delay {
@@ -83,22 +96,22 @@ impl Transcript {
             };
             self.print(&format!("n{} → n{} {kind}{text}{fate}", sent.from, sent.to));
         }
-        Some(DELAY + delay?)
+        Some(EXTRA_LATENCY + delay?)
     }
 
-    fn describe_answer(&mut self, sent: Sent<'_>, answer: &Response) -> String {
-        match answer {
+    fn describe_response(&mut self, sent: SentMessage<'_>, response: &Response) -> String {
+        match response {
             Response::Vote(it) | Response::PreVote(it) if it.granted => "granted".to_owned(),
             Response::Vote(it) | Response::PreVote(it) => {
-                let why = match self.refusals.remove(&(sent.from, self.ids[&sent.to])) {
+                let why = match self.rejections.remove(&(sent.from, self.ids[&sent.to])) {
                     None => return format!("last={}", entry(it.last_log_id)),
-                    Some(VoteRefusal::OlderLog { .. }) => "has a longer log",
-                    Some(VoteRefusal::HasVoted { .. }) => "has voted",
-                    Some(VoteRefusal::OlderTerm { .. }) => "is in a later term",
-                    Some(VoteRefusal::HearsLeader { .. }) => "hears a leader",
-                    Some(VoteRefusal::KeepsPromise) => "keeps a promise from before its start",
-                    Some(VoteRefusal::MayLackEntries) => "may have lost entries",
-                    Some(VoteRefusal::StandsItself) => "stands itself",
+                    Some(VoteRejection::OlderLog { .. }) => "has a longer log",
+                    Some(VoteRejection::HasVoted { .. }) => "has voted",
+                    Some(VoteRejection::OlderTerm { .. }) => "is in a later term",
+                    Some(VoteRejection::HearsLeader { .. }) => "hears a leader",
+                    Some(VoteRejection::KeepsPromise) => "keeps a promise from before its start",
+                    Some(VoteRejection::MayLackEntries) => "may have lost entries",
+                    Some(VoteRejection::StandsItself) => "stands itself",
                 };
                 format!("refused, {why}")
             }
@@ -146,20 +159,20 @@ fn describe(request: &Request) -> (&'static str, String) {
 }
 
 /// Receives the events of one member.
-pub(super) struct Listener(pub Tag, pub Arc<Mutex<Transcript>>);
+pub(super) struct TranscriptListener(pub Tag, pub Arc<Mutex<Transcript>>);
 
-impl trace::Listener for Listener {
+impl trace::Listener for TranscriptListener {
     fn event(&self, event: Event) {
         let (tag, mut transcript) = (self.0, self.1.lock());
         match event {
-            // A member has this role for a moment while it starts.
+            // A member has this role briefly during startup.
             Event::Role { role: Role::Learner, .. } => {}
             Event::Role { role, term, .. } if transcript.roles.get(&tag) != Some(&role) => {
                 transcript.roles.insert(tag, role);
                 transcript.print(&format!("n{tag} becomes {} in term {term}", role.name()));
             }
             Event::Note(Note::VoteRefused { candidate, why, .. }) => {
-                transcript.refusals.insert((tag, candidate), why);
+                transcript.rejections.insert((tag, candidate), why);
             }
             _ => {}
         }

@@ -1,11 +1,11 @@
-//! Requests that could exhaust members or stop all writes.
+//! Tests requests that could exhaust a member's resources or block all writes.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use super::cluster::{CLIENT, Cluster, On};
+use super::cluster::{CLIENT, Cluster, RunOnCluster};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget};
 use crate::api::etcdserverpb::request_op::Request as Op;
@@ -16,8 +16,9 @@ use crate::platform::Disk;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The keys `k0` to `k9` have 100 kB each, which are on the disk alone. A write may read 800 kB.
-fn filled() -> Cluster {
+/// A cluster whose keys `k0` to `k9` have 100 kB each, on disk and not cached. A write may read 800
+/// kB.
+fn filled_cluster() -> Cluster {
     let cluster = Cluster::with(3, |config| {
         (config.limits.buffered_read_bytes, config.backend_cache_bytes) = (Some(800_000), 90_000)
     });
@@ -48,8 +49,8 @@ fn compare_all() -> Compare {
 }
 
 #[test]
-fn a_write_that_would_read_too_much_is_refused_before_it_is_logged() {
-    let cluster = filled();
+fn a_write_that_would_read_too_much_is_rejected_before_it_is_logged() {
+    let cluster = filled_cluster();
     let (node, all) = (&cluster.nodes[&1], || Op::RequestRange(range("k", "l")));
     let keep = |n| {
         Op::RequestPut(PutRequest {
@@ -78,8 +79,9 @@ fn a_write_that_would_read_too_much_is_refused_before_it_is_logged() {
         TxnRequest { compare: vec![compare_all()], ..Default::default() },
         TxnRequest { failure: txn([all()]).success, ..Default::default() },
     ] {
-        let refused = node.txn(&Internal, txn([Op::RequestTxn(request)])).on(&cluster).unwrap_err();
-        assert!(refused.message().contains("nothing was written"), "{refused}");
+        let rejected =
+            node.txn(&Internal, txn([Op::RequestTxn(request)])).on(&cluster).unwrap_err();
+        assert!(rejected.message().contains("nothing was written"), "{rejected}");
     }
     assert!(node.delete_range(&Internal, delete.clone()).on(&cluster).is_err());
     assert_eq!(node.progress().last_log_index, logged);
@@ -92,10 +94,10 @@ fn a_write_that_would_read_too_much_is_refused_before_it_is_logged() {
 }
 
 #[test]
-fn members_that_give_no_answer_read_no_value_for_it() {
-    let cluster = filled();
-    let asked = cluster.others(cluster.leader())[0];
-    for tag in cluster.others(asked) {
+fn only_the_responding_member_reads_values_for_the_response() {
+    let cluster = filled_cluster();
+    let receiver = cluster.others(cluster.leader())[0];
+    for tag in cluster.others(receiver) {
         // Reading a value would stop the member.
         cluster.disk(tag).open("values-0000000000000001", false).unwrap().set_len(0).unwrap();
     }
@@ -106,14 +108,14 @@ fn members_that_give_no_answer_read_no_value_for_it() {
         Op::RequestDeleteRange(delete),
         Op::RequestRange(range("k3", "k5")),
     ]);
-    let response = cluster.nodes[&asked].txn(&Internal, request).on(&cluster).unwrap();
+    let response = cluster.nodes[&receiver].txn(&Internal, request).on(&cluster).unwrap();
     assert!(prost::Message::encoded_len(&response) > 500_000);
     assert!((1..=3).all(|tag| cluster.serves(tag)));
 }
 
 #[test]
 fn a_read_compares_in_steps_and_sorts_within_the_limit() {
-    let cluster = filled();
+    let cluster = filled_cluster();
     let small = Op::RequestRange(RangeRequest { serializable: true, ..range("a", "") });
     let request = TxnRequest { compare: vec![compare_all()], ..txn([small]) };
     let mut comparing = pin!(cluster.nodes[&1].txn(&Internal, request));
@@ -128,7 +130,7 @@ fn a_read_compares_in_steps_and_sorts_within_the_limit() {
 }
 
 #[test]
-fn few_large_entries_do_not_let_the_log_grow() {
+fn the_log_stays_bounded_with_few_large_entries() {
     let cluster = Cluster::with(1, |config| config.limits.snapshot_log_bytes = 1 << 20);
     for _ in 0..100 {
         cluster.put(1, "key", vec![1; 100_000]);
@@ -138,12 +140,13 @@ fn few_large_entries_do_not_let_the_log_grow() {
 }
 
 #[test]
-fn all_members_notice_that_only_heartbeats_arrive() {
+fn all_members_detect_a_commit_stall_when_only_heartbeats_arrive() {
     let cluster = Cluster::new(3);
     cluster.run(SECOND);
     assert!(cluster.nodes.values().all(|node| !node.reporter().cannot_commit()));
-    cluster
-        .lose(|sent| matches!(sent.request, Request::AppendEntries(it) if !it.entries.is_empty()));
+    cluster.drop_messages(
+        |sent| matches!(sent.request, Request::AppendEntries(it) if !it.entries.is_empty()),
+    );
     assert!(!cluster.serves(1));
     assert!(
         cluster.nodes.values().all(|node| node.has_leader() && node.reporter().cannot_commit())

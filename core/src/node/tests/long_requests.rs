@@ -1,4 +1,5 @@
-//! Long reads and large deletions: their results, and what other requests can do meanwhile.
+//! Tests long reads and large deletions: their results, and that other requests make progress
+//! meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,9 +23,9 @@ use crate::platform::{Disk, yield_now};
 
 type TestWatch = NodeWatch;
 
-const BY: &Caller = &Caller::Internal;
+const CALLER: &Caller = &Caller::Internal;
 
-/// Puts `count` keys after `prefix`, 100 in each revision; `length` gives the size of each value.
+/// Puts `count` keys with `prefix`, 100 in each revision; `length` gives the size of each value.
 fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize, length: fn(usize) -> usize) {
     for first in (0..count).step_by(100) {
         let put = |n: usize| pb::PutRequest {
@@ -36,7 +37,7 @@ fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize, length: fn(usiz
         let success = (first..count.min(first + 100)).map(op).collect();
         let (node, txn) =
             (cluster.nodes[&tag].clone(), pb::TxnRequest { success, ..Default::default() });
-        cluster.run_on(tag, async move { node.txn(BY, txn).await }).unwrap();
+        cluster.run_on(tag, async move { node.txn(CALLER, txn).await }).unwrap();
     }
 }
 
@@ -44,20 +45,23 @@ fn flush(cluster: &Cluster) {
     cluster.run(Duration::from_secs(2));
 }
 
-fn all() -> pb::RangeRequest {
+fn all_keys() -> pb::RangeRequest {
     pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
 fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse {
     let node = cluster.nodes[&1].clone();
-    match cluster.run_on(1, async move { node.kv().range_in_pieces(BY, request).await }).unwrap() {
+    match cluster
+        .run_on(1, async move { node.kv().range_in_pieces(CALLER, request).await })
+        .unwrap()
+    {
         Response::Long(response) => *response,
         Response::Whole(_) => panic!("the response is short"),
     }
 }
 
-/// Reads all pieces, and checks their sizes.
-fn decoded<T: Message + Default>(mut response: LongResponse) -> Result<T, Error> {
+/// Reads all pieces of `response`, checks their sizes, and decodes the message.
+fn decode_pieces<T: Message + Default>(mut response: LongResponse) -> Result<T, Error> {
     let mut bytes = Vec::new();
     while let Some(piece) = response.next_piece()? {
         assert!(piece.len() < 3 * RANGE_STEP_BYTES);
@@ -70,7 +74,7 @@ fn decoded<T: Message + Default>(mut response: LongResponse) -> Result<T, Error>
 fn whole<T: Message + Default>(response: Response<T>) -> T {
     match response {
         Response::Whole(whole) => whole,
-        Response::Long(long) => decoded(*long).unwrap(),
+        Response::Long(long) => decode_pieces(*long).unwrap(),
     }
 }
 
@@ -80,12 +84,12 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
     let mixed = |n| [0, 40, 9_000, 1_400, 3_000][n % 5];
     fill(&cluster, 1, "k", 1_200, mixed);
     flush(&cluster);
-    // These stay in memory.
+    // These values are not flushed, so they stay in memory.
     fill(&cluster, 1, "k", 300, |n| n * 9);
     let mut requests = Vec::new();
     for limit in [0, 1, 128, 129, 130, 257, 700, 1_199, 1_200, 1_201] {
         for revision in [0, 10] {
-            let plain = pb::RangeRequest { limit, revision, ..all() };
+            let plain = pb::RangeRequest { limit, revision, ..all_keys() };
             requests.push(pb::RangeRequest { keys_only: true, ..plain.clone() });
             requests.push(pb::RangeRequest { sort_order: 2, ..plain.clone() });
             requests.push(pb::RangeRequest { min_mod_revision: 8, ..plain.clone() });
@@ -95,8 +99,8 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         for request in &requests {
-            let found = whole(node.kv().range_in_pieces(BY, request.clone()).await.unwrap());
-            assert!(found == node.range(BY, request.clone()).await.unwrap(), "{request:?}");
+            let found = whole(node.kv().range_in_pieces(CALLER, request.clone()).await.unwrap());
+            assert!(found == node.range(CALLER, request.clone()).await.unwrap(), "{request:?}");
         }
         let op = |request: &pb::RangeRequest| pb::RequestOp {
             request: Some(Op::RequestRange(request.clone())),
@@ -105,8 +109,8 @@ fn kv_01_a_response_in_pieces_equals_the_whole_one() {
             success: requests[..20].iter().map(op).collect(),
             ..Default::default()
         };
-        let found = whole(node.kv().txn_in_pieces(BY, txn.clone()).await.unwrap());
-        assert!(found.succeeded && found == node.txn(BY, txn).await.unwrap());
+        let found = whole(node.kv().txn_in_pieces(CALLER, txn.clone()).await.unwrap());
+        assert!(found.succeeded && found == node.txn(CALLER, txn).await.unwrap());
     });
 }
 
@@ -121,23 +125,24 @@ fn del_02_long_responses_to_writes_come_in_pieces() {
         ..Default::default()
     };
     let put = pb::PutRequest { key: "other".into(), ..Default::default() };
-    let success = [Op::RequestRange(all()), Op::RequestPut(put), Op::RequestTxn(nested)];
+    let success = [Op::RequestRange(all_keys()), Op::RequestPut(put), Op::RequestTxn(nested)];
     let txn = pb::TxnRequest { success: success.map(op).into(), ..Default::default() };
-    // The same request gets the same response from a store with the same history.
+    // A twin cluster with the same history provides the expected response.
     let twin = Cluster::new(1);
     let other = twin.nodes[&1].clone();
     for cluster in [&cluster, &twin] {
         fill(cluster, 1, "k", 100, |_| 9_000);
     }
-    let (request, asked) = (txn.clone(), node.clone());
-    let found =
-        cluster.run_on(1, async move { asked.kv().txn_in_pieces(BY, request).await }).unwrap();
+    let (request, receiver) = (txn.clone(), node.clone());
+    let found = cluster
+        .run_on(1, async move { receiver.kv().txn_in_pieces(CALLER, request).await })
+        .unwrap();
     assert!(matches!(found, Response::Long(_)));
-    assert!(whole(found) == twin.run_on(1, async move { other.txn(BY, txn).await }).unwrap());
+    assert!(whole(found) == twin.run_on(1, async move { other.txn(CALLER, txn).await }).unwrap());
     fill(&cluster, 1, "k", 100, |_| 9_000);
     cluster.run_on(1, async move {
-        let before = node.range(BY, all()).await.unwrap().kvs;
-        let found = whole(node.kv().delete_range_in_pieces(BY, deletion).await.unwrap());
+        let before = node.range(CALLER, all_keys()).await.unwrap().kvs;
+        let found = whole(node.kv().delete_range_in_pieces(CALLER, deletion).await.unwrap());
         assert!(found.deleted == 100 && found.prev_kvs == before);
     });
 }
@@ -155,7 +160,7 @@ fn other_tasks_run_between_the_steps_of_a_long_range() {
     }));
     let during = cluster.run_on(1, async move {
         let before = turns.load(Ordering::Relaxed);
-        node.range(BY, pb::RangeRequest { serializable: true, ..all() }).await.unwrap();
+        node.range(CALLER, pb::RangeRequest { serializable: true, ..all_keys() }).await.unwrap();
         turns.load(Ordering::Relaxed) - before
     });
     assert!(during >= 5_000_000 / RANGE_STEP_BYTES / 3, "{during} turns");
@@ -166,8 +171,8 @@ fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "k", 300, |_| 10_000);
     flush(&cluster);
-    let (slow, quick) = (begin_list(&cluster, all()), begin_list(&cluster, all()));
-    let expected: pb::RangeResponse = decoded(quick).unwrap();
+    let (slow, quick) = (begin_list(&cluster, all_keys()), begin_list(&cluster, all_keys()));
+    let expected: pb::RangeResponse = decode_pieces(quick).unwrap();
     for _ in 0..3 {
         fill(&cluster, 1, "k", 300, |_| 9_000);
         let node = cluster.nodes[&1].clone();
@@ -175,50 +180,50 @@ fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
             revision: node.handles.state.store.current_revision(),
             physical: true,
         };
-        cluster.run_on(1, async move { node.compact(BY, compact).await }).unwrap();
+        cluster.run_on(1, async move { node.compact(CALLER, compact).await }).unwrap();
         flush(&cluster);
     }
-    assert!(decoded(slow) == Ok(expected));
+    assert!(decode_pieces(slow) == Ok(expected));
 }
 
 #[test]
-fn a_long_response_waits_for_the_budget_and_ends_one_that_is_not_read() {
+fn a_long_response_waits_for_the_budget_and_evicts_a_stalled_one() {
     let cluster = Cluster::with(1, |config| config.limits.response_budget_bytes = 2 << 20);
     fill(&cluster, 1, "k", 3_000, |_| 1_000);
     flush(&cluster);
     // A range that is sorted by value is held in memory.
-    let sorted = || pb::RangeRequest { sort_order: 2, sort_target: 4, ..all() };
+    let sorted = || pb::RangeRequest { sort_order: 2, sort_target: 4, ..all_keys() };
     let stalled = begin_list(&cluster, sorted());
     let begin = cluster.executor.now();
     let page = begin_list(&cluster, pb::RangeRequest { limit: 300, ..sorted() });
-    let plain = begin_list(&cluster, all());
-    let descending = begin_list(&cluster, pb::RangeRequest { sort_order: 2, ..all() });
-    let descending = decoded::<pb::RangeResponse>(descending).unwrap().kvs;
+    let plain = begin_list(&cluster, all_keys());
+    let descending = begin_list(&cluster, pb::RangeRequest { sort_order: 2, ..all_keys() });
+    let descending = decode_pieces::<pb::RangeResponse>(descending).unwrap().kvs;
     assert!(cluster.executor.now() - begin < Duration::from_secs(1), "these do not wait");
     let waiting = begin_list(&cluster, sorted());
-    assert!(cluster.executor.now() - begin >= crate::limits::RESPONSE_STALL);
-    assert_eq!(decoded::<pb::RangeResponse>(stalled).err(), Some(Error::read_too_slowly()));
+    assert!(cluster.executor.now() - begin >= crate::limits::RESPONSE_STALL_TIMEOUT);
+    assert_eq!(decode_pieces::<pb::RangeResponse>(stalled).err(), Some(Error::read_too_slowly()));
     let [mut waiting, page, plain] =
-        [waiting, page, plain].map(|long| decoded::<pb::RangeResponse>(long).unwrap().kvs);
+        [waiting, page, plain].map(|long| decode_pieces::<pb::RangeResponse>(long).unwrap().kvs);
     assert!(waiting.len() == 3_000 && page == waiting[..300]);
     waiting.sort_by(|one, other| one.key.cmp(&other.key));
     assert!(plain == waiting && descending.iter().rev().eq(&plain));
 }
 
 #[test]
-fn only_reads_that_need_too_much_memory_are_refused() {
+fn only_reads_that_need_too_much_memory_are_rejected() {
     let cluster = Cluster::with(1, |config| config.limits.largest_response_bytes = 2 << 20);
     fill(&cluster, 1, "k", 500, |_| 10_000);
     flush(&cluster);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         for sort_target in 0..5 {
-            let range = pb::RangeRequest { sort_order: 2, sort_target, ..all() };
+            let range = pb::RangeRequest { sort_order: 2, sort_target, ..all_keys() };
             let success = vec![pb::RequestOp { request: Some(Op::RequestRange(range)) }; 3];
             let txn = pb::TxnRequest { success, ..Default::default() };
-            let error = node.kv().txn_in_pieces(BY, txn).await.err();
-            let is_refused = error.is_some_and(|error| error.message().contains("in pages"));
-            assert_eq!(is_refused, sort_target == 4, "{sort_target}");
+            let error = node.kv().txn_in_pieces(CALLER, txn).await.err();
+            let is_rejected = error.is_some_and(|error| error.message().contains("in pages"));
+            assert_eq!(is_rejected, sort_target == 4, "{sort_target}");
         }
     });
 }
@@ -234,14 +239,15 @@ fn a_list_of_keys_a_quiet_watcher_and_a_compaction_read_no_large_values() {
     values.unwrap().set_len(0).unwrap();
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
-        let keys = node.range(BY, pb::RangeRequest { keys_only: true, ..all() }).await.unwrap();
+        let keys =
+            node.range(CALLER, pb::RangeRequest { keys_only: true, ..all_keys() }).await.unwrap();
         assert_eq!((keys.kvs.len(), &keys.kvs[7].key[..]), (2_000, &b"k00007"[..]));
         let mut watch = node.watch(Caller::Internal).await;
         watch.request(watch_from("q", "r", 2));
         assert!(watch.next().await.unwrap().created);
         assert_eq!(watch.next().await.unwrap().events.len(), 1);
         let compact = pb::CompactionRequest { revision: 10, physical: true };
-        node.compact(BY, compact).await.unwrap();
+        node.compact(CALLER, compact).await.unwrap();
     });
 }
 
@@ -270,7 +276,8 @@ fn del_01_a_large_deletion_is_applied_by_the_worker() {
     cluster.slow_down(leader, "backend", slow);
     let took = |request| {
         let (node, begin) = (cluster.nodes[&leader].clone(), cluster.executor.now());
-        let deleted = cluster.run_on(leader, async move { node.delete_range(BY, request).await });
+        let deleted =
+            cluster.run_on(leader, async move { node.delete_range(CALLER, request).await });
         (deleted.unwrap().deleted, cluster.executor.now() - begin >= slow)
     };
     assert_eq!([took(delete("few")), took(delete("k"))], [(10, false), (300, true)]);
@@ -283,18 +290,18 @@ fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_en
         (config.limits.step_keys, config.backend_cache_bytes) = (200, 90_000)
     });
     let leader = cluster.leader();
-    let [asked, other] = cluster.others(leader)[..] else { panic!("not three members") };
+    let [receiver, other] = cluster.others(leader)[..] else { panic!("not three members") };
     fill(&cluster, leader, "k", 300, |n| if n < 3 { 100_000 } else { 1 });
     flush(&cluster);
     // Reading one of the large values would stop this member.
     cluster.disk(other).open("values-0000000000000001", false).unwrap().set_len(0).unwrap();
     let (node, request) =
-        (cluster.nodes[&asked].clone(), pb::DeleteRangeRequest { prev_kv: true, ..delete("k") });
-    let deleted = cluster.run_on(asked, async move { node.delete_range(BY, request).await });
+        (cluster.nodes[&receiver].clone(), pb::DeleteRangeRequest { prev_kv: true, ..delete("k") });
+    let deleted = cluster.run_on(receiver, async move { node.delete_range(CALLER, request).await });
     assert_eq!(deleted.unwrap().prev_kvs.len(), 300);
     flush(&cluster);
     assert!(cluster.nodes[&other].stopped().now_or_never().is_none());
-    assert_eq!([asked, other].map(|tag| cluster.nodes[&tag].info().keys), [0, 0]);
+    assert_eq!([receiver, other].map(|tag| cluster.nodes[&tag].info().keys), [0, 0]);
 }
 
 #[test]
@@ -313,8 +320,8 @@ fn watch_06_previous_values_of_a_large_revision_are_read_in_steps() {
             watch.request(request.clone());
             assert!(watch.next().await.unwrap().created);
         }
-        let before = node.range(BY, all()).await.unwrap().kvs;
-        node.delete_range(BY, delete("k")).await.unwrap();
+        let before = node.range(CALLER, all_keys()).await.unwrap().kvs;
+        node.delete_range(CALLER, delete("k")).await.unwrap();
         let [one, other] = &mut watches;
         assert!(one.next().now_or_never().is_none(), "one step is not enough");
         let (one, other) = futures_util::join!(one.next(), other.next());
@@ -338,11 +345,11 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
         let mut watch = node.watch(Caller::Internal).await;
         watch.request(watch_from("w", "x", 0));
         let put = pb::PutRequest { key: "w".into(), ..Default::default() };
-        node.put(BY, put.clone()).await.unwrap();
+        node.put(CALLER, put.clone()).await.unwrap();
         for prefix in ["unwatched", "watched"] {
-            node.delete_range(BY, delete(prefix)).await.unwrap();
+            node.delete_range(CALLER, delete(prefix)).await.unwrap();
         }
-        node.put(BY, put).await.unwrap();
+        node.put(CALLER, put).await.unwrap();
         let mut late = node.watch(Caller::Internal).await;
         late.request(watch_from("u", "v", first));
         for (mut watch, expected) in
@@ -363,7 +370,7 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
     });
 }
 
-/// A watcher of the keys `k…` with previous values, whose reply is taken.
+/// Creates a watcher of the keys `k…` with `prev_kv`, and consumes its `created` response.
 async fn watch_with_previous(node: &Arc<TestNode>, start: i64, fragment: bool) -> TestWatch {
     let mut request = watch_from("k", "l", start);
     if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
@@ -376,8 +383,8 @@ async fn watch_with_previous(node: &Arc<TestNode>, start: i64, fragment: bool) -
     watch
 }
 
-/// The next response, joined from pieces of a limited size.
-async fn joined(watch: &mut TestWatch) -> Result<pb::WatchResponse, Error> {
+/// Reads the next response, reassembled from pieces of a bounded size.
+async fn next_joined_response(watch: &mut TestWatch) -> Result<pb::WatchResponse, Error> {
     let first = watch.next().await.unwrap();
     assert!(first.events.len() <= WATCH_RESPONSE_EVENTS);
     let mut bytes = first.encode_to_vec();
@@ -393,24 +400,24 @@ async fn joined(watch: &mut TestWatch) -> Result<pb::WatchResponse, Error> {
 
 #[test]
 fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragments() {
-    // The first revision is held in memory, and the second is unlisted.
+    // The hub holds the events of the smaller revision in memory, but not those of the larger.
     for keys in [WATCH_RESPONSE_EVENTS + 500, 3 * WATCH_RESPONSE_EVENTS] {
         let cluster = Cluster::with(1, |config| config.limits.watch_ring_revisions = 2);
         fill(&cluster, 1, "k", keys, |n| n % 300);
         let node = cluster.nodes[&1].clone();
         cluster.run_on(1, async move {
-            let before = node.range(BY, all()).await.unwrap().kvs;
+            let before = node.range(CALLER, all_keys()).await.unwrap().kvs;
             let deleted = node.handles.state.store.current_revision() + 1;
             let mut watches = Vec::new();
             for fragment in [false, true] {
                 watches.push(watch_with_previous(&node, 0, fragment).await);
             }
-            node.delete_range(BY, delete("k")).await.unwrap();
+            node.delete_range(CALLER, delete("k")).await.unwrap();
             for round in 0..2 {
                 for mut watch in watches.drain(..) {
-                    let mut responses = vec![joined(&mut watch).await.unwrap()];
+                    let mut responses = vec![next_joined_response(&mut watch).await.unwrap()];
                     while responses.last().unwrap().fragment {
-                        responses.push(joined(&mut watch).await.unwrap());
+                        responses.push(next_joined_response(&mut watch).await.unwrap());
                     }
                     let events = responses.into_iter().flat_map(|response| response.events);
                     let events =
@@ -419,7 +426,7 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
                 }
                 for _ in 0..3 {
                     let put = pb::PutRequest { key: "k".into(), ..Default::default() };
-                    node.put(BY, put).await.unwrap();
+                    node.put(CALLER, put).await.unwrap();
                 }
                 node.handles.state.backend.flush().unwrap();
                 for fragment in [false, true] {
@@ -431,41 +438,43 @@ fn watch_08_current_and_late_watchers_get_a_large_revision_in_pieces_or_fragment
 }
 
 #[test]
-fn watch_08_a_compaction_leaves_a_large_revision_to_watchers_that_keep_up() {
+fn watch_08_a_compaction_retains_a_large_revision_for_watchers_that_keep_up() {
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "k", STEP_KEYS + 100, |_| 1);
     let node = cluster.nodes[&1].clone();
     let writer = node.clone();
     let mut watch = cluster.run_on(1, async move {
         let watch = watch_with_previous(&writer, 0, false).await;
-        writer.delete_range(BY, delete("k")).await.unwrap();
+        writer.delete_range(CALLER, delete("k")).await.unwrap();
         let put = pb::PutRequest { key: "other".into(), ..Default::default() };
-        let revision = writer.put(BY, put).await.unwrap().header.unwrap().revision;
-        writer.compact(BY, pb::CompactionRequest { revision, physical: false }).await.unwrap();
+        let revision = writer.put(CALLER, put).await.unwrap().header.unwrap().revision;
+        writer.compact(CALLER, pb::CompactionRequest { revision, physical: false }).await.unwrap();
         watch
     });
     flush(&cluster);
-    let events = cluster.run_on(1, async move { joined(&mut watch).await }).unwrap().events;
+    let events =
+        cluster.run_on(1, async move { next_joined_response(&mut watch).await }).unwrap().events;
     assert_eq!(events.iter().filter(|event| event.prev_kv.is_some()).count(), STEP_KEYS + 100);
     flush(&cluster);
     assert!(!node.handles.state.store.compaction_pending());
 }
 
 #[test]
-fn watch_08_a_compaction_within_a_long_response_ends_the_stream_and_shortens_nothing() {
+fn watch_08_a_compaction_during_a_long_response_fails_the_stream_instead_of_truncating() {
     let cluster = Cluster::new(1);
     fill(&cluster, 1, "k", 3 * WATCH_RESPONSE_EVENTS, |n| n % 300);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         let mut sending = watch_with_previous(&node, 0, false).await;
         let mut measuring = watch_with_previous(&node, 0, false).await;
-        let revision = node.delete_range(BY, delete("k")).await.unwrap().header.unwrap().revision;
+        let revision =
+            node.delete_range(CALLER, delete("k")).await.unwrap().header.unwrap().revision;
         sending.next().await.unwrap();
         (0..3).for_each(|_| assert!(measuring.next().now_or_never().is_none()));
-        node.compact(BY, pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        node.compact(CALLER, pb::CompactionRequest { revision, physical: true }).await.unwrap();
         let lost = std::iter::repeat_with(|| sending.next_piece()).take(100).find_map(Result::err);
         assert_eq!(lost.unwrap().code(), Code::Unavailable);
-        let events = joined(&mut measuring).await.unwrap().events;
+        let events = next_joined_response(&mut measuring).await.unwrap().events;
         assert_eq!(events.len(), 3 * WATCH_RESPONSE_EVENTS);
         assert!(events.iter().all(|event| event.prev_kv.is_none()));
     });
@@ -484,7 +493,7 @@ fn watch_08_an_unlisted_revision_keeps_its_order_and_progress_follows_it() {
         }
         let op = |prefix| pb::RequestOp { request: Some(Op::RequestDeleteRange(delete(prefix))) };
         let success = ["c", "a", "b"].map(op).into();
-        node.txn(BY, pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+        node.txn(CALLER, pb::TxnRequest { success, ..Default::default() }).await.unwrap();
         let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
         watch.request(pb::WatchRequest { request_union: Some(progress) });
         for expected in [&["c00000", "c00001", "b00007", "b00008"][..], &["a00004"], &[]] {
@@ -495,46 +504,46 @@ fn watch_08_an_unlisted_revision_keeps_its_order_and_progress_follows_it() {
 }
 
 #[test]
-fn lease_07_lists_of_leases_and_of_their_keys_are_whole_in_small_steps() {
+fn lease_07_lease_and_key_lists_are_complete_when_read_in_small_steps() {
     let cluster = Cluster::with(1, |config| config.limits.step_keys = 4);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
         let keys = Vec::from_iter((1..10).map(|n| Bytes::from(format!("k{n}"))));
         for (id, key) in (1..).zip(keys.clone()) {
-            node.lease_grant(BY, pb::LeaseGrantRequest { id, ttl: 100 - id }).await.unwrap();
-            node.put(BY, pb::PutRequest { key, lease: 1, ..Default::default() }).await.unwrap();
+            node.lease_grant(CALLER, pb::LeaseGrantRequest { id, ttl: 100 - id }).await.unwrap();
+            node.put(CALLER, pb::PutRequest { key, lease: 1, ..Default::default() }).await.unwrap();
         }
         while node.handles.state.lessor.advance(node.handles.clock.now()) {}
-        let leases = node.lease_leases(BY, pb::LeaseLeasesRequest {}).await.unwrap().leases;
+        let leases = node.lease_leases(CALLER, pb::LeaseLeasesRequest {}).await.unwrap().leases;
         assert!(leases.iter().map(|lease| lease.id).eq((1..10).rev()));
-        let asked = pb::LeaseTimeToLiveRequest { id: 1, keys: true };
-        assert_eq!(node.lease_time_to_live(BY, asked).await.unwrap().keys, keys);
+        let receiver = pb::LeaseTimeToLiveRequest { id: 1, keys: true };
+        assert_eq!(node.lease_time_to_live(CALLER, receiver).await.unwrap().keys, keys);
     });
 }
 
 #[test]
-fn mnt_02_a_follower_catches_up_before_it_refuses_a_write_for_an_alarm() {
+fn mnt_02_a_follower_catches_up_before_it_rejects_a_write_for_an_alarm() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
     let alarm = |action: AlarmAction| {
         let (node, alarm) = (cluster.nodes[&leader].clone(), pb::AlarmType::Nospace.into());
         let request = pb::AlarmRequest { action: action.into(), member_id: 123, alarm };
-        cluster.run_on(leader, async move { node.alarm(BY, request).await }).unwrap();
+        cluster.run_on(leader, async move { node.alarm(CALLER, request).await }).unwrap();
     };
     let put = || {
         let node = cluster.nodes[&follower].clone();
         let request = pb::PutRequest { key: "k".into(), ..Default::default() };
-        cluster.run_on(follower, async move { node.put(BY, request).await.map(drop) })
+        cluster.run_on(follower, async move { node.put(CALLER, request).await.map(drop) })
     };
     alarm(AlarmAction::Activate);
     flush(&cluster);
     let logged = cluster.nodes[&leader].progress().last_log_index;
     assert_eq!(put(), Err(Error::NoSpace));
     assert_eq!(cluster.nodes[&leader].progress().last_log_index, logged);
-    cluster.lose(move |sent| sent.to == follower);
+    cluster.drop_messages(move |sent| sent.to == follower);
     alarm(AlarmAction::Deactivate);
-    assert_eq!(cluster.nodes[&follower].quota_guard().put_refusal(), Some(Error::NoSpace));
+    assert_eq!(cluster.nodes[&follower].quota_guard().put_rejection(), Some(Error::NoSpace));
     cluster.heal();
     assert_eq!(put(), Ok(()));
 }

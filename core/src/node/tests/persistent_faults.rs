@@ -1,4 +1,4 @@
-//! A healthy majority keeps serving while another member has a fault that does not end.
+//! A healthy majority keeps serving while another member has a persistent fault.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn clusters() -> impl Iterator<Item = (Cluster, Tag)> {
     })
 }
 
-/// The members except `faulty` must serve within three attempts, and then without a failure.
+/// Asserts that all members except `faulty` serve within three attempts, and then keep serving.
 #[track_caller]
 fn expect_others_serve(cluster: &Cluster, faulty: Tag) {
     let others = cluster.others(faulty);
@@ -38,8 +38,9 @@ fn expect_others_serve(cluster: &Cluster, faulty: Tag) {
 #[test]
 fn a_leader_that_receives_nothing_is_replaced() {
     for (cluster, leader) in clusters() {
-        cluster.lose(move |sent| sent.to == leader);
-        // Two election timeouts until it resigns, and at most two until another member stands.
+        cluster.drop_messages(move |sent| sent.to == leader);
+        // Two election timeouts until the leader steps down, and at most two until another
+        // campaigns.
         cluster.run(Duration::from_millis(450));
         assert_ne!(cluster.leader(), leader);
         expect_others_serve(&cluster, leader);
@@ -49,29 +50,29 @@ fn a_leader_that_receives_nothing_is_replaced() {
 }
 
 #[test]
-fn a_leader_that_cannot_be_called_hands_over() {
+fn a_leader_that_receives_no_requests_transfers_leadership() {
     for (cluster, leader) in clusters() {
-        cluster.lose(move |sent| sent.to == leader && !sent.is_answer);
+        cluster.drop_messages(move |sent| sent.to == leader && !sent.is_response);
         expect_others_serve(&cluster, leader);
     }
 }
 
 #[test]
-fn a_leader_that_cannot_be_called_and_reaches_only_one_follower_hands_over() {
+fn a_leader_that_receives_no_requests_and_reaches_one_follower_transfers_leadership() {
     for (cluster, leader) in clusters() {
         let apart = cluster.others(leader)[1];
-        cluster.lose(move |sent| {
-            sent.to == leader && !sent.is_answer || (sent.from, sent.to) == (leader, apart)
+        cluster.drop_messages(move |sent| {
+            sent.to == leader && !sent.is_response || (sent.from, sent.to) == (leader, apart)
         });
         expect_others_serve(&cluster, leader);
     }
 }
 
 #[test]
-fn a_follower_that_cannot_call_does_not_depose_the_leader() {
+fn a_follower_whose_requests_are_dropped_does_not_depose_the_leader() {
     for (cluster, leader) in clusters() {
         let (follower, term) = (cluster.others(leader)[0], cluster.nodes[&leader].info().term);
-        cluster.lose(move |sent| sent.from == follower && !sent.is_answer);
+        cluster.drop_messages(move |sent| sent.from == follower && !sent.is_response);
         assert!(!(0..3).any(|_| cluster.serves(follower)));
         expect_others_serve(&cluster, follower);
         assert_eq!(cluster.nodes[&leader].info().term, term);
@@ -79,7 +80,7 @@ fn a_follower_that_cannot_call_does_not_depose_the_leader() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_hands_over() {
+fn a_leader_whose_disk_hangs_transfers_leadership() {
     for (cluster, leader) in clusters() {
         cluster.slow_down(leader, "wal", FOREVER);
         expect_others_serve(&cluster, leader);
@@ -87,11 +88,11 @@ fn a_leader_whose_disk_hangs_hands_over() {
 }
 
 #[test]
-fn a_leader_that_resigned_keeps_its_term_and_can_be_elected_again() {
+fn a_leader_that_stepped_down_keeps_its_term_and_can_be_reelected() {
     for (mut cluster, leader) in clusters() {
         let (others, term) = (cluster.others(leader), cluster.nodes[&leader].info().term);
         others.iter().for_each(|tag| cluster.kill(*tag));
-        // This write makes its log the longest.
+        // This uncommitted write makes the leader's log the longest.
         assert!(!cluster.serves(leader));
         let info = cluster.nodes[&leader].info();
         assert_eq!((info.is_leader, info.term, info.proposals_pending), (false, term, 0));
@@ -107,7 +108,7 @@ fn a_longer_log_that_cannot_win_delays_an_election_for_a_limited_time() {
         let others = cluster.others(leader);
         others.iter().for_each(|tag| cluster.kill(*tag));
         assert!(!cluster.serves(leader));
-        cluster.lose(move |sent| sent.from == leader && !sent.is_answer);
+        cluster.drop_messages(move |sent| sent.from == leader && !sent.is_response);
         others.iter().for_each(|tag| cluster.start(*tag));
         expect_others_serve(&cluster, leader);
     }
@@ -125,8 +126,8 @@ fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
     }
 }
 
-/// Lets a member return under steady writes of `value`, during which a transfer takes longer than
-/// several snapshot intervals. Returns how many snapshots it was sent.
+/// Restarts a lagging member under steady writes of `value`, while a snapshot transfer takes longer
+/// than several snapshot intervals. Returns how many snapshots the member was sent.
 fn snapshots_for_a_returning_member(value: &'static str) -> u64 {
     let mut cluster = Cluster::with(3, |config| {
         (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
@@ -159,8 +160,8 @@ fn the_log_is_kept_for_a_member_that_receives_a_snapshot_up_to_a_limit() {
 }
 
 #[test]
-fn a_lost_chunk_of_a_snapshot_is_repeated_within_seconds() {
-    for loses_answers in [false, true] {
+fn a_lost_snapshot_chunk_is_retransmitted_within_seconds() {
+    for drops_responses in [false, true] {
         let mut cluster = Cluster::with(3, |config| {
             (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
         });
@@ -170,8 +171,8 @@ fn a_lost_chunk_of_a_snapshot_is_repeated_within_seconds() {
         cluster.kill(away);
         (0..200).for_each(|number| cluster.put(leader, number.to_string(), ""));
         cluster.run(SECOND);
-        cluster.lose(move |sent| {
-            matches!(sent.request, Request::Snapshot(_)) && sent.is_answer == loses_answers
+        cluster.drop_messages(move |sent| {
+            matches!(sent.request, Request::Snapshot(_)) && sent.is_response == drops_responses
         });
         cluster.start(away);
         cluster.run(SECOND);

@@ -1,13 +1,13 @@
-//! Members that repair their files from each other.
+//! Tests self-healing: members repair their files from each other.
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, On};
-use super::lost_logs::{files, put_back};
+use super::cluster::{Cluster, RunOnCluster};
+use super::lost_logs::{files, restore_files};
 use crate::api::coraclepb as peer;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller::Internal;
-use crate::backend::{Bucket, own};
+use crate::backend::{Bucket, local_records};
 use crate::error::Code;
 use crate::journal::Action;
 use crate::limits::MAX_REPAIR_ATTEMPTS;
@@ -17,13 +17,13 @@ use crate::platform::step::Tag;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn healing(config: &mut NodeConfig) {
+fn with_self_healing(config: &mut NodeConfig) {
     config.self_healing = true;
 }
 
 /// Three members with the large values `value-1` to `value-3`, and their tags with the leader
 /// first.
-fn filled(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
+fn filled_cluster(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
     let cluster = Cluster::with(3, adjust);
     let leader = cluster.leader();
     for number in 1..=3 {
@@ -35,8 +35,8 @@ fn filled(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
     (cluster, [leader, others[0], others[1]])
 }
 
-/// Inverts a bit wherever `text` is in the files that begin with `prefix`.
-fn flip(cluster: &Cluster, tag: Tag, prefix: &str, text: &str) {
+/// Flips a bit in each occurrence of `text` in the files whose names start with `prefix`.
+fn flip_bits(cluster: &Cluster, tag: Tag, prefix: &str, text: &str) {
     let disk = cluster.disk(tag);
     for (name, bytes) in files(disk).iter().filter(|(name, _)| name.starts_with(prefix)) {
         for (at, _) in
@@ -53,7 +53,7 @@ fn repair(cluster: &mut Cluster, tag: Tag) {
     cluster.start(tag);
 }
 
-pub(super) fn count(cluster: &Cluster, tag: Tag, action: Action) -> u64 {
+pub(super) fn journal_count(cluster: &Cluster, tag: Tag, action: Action) -> u64 {
     cluster.nodes[&tag].platform().journal().count(action)
 }
 
@@ -72,14 +72,14 @@ fn get(key: &'static str) -> pb::RangeRequest {
 }
 
 #[test]
-fn a_member_heals_after_each_file_is_cut_off_or_deleted_without_an_election() {
+fn a_member_repairs_any_truncated_or_deleted_file_without_an_election() {
     for (prefix, action) in [
         ("wal-", Action::RepairLog),
         ("db-", Action::RepairDatabase),
         ("values-", Action::RepairValues),
     ] {
         for length in [Some(0), Some(5_000), None] {
-            let (mut cluster, [a, b, _]) = filled(healing);
+            let (mut cluster, [a, b, _]) = filled_cluster(with_self_healing);
             let (id, term) = (cluster.nodes[&b].member_id(), cluster.nodes[&a].info().term);
             cluster.kill(b);
             let (disk, name) = (cluster.disk(b), format!("{prefix}{:016x}", 1));
@@ -90,20 +90,23 @@ fn a_member_heals_after_each_file_is_cut_off_or_deleted_without_an_election() {
             repair(&mut cluster, b);
             assert_equal_and_serving(&cluster);
             assert_eq!((cluster.nodes[&b].member_id(), cluster.nodes[&a].info().term), (id, term));
-            assert!(length.is_none() || count(&cluster, b, action) == 1, "{prefix} {length:?}");
+            assert!(
+                length.is_none() || journal_count(&cluster, b, action) == 1,
+                "{prefix} {length:?}"
+            );
         }
     }
 }
 
 #[test]
 fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
-    let (mut cluster, [a, ..]) = filled(healing);
+    let (mut cluster, [a, ..]) = filled_cluster(with_self_healing);
     cluster.add_learner(4, a);
     cluster.kill(4);
     cluster.partition(&[1, 2, 3], &[4]);
-    // A restart takes the members from the flags only if these list the cluster's first members.
+    // A restart seeds the member table from the flags only if they list the initial members.
     let alone = |config: &mut NodeConfig| {
-        healing(config);
+        with_self_healing(config);
         config.initial_cluster.retain(|(name, _)| *name == config.name);
     };
     cluster.start_with(4, alone).unwrap();
@@ -121,8 +124,8 @@ fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
 #[test]
 fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
     let mut cluster = Cluster::with(1, |config| {
-        healing(config);
-        // The member also writes its list of peers after each election timeout.
+        with_self_healing(config);
+        // A long timeout, because the member also writes its member file once per election timeout.
         config.election_timeout = SECOND * 30;
     });
     cluster.put(1, "key", "value");
@@ -140,13 +143,13 @@ fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
 
 #[test]
 fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
-    let (mut cluster, [a, b, c]) = filled(healing);
+    let (mut cluster, [a, b, c]) = filled_cluster(with_self_healing);
     cluster.partition(&[a, b], &[c]);
     cluster.put(a, "acknowledged", "by two");
     cluster.kill(a);
     cluster.kill(b);
     cluster.heal();
-    flip(&cluster, b, "wal-", "by two");
+    flip_bits(&cluster, b, "wal-", "by two");
     let mut repaired = cluster.begin_repair(b).unwrap();
     cluster.run(SECOND * 2);
     assert_eq!((repaired.try_recv(), cluster.nodes[&c].has_leader()), (Ok(None), false));
@@ -161,8 +164,8 @@ fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
 }
 
 #[test]
-fn a_lost_vote_is_noticed_and_the_deposed_leader_is_no_source() {
-    let (mut cluster, [a, b, c]) = filled(healing);
+fn a_lost_vote_is_detected_and_the_deposed_leader_is_not_used_for_the_repair() {
+    let (mut cluster, [a, b, c]) = filled_cluster(with_self_healing);
     let before_vote = files(cluster.disk(b));
     cluster.partition(&[a], &[b, c]);
     cluster.nodes[&c].campaign().on(&cluster);
@@ -170,7 +173,7 @@ fn a_lost_vote_is_noticed_and_the_deposed_leader_is_no_source() {
     let term = cluster.nodes[&b].info().term;
     cluster.kill(b);
     for prefix in ["wal-", "db-"] {
-        put_back(cluster.disk(b), &before_vote, prefix);
+        restore_files(cluster.disk(b), &before_vote, prefix);
     }
     cluster.partition(&[a, b], &[c]);
     let repaired = cluster.begin_repair(b).unwrap();
@@ -187,12 +190,12 @@ fn a_lost_vote_is_noticed_and_the_deposed_leader_is_no_source() {
 
 #[test]
 fn an_old_copy_of_all_files_is_replaced_once_the_leader_notices_it() {
-    let (mut cluster, [a, b, _]) = filled(healing);
+    let (mut cluster, [a, b, _]) = filled_cluster(with_self_healing);
     let copy = files(cluster.disk(b));
     cluster.put(b, "newer", "");
     cluster.run(SECOND / 10);
     cluster.kill(b);
-    put_back(cluster.disk(b), &copy, "");
+    restore_files(cluster.disk(b), &copy, "");
     cluster.start(b);
     assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
     cluster.stop(b);
@@ -202,16 +205,16 @@ fn an_old_copy_of_all_files_is_replaced_once_the_leader_notices_it() {
 }
 
 #[test]
-fn a_database_heals_from_one_peer_and_keeps_log_promise_and_format() {
-    let (mut cluster, [a, b, _]) = filled(|config| {
+fn a_database_repair_needs_one_peer_and_keeps_the_log_lease_promise_and_format() {
+    let (mut cluster, [a, b, _]) = filled_cluster(|config| {
         (config.self_healing, config.lease_reads, config.limits.large_value_bytes) =
             (true, true, usize::MAX);
     });
-    cluster.adjust = healing;
+    cluster.adjust = with_self_healing;
     cluster.kill(a);
     for number in 1..=2 {
         cluster.kill(b);
-        flip(&cluster, b, "db-", "small-value");
+        flip_bits(&cluster, b, "db-", "small-value");
         repair(&mut cluster, b);
         assert_equal_and_serving(&cluster);
         let mut names = cluster.disk(b).list().unwrap();
@@ -226,7 +229,7 @@ fn a_database_heals_from_one_peer_and_keeps_log_promise_and_format() {
             .handles
             .state
             .backend
-            .get(Bucket::Meta, own::LEASE_PROMISE)
+            .get(Bucket::Meta, local_records::LEASE_PROMISE)
             .unwrap()
             .is_some()
     );
@@ -234,10 +237,10 @@ fn a_database_heals_from_one_peer_and_keeps_log_promise_and_format() {
 
 #[test]
 fn a_majority_without_logs_stops_and_keeps_its_files() {
-    let (mut cluster, [_, b, c]) = filled(healing);
+    let (mut cluster, [_, b, c]) = filled_cluster(with_self_healing);
     for tag in [b, c] {
         cluster.kill(tag);
-        flip(&cluster, tag, "wal-", "value-2");
+        flip_bits(&cluster, tag, "wal-", "value-2");
     }
     let names = cluster.disk(b).list().unwrap();
     for repaired in [b, c].map(|tag| cluster.begin_repair(tag).unwrap()) {
@@ -247,13 +250,13 @@ fn a_majority_without_logs_stops_and_keeps_its_files() {
 }
 
 #[test]
-fn two_of_five_members_heal_their_logs_at_once() {
-    let mut cluster = Cluster::with(5, healing);
+fn two_of_five_members_repair_their_logs_concurrently() {
+    let mut cluster = Cluster::with(5, with_self_healing);
     cluster.put(1, "key", "logged");
     cluster.run(SECOND / 2);
     for tag in [1, 2] {
         cluster.kill(tag);
-        flip(&cluster, tag, "wal-", "logged");
+        flip_bits(&cluster, tag, "wal-", "logged");
     }
     for (tag, repaired) in [1, 2].map(|tag| (tag, cluster.begin_repair(tag).unwrap())) {
         assert!(cluster.wait(repaired));
@@ -264,41 +267,43 @@ fn two_of_five_members_heal_their_logs_at_once() {
 
 #[test]
 fn members_that_cannot_start_give_each_other_their_intact_values() {
-    let (mut cluster, tags) = filled(healing);
+    let (mut cluster, tags) = filled_cluster(with_self_healing);
     for tag in tags {
         cluster.kill(tag);
-        flip(&cluster, tag, "values-", &format!("value-{tag}"));
+        flip_bits(&cluster, tag, "values-", &format!("value-{tag}"));
     }
     for (tag, repaired) in tags.map(|tag| (tag, cluster.begin_repair(tag).unwrap())) {
         assert!(cluster.wait(repaired));
         cluster.start(tag);
-        assert_eq!(count(&cluster, tag, Action::RepairValues), 1);
+        assert_eq!(journal_count(&cluster, tag, Action::RepairValues), 1);
     }
     assert_equal_and_serving(&cluster);
 }
 
 #[test]
-fn a_read_of_a_damaged_value_is_refused_and_the_running_member_fetches_it() {
-    let (mut cluster, [_, b, _]) = filled(healing);
-    // The value is no longer in memory then.
+fn a_read_of_a_corrupt_value_fails_and_the_value_is_repaired_online() {
+    let (mut cluster, [_, b, _]) = filled_cluster(with_self_healing);
+    // The restart evicts the value from memory.
     cluster.stop(b);
     cluster.start(b);
-    flip(&cluster, b, "values-", "value-2");
+    flip_bits(&cluster, b, "values-", "value-2");
     let read = || cluster.nodes[&b].range(&Internal, get("key-2")).on(&cluster);
     assert_eq!(read().unwrap_err().code(), Code::Unavailable);
-    cluster.until("the repair", |_| count(&cluster, b, Action::RepairValues) == 1);
+    cluster.until("the repair", |_| journal_count(&cluster, b, Action::RepairValues) == 1);
     assert_eq!(read().unwrap().kvs[0].value, "value-2".repeat(400));
 }
 
 #[test]
-fn a_scrub_finds_damage_that_no_request_reads_and_the_leader_hands_over_first() {
+fn a_scrub_finds_latent_corruption_and_the_leader_transfers_leadership_first() {
     for prefix in ["wal-", "db-"] {
         let (mut cluster, [a, ..]) =
-            filled(|config| (config.self_healing, config.scrub_interval) = (true, SECOND));
-        cluster.until("a scrub", |_| count(&cluster, a, Action::Scrub) > 0);
-        flip(&cluster, a, prefix, "small-value");
+            filled_cluster(|config| (config.self_healing, config.scrub_interval) = (true, SECOND));
+        cluster.until("a scrub", |_| journal_count(&cluster, a, Action::Scrub) > 0);
+        flip_bits(&cluster, a, prefix, "small-value");
         cluster.until("a repair", |_| {
-            count(&cluster, a, Action::RepairLog) + count(&cluster, a, Action::RepairDatabase) == 1
+            journal_count(&cluster, a, Action::RepairLog)
+                + journal_count(&cluster, a, Action::RepairDatabase)
+                == 1
         });
         assert_ne!(cluster.leader(), a);
         cluster.kill(a);
@@ -309,7 +314,7 @@ fn a_scrub_finds_damage_that_no_request_reads_and_the_leader_hands_over_first() 
 
 #[test]
 fn a_running_member_without_a_cached_copy_of_the_page_stops_for_its_repair() {
-    let (mut cluster, [_, b, _]) = filled(|config| {
+    let (mut cluster, [_, b, _]) = filled_cluster(|config| {
         (config.self_healing, config.scrub_interval, config.backend_cache_bytes) = (true, SECOND, 0)
     });
     cluster.disk(b).open("db-0000000000000001", false).unwrap().set_len(4_096).unwrap();
@@ -320,24 +325,24 @@ fn a_running_member_without_a_cached_copy_of_the_page_stops_for_its_repair() {
 }
 
 #[test]
-fn the_only_member_writes_its_deleted_files_again() {
+fn a_single_member_rewrites_its_deleted_files() {
     let mut cluster =
         Cluster::with(1, |config| (config.self_healing, config.scrub_interval) = (true, SECOND));
     cluster.put(1, "key", vec![1; 5_000]);
     cluster.run(SECOND / 4);
-    put_back(cluster.disk(1), &Default::default(), "");
-    cluster.until("a scrub without damage", |_| count(&cluster, 1, Action::Scrub) > 0);
+    restore_files(cluster.disk(1), &Default::default(), "");
+    cluster.until("a scrub without damage", |_| journal_count(&cluster, 1, Action::Scrub) > 0);
     cluster.kill(1);
     cluster.start(1);
     assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).on(&cluster).unwrap().count, 1);
 }
 
 #[test]
-fn a_disk_that_keeps_failing_is_given_up() {
-    let (mut cluster, [_, b, _]) = filled(healing);
+fn repairs_stop_after_too_many_attempts() {
+    let (mut cluster, [_, b, _]) = filled_cluster(with_self_healing);
     for round in 0..=MAX_REPAIR_ATTEMPTS {
         cluster.kill(b);
-        flip(&cluster, b, "values-", "value-2");
+        flip_bits(&cluster, b, "values-", "value-2");
         match round < MAX_REPAIR_ATTEMPTS {
             true => repair(&mut cluster, b),
             false => assert!(cluster.begin_repair(b).is_none()),
@@ -346,13 +351,13 @@ fn a_disk_that_keeps_failing_is_given_up() {
 }
 
 #[test]
-fn without_healing_a_leader_that_cannot_read_its_snapshot_stops() {
+fn without_self_healing_a_leader_that_cannot_read_its_snapshot_stops() {
     let (mut cluster, [a, b, _]) =
-        filled(|config| (config.snapshot_count, config.snapshot_catchup_entries) = (5, 1));
+        filled_cluster(|config| (config.snapshot_count, config.snapshot_catchup_entries) = (5, 1));
     cluster.kill(b);
     (0..30).for_each(|_| cluster.put(a, "more", ""));
     cluster.run(SECOND);
-    flip(&cluster, a, "values-", "value-2");
+    flip_bits(&cluster, a, "values-", "value-2");
     cluster.start(b);
     assert!(matches!(cluster.nodes[&a].stopped().on(&cluster), StopReason::Fatal(_)));
     cluster.kill(a);
@@ -361,18 +366,18 @@ fn without_healing_a_leader_that_cannot_read_its_snapshot_stops() {
 }
 
 #[test]
-fn a_refused_start_deletes_no_database() {
-    let (mut cluster, [a, b, _]) = filled(|_| ());
+fn a_failed_start_deletes_no_database() {
+    let (mut cluster, [a, b, _]) = filled_cluster(|_| ());
     cluster.nodes[&a].defragment(&Internal, Default::default()).on(&cluster).unwrap();
     cluster.stop(b);
-    let (own, mark) = (files(cluster.disk(b)), "db-0000000000000001.complete");
-    cluster.disk(b).remove(mark).unwrap();
-    assert!(cluster.try_start(b).unwrap_err().to_string().contains(mark));
-    put_back(cluster.disk(b), &own, mark);
-    // Another member's database, without its values.
-    put_back(cluster.disk(b), &files(cluster.disk(a)), "db-0000000000000002");
+    let (own, marker) = (files(cluster.disk(b)), "db-0000000000000001.complete");
+    cluster.disk(b).remove(marker).unwrap();
+    assert!(cluster.try_start(b).unwrap_err().to_string().contains(marker));
+    restore_files(cluster.disk(b), &own, marker);
+    // Copies in another member's database, without its values.
+    restore_files(cluster.disk(b), &files(cluster.disk(a)), "db-0000000000000002");
     assert!(cluster.try_start(b).is_err());
-    put_back(cluster.disk(b), &own, "db-0000000000000002");
+    restore_files(cluster.disk(b), &own, "db-0000000000000002");
     cluster.start(b);
     assert_eq!(cluster.nodes[&b].info().keys, 4);
 }

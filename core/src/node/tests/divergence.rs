@@ -1,9 +1,9 @@
-//! Members whose data differs: after wipes, rollbacks, and entries that had another effect.
+//! Tests divergence after wipes, rollbacks, and entries that were applied differently.
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, HEALTH_INTERVAL, On};
-use super::lost_logs::{Files, files, put_back};
+use super::cluster::{Cluster, HEALTH_INTERVAL, RunOnCluster};
+use super::lost_logs::{Files, files, restore_files};
 use crate::api::coraclepb::finding::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::{FetchState, PeerRequest};
@@ -18,23 +18,23 @@ use crate::platform::Disk;
 use crate::platform::step::Tag;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Three heartbeats.
-const SOON: Duration = Duration::from_millis(30);
+/// Three heartbeat intervals.
+const FEW_HEARTBEATS: Duration = Duration::from_millis(30);
 
-pub(super) fn healing(config: &mut NodeConfig) {
+pub(super) fn with_self_healing(config: &mut NodeConfig) {
     config.self_healing = true;
-    config.bootstrap_patience = SECOND;
+    config.bootstrap_timeout = SECOND;
 }
 
-/// A member that misses 30 writes needs a snapshot.
+/// Enables self-healing with a short log, so that a member that misses 30 writes needs a snapshot.
 pub(super) fn with_snapshots(config: &mut NodeConfig) {
-    healing(config);
+    with_self_healing(config);
     config.snapshot_count = 5;
     config.snapshot_catchup_entries = 1;
 }
 
-/// Three members with the leader first.
-pub(super) fn three(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
+/// A cluster of three, and its tags with the leader first.
+pub(super) fn three_members(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
     let cluster = Cluster::with(3, adjust);
     let leader = cluster.leader();
     fill(&cluster, leader, "first", 3);
@@ -62,35 +62,35 @@ pub(super) fn count(
     Ok(cluster.nodes[&tag].range(&Caller::anonymous(), request).on(cluster)?.count)
 }
 
-/// The keys in the member's store, whether it serves or not.
+/// The number of keys in the member's store, whether or not it serves clients.
 pub(super) fn stored_keys(cluster: &Cluster, tag: Tag) -> u64 {
     cluster.nodes[&tag].info().keys
 }
 
 #[track_caller]
-pub(super) fn assert_refuses(cluster: &Cluster, tag: Tag, kind: Kind) {
+pub(super) fn assert_rejects_clients(cluster: &Cluster, tag: Tag, kind: Kind) {
     let node = &cluster.nodes[&tag];
     for serializable in [false, true] {
-        let refused = count(cluster, tag, "first", serializable).unwrap_err();
-        assert!(refused.code() == Code::Unavailable && refused.message().contains("differs"));
+        let rejected = count(cluster, tag, "first", serializable).unwrap_err();
+        assert!(rejected.code() == Code::Unavailable && rejected.message().contains("differs"));
     }
     let put = pb::PutRequest { key: "refused".into(), ..Default::default() };
-    assert_eq!(node.put(&Caller::anonymous(), put).on(cluster).err(), node.refusal());
+    assert_eq!(node.put(&Caller::anonymous(), put).on(cluster).err(), node.client_rejection());
     assert!(node.status(&Caller::anonymous(), Default::default()).on(cluster).is_ok());
-    assert_eq!(node.reporter().standing().differences[0].finding.kind(), kind);
+    assert_eq!(node.reporter().divergence_status().divergences[0].finding.kind(), kind);
     assert_eq!(node.info().alarms, []);
 }
 
 #[track_caller]
-fn assert_no_differences(cluster: &Cluster) {
+fn assert_no_divergence(cluster: &Cluster) {
     cluster.run(SECOND);
     for (tag, node) in &cluster.nodes {
-        assert_eq!(node.reporter().standing().differences, [], "{tag}");
+        assert_eq!(node.reporter().divergence_status().divergences, [], "{tag}");
         assert!(cluster.serves(*tag), "{tag}");
     }
 }
 
-/// The next entry seems to put one more key on this member.
+/// Corrupts this member's state, as if its next entry had put one extra key.
 fn misapply(cluster: &Cluster, tag: Tag) {
     let mut txn = cluster.nodes[&tag].handles.state.store.write();
     txn.put("stray".into(), "".into(), 0);
@@ -104,11 +104,11 @@ fn copy_all(cluster: &Cluster, tags: &[Tag]) -> Vec<(Tag, Files)> {
 pub(super) fn roll_back(cluster: &mut Cluster, copies: &[(Tag, Files)]) {
     for (tag, copy) in copies {
         cluster.kill(*tag);
-        put_back(cluster.disk(*tag), copy, "");
+        restore_files(cluster.disk(*tag), copy, "");
     }
 }
 
-/// Returns whether the repair has succeeded.
+/// Repairs member `tag`, and restarts it on success. Returns whether the repair succeeded.
 pub(super) fn repair(cluster: &mut Cluster, tag: Tag) -> bool {
     let repaired = cluster.begin_repair(tag).is_some_and(|repair| cluster.wait(repair));
     if repaired {
@@ -117,18 +117,19 @@ pub(super) fn repair(cluster: &mut Cluster, tag: Tag) -> bool {
     repaired
 }
 
-fn destroy(cluster: &Cluster, tag: Tag, prefix: &str) {
+fn truncate_files(cluster: &Cluster, tag: Tag, prefix: &str) {
     for name in cluster.disk(tag).list().unwrap().iter().filter(|it| it.starts_with(prefix)) {
         cluster.disk(tag).open(name, false).unwrap().set_len(0).unwrap();
     }
 }
 
-/// `c` is down, and has 20 committed writes that the rolled-back `a` and `b` lack.
+/// A cluster in which `c` is down, and has the only copy of 20 committed writes that the
+/// rolled-back `a` and `b` lack.
 pub(super) fn with_only_copy(
     adjust: fn(&mut NodeConfig),
     later_writes: usize,
 ) -> (Cluster, [Tag; 3]) {
-    let (mut cluster, [a, b, c]) = three(adjust);
+    let (mut cluster, [a, b, c]) = three_members(adjust);
     let copies = copy_all(&cluster, &[a, b]);
     fill(&cluster, a, "precious", 20);
     cluster.kill(c);
@@ -140,26 +141,28 @@ pub(super) fn with_only_copy(
 }
 
 #[test]
-fn a_member_with_other_commits_refuses_and_keeps_them() {
-    // The leader's log ends before the member's, after it, and has been purged.
-    for (adjust, writes) in [(healing as fn(&mut _), 2), (healing, 40), (with_snapshots, 60)] {
+fn a_member_with_diverged_commits_rejects_clients_and_keeps_its_data() {
+    // Three cases: the leader's log is shorter than the member's, longer, or purged.
+    for (adjust, writes) in
+        [(with_self_healing as fn(&mut _), 2), (with_self_healing, 40), (with_snapshots, 60)]
+    {
         let (mut cluster, [a, b, c]) = with_only_copy(adjust, writes);
         cluster.start(c);
-        assert_refuses(&cluster, c, Kind::Entries);
+        assert_rejects_clients(&cluster, c, Kind::Entries);
         assert!(cluster.serves(a) && cluster.serves(b));
         cluster.run(SECOND);
         cluster.kill(c);
-        // A restart does not end the refusal, even without a member that could tell it again.
+        // The member still rejects clients after a restart, even without any reachable peer.
         cluster.partition(&[a, b], &[c]);
         cluster.start(c);
-        assert_refuses(&cluster, c, Kind::Entries);
+        assert_rejects_clients(&cluster, c, Kind::Entries);
         assert_eq!(stored_keys(&cluster, c), 23);
     }
 }
 
 #[test]
-fn a_term_with_a_second_leader_is_told_apart() {
-    let (mut cluster, [a, b, c]) = three(with_snapshots);
+fn two_leaders_of_the_same_term_are_detected_as_divergence() {
+    let (mut cluster, [a, b, c]) = three_members(with_snapshots);
     let copies = copy_all(&cluster, &[a, b]);
     let mut terms = Vec::new();
     for prefix in ["precious", "later"] {
@@ -173,13 +176,13 @@ fn a_term_with_a_second_leader_is_told_apart() {
     assert_eq!(terms[0], terms[1]);
     cluster.heal();
     cluster.run(SECOND);
-    assert_refuses(&cluster, c, Kind::Entries);
+    assert_rejects_clients(&cluster, c, Kind::Entries);
     assert_eq!(stored_keys(&cluster, c), 13);
 }
 
 #[test]
-fn clusters_that_began_separately_are_told_apart() {
-    let (mut cluster, [a, b, c]) = three(healing);
+fn separately_bootstrapped_clusters_are_detected_as_divergence() {
+    let (mut cluster, [a, b, c]) = three_members(with_self_healing);
     let id = cluster.nodes[&c].cluster_id();
     cluster.kill(c);
     roll_back(&mut cluster, &[(a, Files::new()), (b, Files::new())]);
@@ -187,15 +190,15 @@ fn clusters_that_began_separately_are_told_apart() {
     cluster.start(b);
     fill(&cluster, a, "later", 30);
     cluster.start(c);
-    assert_refuses(&cluster, c, Kind::Origin);
+    assert_rejects_clients(&cluster, c, Kind::Origin);
     assert_eq!((cluster.nodes[&a].cluster_id(), stored_keys(&cluster, c)), (id, 3));
 }
 
 #[test]
-fn an_entry_with_another_effect_is_found_within_heartbeats_on_any_member() {
-    for place in 0..2 {
-        let (cluster, tags) = three(healing);
-        let (wrong, right) = (tags[place], tags[2]);
+fn a_misapplied_entry_is_detected_within_heartbeats_on_any_member() {
+    for index in 0..2 {
+        let (cluster, tags) = three_members(with_self_healing);
+        let (wrong, right) = (tags[index], tags[2]);
         let mut watch = cluster.nodes[&wrong].watch(Caller::anonymous()).on(&cluster);
         let create = pb::WatchCreateRequest { key: "none".into(), ..Default::default() };
         watch
@@ -203,44 +206,44 @@ fn an_entry_with_another_effect_is_found_within_heartbeats_on_any_member() {
         assert!(watch.next().on(&cluster).unwrap().created);
         misapply(&cluster, wrong);
         cluster.put(right, "next", "");
-        cluster.run(SOON);
-        assert!(cluster.nodes[&wrong].handles.comparison.is_refusing());
+        cluster.run(FEW_HEARTBEATS);
+        assert!(cluster.nodes[&wrong].handles.divergence.is_rejecting());
         assert_eq!(count(&cluster, right, "first", false), Ok(3));
         assert_eq!(watch.next().on(&cluster), None);
-        assert_refuses(&cluster, wrong, Kind::Changes);
-        let found = cluster.nodes[&right].reporter().standing();
-        assert!(!found.is_refusing && found.differences[0].is_outvoted);
+        assert_rejects_clients(&cluster, wrong, Kind::Changes);
+        let found = cluster.nodes[&right].reporter().divergence_status();
+        assert!(!found.is_rejecting && found.divergences[0].is_outvoted);
     }
 }
 
 #[test]
-fn without_a_majority_both_sides_refuse_until_a_third_member_agrees() {
-    let (mut cluster, [a, b, c]) = three(healing);
+fn without_a_majority_both_sides_reject_clients_until_a_third_member_agrees() {
+    let (mut cluster, [a, b, c]) = three_members(with_self_healing);
     cluster.kill(c);
     let lease = pb::LeaseGrantRequest { id: 1, ttl: 1 };
     cluster.nodes[&a].lease_grant(&Caller::Internal, lease).on(&cluster).unwrap();
-    cluster.run(SOON);
+    cluster.run(FEW_HEARTBEATS);
     misapply(&cluster, b);
     cluster.put(a, "next", "");
     cluster.run(SECOND * 3);
-    assert_refuses(&cluster, a, Kind::Changes);
-    assert_refuses(&cluster, b, Kind::Changes);
+    assert_rejects_clients(&cluster, a, Kind::Changes);
+    assert_rejects_clients(&cluster, b, Kind::Changes);
     cluster.start(c);
     cluster.run(SECOND * 3);
     assert_eq!(count(&cluster, a, "first", false), Ok(3));
-    assert_refuses(&cluster, b, Kind::Changes);
+    assert_rejects_clients(&cluster, b, Kind::Changes);
 }
 
 #[test]
 fn stored_data_is_compared_regularly() {
     for bucket in [Bucket::Key, Bucket::AuthRoles] {
-        let (cluster, [a, b, _]) = three(|config| {
+        let (cluster, [a, b, _]) = three_members(|config| {
             config.revision_times = true;
             config.compare_interval = SECOND * 10;
         });
         cluster.run(SECOND * 12);
-        assert!(cluster.nodes[&a].handles.state.lineage.state().stored.is_some());
-        assert_no_differences(&cluster);
+        assert!(cluster.nodes[&a].handles.state.lineage.state().stored_hash.is_some());
+        assert_no_divergence(&cluster);
         let backend = &cluster.nodes[&a].handles.state.backend;
         match bucket {
             Bucket::Key => {
@@ -249,9 +252,9 @@ fn stored_data_is_compared_regularly() {
             }
             _ => backend.put(bucket, "role".into(), "".into()),
         }
-        backend.changes.take();
+        backend.write_checksum.take();
         cluster.run(SECOND * 12);
-        assert_refuses(&cluster, a, Kind::Stored);
+        assert_rejects_clients(&cluster, a, Kind::Stored);
         assert!(cluster.serves(b));
     }
 }
@@ -272,7 +275,7 @@ fn downgrade_and_upgrade(cluster: &mut Cluster, tag: Tag) {
 
 #[test]
 fn upgraded_members_get_one_origin_and_a_common_digest() {
-    let (mut cluster, tags) = three(healing);
+    let (mut cluster, tags) = three_members(with_self_healing);
     let lineage = |cluster: &Cluster, tag| {
         let lineage = cluster.nodes[&tag].handles.state.lineage.state();
         (lineage.record.origin, lineage.digest_start)
@@ -280,7 +283,7 @@ fn upgraded_members_get_one_origin_and_a_common_digest() {
     let (origin, _) = lineage(&cluster, tags[0]);
     downgrade_and_upgrade(&mut cluster, tags[1]);
     assert_eq!(lineage(&cluster, tags[1]), (0, None));
-    assert_no_differences(&cluster);
+    assert_no_divergence(&cluster);
     assert_eq!(lineage(&cluster, tags[1]), (origin, lineage(&cluster, tags[0]).1));
 
     cluster.partition(&tags, &tags);
@@ -289,7 +292,7 @@ fn upgraded_members_get_one_origin_and_a_common_digest() {
     cluster.run(SECOND * 3);
     assert!(matches!(lineage(&cluster, tags[0]), (0, Some(_))), "the third one may have an origin");
     cluster.heal();
-    assert_no_differences(&cluster);
+    assert_no_divergence(&cluster);
     let all = tags.map(|tag| lineage(&cluster, tag));
     assert!(all[0].0 != 0 && all == [all[0]; 3], "{all:?}");
     let applied = cluster.nodes[&tags[0]].progress().applied;
@@ -298,16 +301,16 @@ fn upgraded_members_get_one_origin_and_a_common_digest() {
 }
 
 #[test]
-fn the_operator_makes_a_member_set_its_files_aside() {
-    for adjust in [healing as fn(&mut _), |_| ()] {
+fn the_replace_file_makes_a_member_quarantine_its_data() {
+    for adjust in [with_self_healing as fn(&mut _), |_| ()] {
         let (mut cluster, [.., c]) = with_only_copy(adjust, 2);
         cluster.start(c);
-        assert_refuses(&cluster, c, Kind::Entries);
+        assert_rejects_clients(&cluster, c, Kind::Entries);
         cluster.disk(c).open(REPLACE_FILE, true).unwrap();
         assert!(matches!(cluster.nodes[&c].stopped().on(&cluster), StopReason::Damaged(_)));
         cluster.stop(c);
         assert!(repair(&mut cluster, c));
-        assert_no_differences(&cluster);
+        assert_no_divergence(&cluster);
         assert_eq!(count(&cluster, c, "later", false), Ok(2));
         let kept = files(cluster.disk(c));
         let has_key = |bytes: &[u8]| bytes.windows(11).any(|it| it == b"precious/19");
@@ -317,11 +320,11 @@ fn the_operator_makes_a_member_set_its_files_aside() {
 }
 
 #[test]
-fn a_repair_takes_no_state_that_lacks_committed_writes() {
+fn a_repair_rejects_a_state_that_lacks_committed_writes() {
     for damaged in ["wal-", "db-"] {
         for writes in [2, 40] {
-            let (mut cluster, [.., c]) = with_only_copy(healing, writes);
-            destroy(&cluster, c, damaged);
+            let (mut cluster, [.., c]) = with_only_copy(with_self_healing, writes);
+            truncate_files(&cluster, c, damaged);
             let names = cluster.disk(c).list().unwrap();
             assert!(!repair(&mut cluster, c), "{damaged} {writes}");
             assert_eq!(cluster.disk(c).list().unwrap(), names);
@@ -330,46 +333,46 @@ fn a_repair_takes_no_state_that_lacks_committed_writes() {
 }
 
 #[test]
-fn a_member_that_differs_is_not_repaired_when_its_files_are_damaged_too() {
-    let (mut cluster, [.., c]) = with_only_copy(healing, 40);
+fn a_diverged_member_is_not_repaired_when_its_files_are_corrupt_too() {
+    let (mut cluster, [.., c]) = with_only_copy(with_self_healing, 40);
     cluster.start(c);
     cluster.run(SECOND);
     cluster.kill(c);
-    destroy(&cluster, c, "wal-");
-    destroy(&cluster, c, "db-");
+    truncate_files(&cluster, c, "wal-");
+    truncate_files(&cluster, c, "db-");
     assert!(cluster.begin_repair(c).is_none());
 }
 
 #[test]
-fn a_fetched_state_comes_with_all_terms_whatever_the_asker_has_told() {
-    let (cluster, [leader, asker, _]) = three(healing);
+fn a_fetched_state_comes_with_all_terms_whatever_the_requester_reported() {
+    let (cluster, [leader, requester, _]) = three_members(with_self_healing);
     let leader = &cluster.nodes[&leader];
-    let asker = &cluster.nodes[&asker];
-    let past = Some(asker.handles.comparison.past_for(leader.member_id()));
+    let requester = &cluster.nodes[&requester];
+    let past = Some(requester.handles.divergence.summary_for(leader.member_id()));
     let fetch =
         Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0), bytes: 0 });
-    let request = PeerRequest { past, ..PeerRequest::of(fetch) };
-    let past = leader.handle_peer(asker.member_id(), request).on(&cluster).past.unwrap();
+    let request = PeerRequest { past, ..PeerRequest::new(fetch) };
+    let past = leader.handle_peer(requester.member_id(), request).on(&cluster).past.unwrap();
     assert!(past.terms.len() > 1 && !past.omits_earlier_terms, "{past:?}");
 }
 
 #[test]
-fn a_member_that_cannot_read_its_past_needs_a_second_opinion() {
-    let (mut cluster, [a, b, c]) = three(healing);
+fn a_member_with_an_unreadable_lineage_needs_confirmation_from_a_second_peer() {
+    let (mut cluster, [a, b, c]) = three_members(with_self_healing);
     cluster.kill(c);
-    destroy(&cluster, c, "wal-");
-    destroy(&cluster, c, "db-");
+    truncate_files(&cluster, c, "wal-");
+    truncate_files(&cluster, c, "db-");
     cluster.partition(&[b], &[c]);
     assert!(!repair(&mut cluster, c) && cluster.serves(a));
     cluster.heal();
     assert!(repair(&mut cluster, c));
-    assert_no_differences(&cluster);
+    assert_no_divergence(&cluster);
 }
 
-/// Members 2 and 3 have joined member 1. While they were down, it has lost its data, or returned to
-/// the time before they joined, and has served alone.
+/// Members 2 and 3 joined member 1. While they were down, member 1 was wiped or rolled back to
+/// before they joined, and then served alone.
 pub(super) fn grown_and_rolled_back(is_wiped: bool) -> Cluster {
-    let mut cluster = Cluster::with(1, healing);
+    let mut cluster = Cluster::with(1, with_self_healing);
     fill(&cluster, 1, "first", 3);
     let copy = if is_wiped { vec![(1, Files::new())] } else { copy_all(&cluster, &[1]) };
     for tag in [2, 3] {
@@ -390,23 +393,23 @@ pub(super) fn grown_and_rolled_back(is_wiped: bool) -> Cluster {
 }
 
 #[test]
-fn a_member_that_is_alone_by_its_own_table_neither_serves_nor_blocks_the_others() {
+fn a_member_whose_table_lists_only_itself_neither_serves_nor_blocks_its_peers() {
     for (is_wiped, kind) in [(true, Kind::Origin), (false, Kind::Entries)] {
         let mut cluster = grown_and_rolled_back(is_wiped);
         cluster.run(SECOND);
-        assert_refuses(&cluster, 1, kind);
+        assert_rejects_clients(&cluster, 1, kind);
         assert_eq!(count(&cluster, 2, "later", false), Ok(5));
-        // Only the differences tell it who its peers are.
+        // Member 1 knows its peers only from its divergence log.
         cluster.kill(1);
         cluster.disk(1).open(REPLACE_FILE, true).unwrap();
         assert!(repair(&mut cluster, 1));
-        assert_no_differences(&cluster);
+        assert_no_divergence(&cluster);
     }
 }
 
 #[test]
-fn an_idle_majority_that_has_forgotten_the_end_of_its_term_is_found() {
-    let (mut cluster, [a, b, c]) = three(healing);
+fn an_idle_majority_that_lost_the_last_entries_of_its_term_is_detected() {
+    let (mut cluster, [a, b, c]) = three_members(with_self_healing);
     let copies = copy_all(&cluster, &[a, b]);
     for tag in [a, b, c] {
         cluster.kill(tag);
@@ -425,14 +428,14 @@ fn an_idle_majority_that_has_forgotten_the_end_of_its_term_is_found() {
     cluster.run(SECOND * 2);
     cluster.start(c);
     cluster.run(SECOND * 2);
-    assert_refuses(&cluster, c, Kind::Entries);
+    assert_rejects_clients(&cluster, c, Kind::Entries);
 }
 
 #[test]
-fn removed_members_do_not_outvote_the_one_that_was_forced() {
-    let (mut cluster, [a, b, c]) = with_only_copy(healing, 2);
+fn removed_members_do_not_outvote_a_member_after_force_new_cluster() {
+    let (mut cluster, [a, b, c]) = with_only_copy(with_self_healing, 2);
     cluster.start(c);
-    assert_refuses(&cluster, c, Kind::Entries);
+    assert_rejects_clients(&cluster, c, Kind::Entries);
     cluster.kill(c);
     cluster.start_with(c, |config| config.force_new_cluster = true).unwrap();
     cluster.run(SECOND * 3);
@@ -443,21 +446,21 @@ fn removed_members_do_not_outvote_the_one_that_was_forced() {
 }
 
 #[test]
-fn a_wiped_member_returns_by_a_repair_and_elects_no_leader_before() {
+fn a_wiped_member_elects_no_leader_until_it_is_repaired() {
     for state in [InitialClusterState::Existing, InitialClusterState::New] {
-        let (mut cluster, [a, b, c]) = three(healing);
+        let (mut cluster, [a, b, c]) = three_members(with_self_healing);
         cluster.partition(&[a, b], &[c]);
         fill(&cluster, a, "acknowledged", 5);
         roll_back(&mut cluster, &[(b, Files::new())]);
         cluster.partition(&[a], &[c]);
         if state == InitialClusterState::New {
-            // No member answers the question at its start.
+            // No peer responds to its bootstrap check at startup.
             cluster.start_with(b, |config| config.self_healing = true).unwrap();
             assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
             cluster.stop(b);
         }
         cluster.adjust = |config| {
-            healing(config);
+            with_self_healing(config);
             config.initial_cluster_state = InitialClusterState::Existing;
         };
         assert!(!repair(&mut cluster, b), "the others are no majority");
@@ -465,23 +468,25 @@ fn a_wiped_member_returns_by_a_repair_and_elects_no_leader_before() {
         cluster.heal();
         assert!(repair(&mut cluster, b));
         assert_eq!(count(&cluster, b, "acknowledged", false), Ok(5));
-        assert_no_differences(&cluster);
+        assert_no_divergence(&cluster);
     }
 }
 
 #[test]
 fn a_rolled_back_member_acknowledges_no_leader_that_it_has_deposed() {
-    let (mut cluster, [a, b, c]) = three(|config| config.election_timeout = SECOND);
+    let (mut cluster, [a, b, c]) = three_members(|config| config.election_timeout = SECOND);
     let copy = copy_all(&cluster, &[b]);
     cluster.partition(&[a], &[b, c]);
-    cluster.run(SECOND + SOON);
+    cluster.run(SECOND + FEW_HEARTBEATS);
     cluster.nodes[&c].campaign().on(&cluster);
     cluster.until("a new leader", |_| cluster.leader() != a);
     cluster.put(c, "acknowledged/0", "");
     roll_back(&mut cluster, &copy);
-    // The new leader sends nothing, but still answers.
-    cluster.lose(move |sent| (sent.from == c && !sent.is_answer) || [sent.from, sent.to] == [a, c]);
-    assert!(cluster.nodes[&a].handles.leadership.role().is_leader);
+    // The new leader sends no requests, but still responds.
+    cluster.drop_messages(move |sent| {
+        (sent.from == c && !sent.is_response) || [sent.from, sent.to] == [a, c]
+    });
+    assert!(cluster.nodes[&a].handles.leader_state.role().is_leader);
     let committed = cluster.nodes[&a].progress().committed;
     let deposed = cluster.nodes[&a].clone();
     let put = pb::PutRequest { key: "lost".into(), ..Default::default() };
@@ -492,16 +497,16 @@ fn a_rolled_back_member_acknowledges_no_leader_that_it_has_deposed() {
 }
 
 #[test]
-fn a_refused_start_changes_no_identity_and_leaves_an_empty_directory_empty() {
-    let (mut cluster, [a, b, _]) = three(healing);
+fn a_failed_start_changes_no_identity_and_leaves_an_empty_directory_empty() {
+    let (mut cluster, [a, b, _]) = three_members(with_self_healing);
     cluster.stop(a);
     cluster.stop(b);
-    put_back(cluster.disk(b), &files(cluster.disk(a)), "");
+    restore_files(cluster.disk(b), &files(cluster.disk(a)), "");
     assert!(cluster.try_start(b).unwrap_err().to_string().contains("not of the same member"));
     cluster.start_with(b, |config| config.force_new_cluster = true).unwrap();
     assert_eq!(count(&cluster, b, "first", false), Ok(3));
 
-    put_back(cluster.disk(a), &Files::new(), "");
+    restore_files(cluster.disk(a), &Files::new(), "");
     cluster.start_with(a, |config| config.initial_cluster.clear()).unwrap_err();
     assert_eq!(files(cluster.disk(a)), Files::new());
 }

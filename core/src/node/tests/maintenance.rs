@@ -1,5 +1,5 @@
-//! Tests the maintenance that members do themselves (automatic compaction, corruption checks), and
-//! the recovery of a member when all others are lost.
+//! Tests automatic maintenance (compaction, corruption checks), and disaster recovery with
+//! `--force-new-cluster`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 
-use super::cluster::{Cluster, On, TestNode, url};
+use super::cluster::{Cluster, RunOnCluster, TestNode, url};
 use super::requests::{INTERNAL, get, put};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
@@ -38,7 +38,7 @@ fn corrupt_alarms(node: &TestNode) -> Vec<u64> {
 /// follower's number.
 fn with_a_stopped_follower(adjust: fn(&mut NodeConfig)) -> (Cluster, Tag) {
     let mut cluster = Cluster::with(3, adjust);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     for key in ["a", "b", "c"] {
         cluster.nodes[&leader].put(&INTERNAL, put(key, "value")).on(&cluster).expect("a put");
     }
@@ -52,12 +52,12 @@ fn with_a_stopped_follower(adjust: fn(&mut NodeConfig)) -> (Cluster, Tag) {
 }
 
 #[test]
-fn cmp_06_the_leader_compacts_by_itself() {
+fn cmp_06_the_leader_compacts_automatically() {
     let periodic = |config: &mut NodeConfig| {
         config.auto_compaction = Some(AutoCompaction::Periodic(Duration::from_millis(500)));
     };
     let cluster = Cluster::with(3, periodic);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     for round in 0..3 {
         cluster.nodes[&leader]
             .put(&INTERNAL, put("a", &round.to_string()))
@@ -79,7 +79,7 @@ fn mnt_03_the_periodic_check_raises_the_alarm_for_the_corrupt_member() {
     let (mut cluster, follower) = with_a_stopped_follower(|config| {
         config.corrupt_check_time = Duration::from_millis(300);
     });
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     assert!(corrupt_alarms(&cluster.nodes[&leader]).is_empty());
     corrupt(cluster.disk(follower));
     cluster.try_start(follower).expect("it starts without a check");
@@ -101,7 +101,7 @@ fn mnt_03_the_compact_check_reports_the_minority() {
     });
     corrupt(cluster.disk(follower));
     cluster.try_start(follower).expect("it starts without a check");
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     let compact = pb::CompactionRequest { revision: 4, physical: false };
     cluster.nodes[&leader].compact(&INTERNAL, compact).on(&cluster).expect("a compaction");
     let corrupt = cluster.nodes[&follower].member_id();
@@ -114,12 +114,12 @@ fn mnt_03_the_initial_check_keeps_a_corrupt_member_from_starting() {
     let (mut cluster, follower) =
         with_a_stopped_follower(|config| config.initial_corrupt_check = true);
     corrupt(cluster.disk(follower));
-    let refused = cluster.try_start(follower).expect_err("it is corrupt").to_string();
-    assert!(refused.ends_with(" found data inconsistency with peers"), "{refused}");
+    let error = cluster.try_start(follower).expect_err("it is corrupt").to_string();
+    assert!(error.ends_with(" found data inconsistency with peers"), "{error}");
 }
 
 #[test]
-fn mnt_03_the_initial_check_lets_a_sound_member_start() {
+fn mnt_03_the_initial_check_lets_a_healthy_member_start() {
     let (mut cluster, follower) =
         with_a_stopped_follower(|config| config.initial_corrupt_check = true);
     cluster.try_start(follower).expect("it is sound");
@@ -171,7 +171,7 @@ fn mnt_02_a_member_checks_its_own_quota_for_forwarded_writes() {
     large.range(&INTERNAL, get("k")).on(&cluster).expect("reads go on");
 }
 
-/// Removes one compacted revision, and then pauses for longer than any test.
+/// Makes a compaction remove one revision, and then pause for longer than any test runs.
 fn pause_compactions(config: &mut NodeConfig) {
     config.compaction_batch_limit = 1;
     config.compaction_sleep_interval = Some(Duration::from_secs(3600));
@@ -185,22 +185,23 @@ fn with_an_unfinished_compaction() -> Cluster {
     for _ in 0..64 {
         node.put(&INTERNAL, put("a", &chunk)).on(&cluster).expect("a put");
     }
-    cluster.eventually("all is written", || (node.info().db_size > LARGE).then_some(()));
+    cluster
+        .eventually("all is written", || (node.info().db_size > UNCOMPACTED_BYTES).then_some(()));
     let compact = pb::CompactionRequest { revision: node.info().revision, physical: false };
     node.compact(&INTERNAL, compact).on(&cluster).expect("a compaction");
     cluster
 }
 
-/// While the backend of [`with_an_unfinished_compaction`] contains the earlier revisions, it has
-/// more bytes than this.
-const LARGE: u64 = 2 << 20;
+/// A lower bound on the backend size of [`with_an_unfinished_compaction`] while it still contains
+/// the earlier revisions.
+const UNCOMPACTED_BYTES: u64 = 2 << 20;
 
 #[test]
 fn mnt_05_a_defragmentation_after_a_compaction_frees_its_space() {
     let cluster = with_an_unfinished_compaction();
     let node = &cluster.nodes[&1];
     node.defragment(&INTERNAL, pb::DefragmentRequest {}).on(&cluster).expect("a defragmentation");
-    assert!(node.info().db_size < LARGE, "{}", node.info().db_size);
+    assert!(node.info().db_size < UNCOMPACTED_BYTES, "{}", node.info().db_size);
 }
 
 #[test]
@@ -217,27 +218,27 @@ fn cfg_01_a_backend_with_much_unused_space_is_defragmented_at_the_start() {
         };
         cluster.try_start(1).expect("it starts");
         let size = cluster.nodes[&1].info().db_size;
-        assert_eq!(size < LARGE, smaller, "{size}");
+        assert_eq!(size < UNCOMPACTED_BYTES, smaller, "{size}");
     }
     let kvs = cluster.nodes[&1].range(&INTERNAL, get("a")).on(&cluster).expect("a read").kvs;
     assert_eq!(kvs[0].value.len(), 64 * 1024);
 }
 
 #[test]
-fn fs_04_a_member_continues_alone_with_its_data() {
+fn fs_04_force_new_cluster_keeps_the_data() {
     let mut cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     cluster.nodes[&leader].put(&INTERNAL, put("a", "1")).on(&cluster).expect("a put");
     for number in 1..=3 {
         cluster.stop(number);
     }
-    goes_on_alone(&mut cluster, leader);
+    assert_recovers_alone(&mut cluster, leader);
 }
 
 #[test]
-fn fs_04_a_member_that_is_missing_in_its_own_table_continues_alone() {
+fn fs_04_force_new_cluster_works_for_a_member_missing_from_its_own_table() {
     let mut cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     for node in cluster.nodes.values() {
         node.published().on(&cluster);
     }
@@ -248,13 +249,13 @@ fn fs_04_a_member_that_is_missing_in_its_own_table_continues_alone() {
     }
     // The member now looks as if its log had not yet contained its own addition.
     forget_member(cluster.disk(leader), id);
-    goes_on_alone(&mut cluster, leader);
+    assert_recovers_alone(&mut cluster, leader);
 }
 
 #[test]
 fn fs_04_initial_members_that_were_never_logged_are_removed() {
     let mut cluster = Cluster::new(3);
-    let leader = cluster.only_leader();
+    let leader = cluster.wait_for_leader();
     for node in cluster.nodes.values() {
         node.published().on(&cluster);
     }
@@ -266,11 +267,11 @@ fn fs_04_initial_members_that_were_never_logged_are_removed() {
     for id in ids {
         forget_member(cluster.disk(leader), id);
     }
-    goes_on_alone(&mut cluster, leader);
+    assert_recovers_alone(&mut cluster, leader);
 }
 
 #[test]
-fn fs_04_a_learner_that_continues_alone_becomes_a_voter() {
+fn fs_04_force_new_cluster_promotes_a_learner() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[&1].put(&INTERNAL, put("a", "1")).on(&cluster).expect("a put");
     let urls = vec![url(2)];
@@ -284,11 +285,11 @@ fn fs_04_a_learner_that_continues_alone_becomes_a_voter() {
     });
     cluster.stop(1);
     cluster.stop(2);
-    goes_on_alone(&mut cluster, 2);
+    assert_recovers_alone(&mut cluster, 2);
 }
 
 #[test]
-fn fs_04_a_restored_member_continues_alone() {
+fn fs_04_force_new_cluster_works_for_a_restored_member() {
     let mut cluster = Cluster::new(3);
     for number in 1..=3 {
         cluster.stop(number);
@@ -306,10 +307,10 @@ fn fs_04_a_restored_member_continues_alone() {
         version: 1,
         lease: 0,
     };
-    import.entry("key", revision, kv.encode_to_vec().into()).expect("an entry");
+    import.add_entry("key", revision, kv.encode_to_vec().into()).expect("an entry");
     import.finish(&new).expect("a member");
     cluster.disks.insert(2, Arc::new(disk));
-    goes_on_alone(&mut cluster, 2);
+    assert_recovers_alone(&mut cluster, 2);
 }
 
 /// Removes member `id` from the stored member list of the stopped node.
@@ -319,9 +320,9 @@ fn forget_member(disk: &MemoryDisk, id: u64) {
     backend.flush().expect("a flush");
 }
 
-/// Starts the stopped node `number`, which has stored `1` under `a`, alone with
-/// `--force-new-cluster`, and then again without the flag.
-fn goes_on_alone(cluster: &mut Cluster, number: Tag) {
+/// Restarts the stopped node `number` with `--force-new-cluster`, and then again without the flag.
+/// The node must have the value `1` for the key `a`.
+fn assert_recovers_alone(cluster: &mut Cluster, number: Tag) {
     cluster.adjust = |config| config.force_new_cluster = true;
     cluster.try_start(number).expect("it starts alone");
     let node = cluster.nodes[&number].clone();
@@ -359,9 +360,9 @@ fn goes_on_alone(cluster: &mut Cluster, number: Tag) {
 }
 
 #[test]
-fn small_writes_share_flushes_and_outlast_a_crash_without_one() {
+fn small_writes_share_flushes_and_survive_a_crash_before_a_flush() {
     let mut cluster = Cluster::with(1, |it| it.small_flush_spacing = Duration::from_secs(3));
-    let only = cluster.only_leader();
+    let only = cluster.wait_for_leader();
     let flushes_for = |puts: usize, size: usize| {
         let flushes = || cluster.nodes[&only].meters().backend_commit.histogram().count;
         let before = flushes();
@@ -378,7 +379,7 @@ fn small_writes_share_flushes_and_outlast_a_crash_without_one() {
     assert_eq!(flushes_for(1, 700), 0);
     cluster.kill(only);
     cluster.start(only);
-    cluster.only_leader();
+    cluster.wait_for_leader();
     let found = cluster.nodes[&only].range(&INTERNAL, get("a")).on(&cluster).expect("a range");
     assert_eq!(found.kvs[0].version, 129);
 }

@@ -1,4 +1,4 @@
-//! Measures the room for a log that is kept for lagging members.
+//! Measures the disk space available for retaining log entries for lagging members.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,10 +8,10 @@ use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::node::config::NodeConfig;
 use crate::node::handles::Handles;
 use crate::platform::Disk;
-use crate::raft::LogRoom;
+use crate::raft::LogSpace;
 use crate::raft::storage::log::LOG_END_FILE;
 
-pub(in crate::node) struct LogRoomGauge {
+pub(in crate::node) struct LogSpaceGauge {
     backend: Arc<Backend>,
     disk: Arc<dyn Disk>,
     config: Arc<NodeConfig>,
@@ -19,19 +19,20 @@ pub(in crate::node) struct LogRoomGauge {
     disk_bytes: AtomicU64,
 }
 
-impl LogRoomGauge {
-    pub(in crate::node) fn new(handles: &Handles) -> LogRoomGauge {
+impl LogSpaceGauge {
+    pub(in crate::node) fn new(handles: &Handles) -> LogSpaceGauge {
         let backend = handles.state.backend.clone();
         let (disk, config) = (handles.platform.disk(), handles.config.clone());
-        LogRoomGauge { disk_bytes: backend.disk_bytes().into(), backend, disk, config }
+        LogSpaceGauge { disk_bytes: backend.disk_bytes().into(), backend, disk, config }
     }
 
-    /// `None` if the log is not kept for lagging members, or the free space is unknown.
+    /// Measures the space available to the log. `None` if the log is not retained for lagging
+    /// members, or the free space is unknown.
     ///
-    /// The database must be able to reach its quota, and to be defragmented. As it grows, so does
-    /// the reserve, and the log is purged. A separate volume for the log gets the same reserve,
-    /// because two file systems can share one pool.
-    pub(in crate::node) fn measure(&self) -> Option<LogRoom> {
+    /// Space is reserved for the database to reach its quota and to be defragmented. As the
+    /// database grows, so does the reserve, and the log is purged. A separate volume for the log
+    /// gets the same reserve, because two file systems can share one pool.
+    pub(in crate::node) fn measure(&self) -> Option<LogSpace> {
         if !self.config.keeps_log_for_lagging {
             return None;
         }
@@ -42,9 +43,9 @@ impl LogRoomGauge {
             quota.saturating_sub(self.backend.size().min(disk_bytes))
         });
         let has_grown = self.disk_bytes.swap(disk_bytes, Ordering::Relaxed) < disk_bytes;
-        // Files above twice the quota raise the alarm.
+        // The NOSPACE alarm is raised when the files exceed twice the quota.
         let is_near_alarm = quota.is_some_and(|quota| disk_bytes / 7 > quota / 4);
-        Some(LogRoom {
+        Some(LogSpace {
             free,
             reserve: growth.saturating_add(in_use),
             snapshot: in_use,

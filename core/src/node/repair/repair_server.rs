@@ -1,10 +1,11 @@
-//! The healthy side of a repair: sends values and states to the member that asks for them.
+//! The healthy side of a repair: serves values and whole states to a member that is repairing
+//! itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ANSWER_TIME, values};
+use super::{FETCH_TIMEOUT, values};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{FetchState, FetchValues, FetchedState, FetchedValues};
 use crate::api::etcdserverpb::{AlarmRequest, AlarmType};
@@ -12,72 +13,77 @@ use crate::backend::{Backend, BackendView, Chunks};
 use crate::cluster::Alarms;
 use crate::error::{Code, Error, Fatal};
 use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
-use crate::node::failure::storage::Healing;
+use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::leader::proposals::Propose;
 use crate::platform::{in_steps, on_worker};
-use crate::raft::StateMachineShared;
+use crate::raft::StateMachineContext;
 use crate::raft::storage::snapshot::view_applied;
 use crate::sync::Mutex;
 
-pub(in crate::node) struct Source {
-    pub healing: Arc<Healing>,
+pub(in crate::node) struct RepairServer {
+    pub failure_policy: Arc<StorageFailurePolicy>,
     pub backend: Arc<Backend>,
     pub alarms: Arc<Alarms>,
-    /// Has the applied index and the backend's worker.
-    pub shared: Arc<StateMachineShared>,
+    /// Provides the applied index and the backend's worker.
+    pub shared: Arc<StateMachineContext>,
     pub chunk_bytes: usize,
-    pub transfers: Arc<Transfers>,
+    pub transfers: Arc<StateTransfers>,
 }
 
-/// At most one transfer for each member. Only the backend's worker locks this for long.
+/// The state transfers in progress, at most one per member. Only the backend's worker holds the
+/// lock for long.
 #[derive(Default)]
-pub(in crate::node) struct Transfers(Mutex<BTreeMap<u64, Transfer>>);
+pub(in crate::node) struct StateTransfers(Mutex<BTreeMap<u64, StateTransfer>>);
 
-struct Transfer {
+struct StateTransfer {
     id: u64,
-    /// `None` after the last chunk.
+    /// The view being sent and its remaining chunks; `None` after the last chunk.
     state: Option<(BackendView, Chunks)>,
-    /// The number of responses that were made, and the last of them, for a repeated request.
-    made: u64,
-    last: FetchedState,
-    /// The chunks that were read for the next response.
-    read: Vec<u8>,
-    asked_at: Duration,
+    /// The number of responses built so far, and the last one, which is kept for a retried request.
+    response_count: u64,
+    last_response: FetchedState,
+    /// The chunks buffered for the next response.
+    buffer: Vec<u8>,
+    requested_at: Duration,
 }
 
-impl Transfer {
-    /// Reads at most one chunk for the response `number`, which ends after about `bytes`. Returns
-    /// `None` if it needs further chunks, and `Some(None)` if the transfer has ended.
+impl StateTransfer {
+    /// Reads at most one chunk for response `number`, whose target size is `bytes`. Returns `None`
+    /// if more chunks are needed, and `Some(None)` if the transfer is no longer valid.
     fn step(&mut self, number: u64, bytes: u64) -> Result<Option<Option<FetchedState>>, Fatal> {
-        if number == self.made
+        if number == self.response_count
             && let Some((view, mut chunks)) = self.state.take()
         {
             let data = match chunks.next().transpose() {
                 Err(_) if view.is_revoked() => return Ok(Some(None)),
                 data => data?.unwrap_or_default(),
             };
-            self.read.extend_from_slice(&data);
-            self.state = (!self.read.is_empty()).then_some((view, chunks));
-            if !data.is_empty() && (self.read.len() as u64) < bytes {
+            self.buffer.extend_from_slice(&data);
+            self.state = (!self.buffer.is_empty()).then_some((view, chunks));
+            if !data.is_empty() && (self.buffer.len() as u64) < bytes {
                 return Ok(None);
             }
-            self.last.data = std::mem::take(&mut self.read).into();
-            self.made += 1;
+            self.last_response.data = std::mem::take(&mut self.buffer).into();
+            self.response_count += 1;
         }
-        Ok(Some((self.made.checked_sub(1) == Some(number)).then(|| self.last.clone())))
+        Ok(Some(
+            (self.response_count.checked_sub(1) == Some(number))
+                .then(|| self.last_response.clone()),
+        ))
     }
 }
 
-impl Source {
+impl RepairServer {
     pub(in crate::node) async fn serve_values(
         &self,
         from: u64,
         request: FetchValues,
     ) -> Result<FetchedValues, Error> {
-        self.healing.members.get(from).ok_or(Error::MemberNotFound)?;
-        let (backend, healing) = (self.backend.clone(), self.healing.clone());
-        let read =
-            move || Ok(values::serve(&backend, &request, &|fatal| _ = healing.report(fatal)));
+        self.failure_policy.members.get(from).ok_or(Error::MemberNotFound)?;
+        let (backend, failure_policy) = (self.backend.clone(), self.failure_policy.clone());
+        let read = move || {
+            Ok(values::serve(&backend, &request, &|fatal| _ = failure_policy.report(fatal)))
+        };
         self.on_worker(read).await
     }
 
@@ -87,7 +93,7 @@ impl Source {
         request: FetchState,
         proposer: &dyn Propose,
     ) -> Result<FetchedState, Error> {
-        self.healing.members.get(from).ok_or(Error::MemberNotFound)?;
+        self.failure_policy.members.get(from).ok_or(Error::MemberNotFound)?;
         if request.chunk == 0 {
             self.begin_transfer(from, request, proposer).await?;
         }
@@ -96,13 +102,13 @@ impl Source {
         let bytes = request.bytes.min(SNAPSHOT_WINDOW_CHUNKS * self.chunk_bytes as u64);
         let read = move || match transfers.0.lock().get_mut(&from) {
             Some(transfer) if transfer.id == request.transfer => {
-                transfer.asked_at = now;
+                transfer.requested_at = now;
                 transfer.step(request.chunk, bytes)
             }
             _ => Ok(Some(None)),
         };
         let chunk = in_steps(&self.shared.worker, read).await;
-        let chunk = chunk.map_err(|fatal| self.healing.report(fatal))?;
+        let chunk = chunk.map_err(|fatal| self.failure_policy.report(fatal))?;
         chunk.ok_or_else(|| unavailable("it has ended the transfer"))
     }
 
@@ -112,7 +118,7 @@ impl Source {
         request: FetchState,
         proposer: &dyn Propose,
     ) -> Result<(), Error> {
-        // This member may be the one whose state differs.
+        // This member may be the one that has diverged.
         if self.alarms.is_raised(AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }
@@ -125,22 +131,29 @@ impl Source {
         let backend = self.backend.clone();
         let transfers = self.transfers.clone();
         let chunk_bytes = self.chunk_bytes;
-        let asked_at = self.shared.clock.now();
+        let requested_at = self.shared.clock.now();
         let begin = move || {
             backend.flush()?;
             let (view, id) = (backend.client_view(), request.transfer);
-            let last = FetchedState {
+            let last_response = FetchedState {
                 applied: view_applied(&view)?.0.map(Into::into),
                 ..Default::default()
             };
-            let applied = last.applied.map_or(0, |entry| entry.index);
+            let applied = last_response.applied.map_or(0, |entry| entry.index);
             assert!(applied >= least_applied, "the state has the barrier, or joins the kept log");
             let state = Some((view.clone(), view.chunks_for(Vec::new(), chunk_bytes)));
             let mut transfers = transfers.0.lock();
             if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
                 transfers.insert(
                     from,
-                    Transfer { id, state, made: 0, last, read: Vec::new(), asked_at },
+                    StateTransfer {
+                        id,
+                        state,
+                        response_count: 0,
+                        last_response,
+                        buffer: Vec::new(),
+                        requested_at,
+                    },
                 );
             }
             Ok(())
@@ -152,13 +165,14 @@ impl Source {
         &self,
         job: impl FnOnce() -> Result<T, Fatal> + Send + 'static,
     ) -> Result<T, Error> {
-        on_worker(&self.shared.worker, job).await.map_err(|fatal| self.healing.report(fatal))
+        on_worker(&self.shared.worker, job).await.map_err(|fatal| self.failure_policy.report(fatal))
     }
 
-    /// Frees the views of members that no longer ask.
+    /// Drops the transfers that peers have abandoned, which releases their backend views.
     pub(in crate::node) fn discard_abandoned(&self) {
-        let is_abandoned =
-            |_: &u64, it: &mut Transfer| self.shared.clock.since(it.asked_at) > ANSWER_TIME * 2;
+        let is_abandoned = |_: &u64, it: &mut StateTransfer| {
+            self.shared.clock.since(it.requested_at) > FETCH_TIMEOUT * 2
+        };
         let Some(mut transfers) = self.transfers.0.try_lock() else { return };
         for abandoned in transfers.extract_if(.., is_abandoned) {
             self.shared.worker.submit(Box::new(move || drop(abandoned)));
@@ -166,8 +180,8 @@ impl Source {
     }
 }
 
-/// Commits and applies an entry that changes nothing; [`Repair`](super::Repair) explains why.
-/// Leaders of all releases know the command, which lists the alarms.
+/// Commits and applies a barrier entry that changes nothing; [`Repair`](super::Repair) explains
+/// why. Leaders of all releases support the command, which lists the alarms.
 async fn commit_barrier(proposer: &dyn Propose) -> Result<(), Error> {
     let barrier = CommandRequest::Alarm(AlarmRequest::default());
     if proposer.propose_if_led(barrier).await.is_err() {
