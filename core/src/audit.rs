@@ -1,8 +1,9 @@
-//! Reports each command that this member proposes to its host, with the outcome.
+//! Audit hook: reports each command that this member proposes, and its outcome, to the host.
 //!
-//! The report is made where the command is proposed, because only that place sees all of them: also
-//! the transactions inside locks and elections, and those whose client has gone. Nothing here is
-//! replicated, and a forwarded command is reported only by the member that has received it.
+//! Commands are reported where they are proposed, because only that code sees all of them,
+//! including the transactions inside locks and elections and those whose client has disconnected.
+//! Audit records are not replicated. A forwarded command is reported only by the member that
+//! received it from the client.
 
 use bytes::Bytes;
 
@@ -10,23 +11,26 @@ use crate::apply::{Outcome, Reply};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
 
-/// The host provides one with each client's credentials, and one for the cluster's own commands.
+/// Receives audit records. The host provides an auditor with each client's credentials, and one for
+/// the cluster's internal commands.
 pub trait Auditor: Send + Sync {
-    /// `command` is an encoded `Command`, with values and password hashes. This must not block.
-    fn record(&self, who: &Identity, command: &Bytes, verdict: Verdict<'_>);
+    /// Records the outcome of a command. `command` is an encoded `Command`, including values and
+    /// password hashes. Must not block.
+    fn record(&self, who: &Identity, command: &Bytes, verdict: AuditVerdict<'_>);
 }
 
-/// What this member knows about a command.
+/// The outcome of a command, as far as this member knows it.
 #[derive(Clone, Copy)]
-pub enum Verdict<'a> {
+pub enum AuditVerdict<'a> {
     Applied(&'a Reply),
-    /// It has changed nothing, and never will.
+    /// The command changed nothing and will never be applied.
     Rejected(&'a Error),
-    /// It may be applied, now or later. There is no error if the caller has stopped waiting.
+    /// The command may have been applied, or may be applied later. The error is `None` if the
+    /// caller stopped waiting.
     Unknown(Option<&'a Error>),
 }
 
-/// Reports an unknown outcome if it is dropped before [`PendingAudit::finish`].
+/// A drop guard that reports an unknown outcome unless [`PendingAudit::finish`] is called.
 pub(crate) struct PendingAudit<'a> {
     auditor: &'a dyn Auditor,
     who: &'a Identity,
@@ -38,17 +42,19 @@ impl<'a> PendingAudit<'a> {
         PendingAudit { auditor, who, command: Some(command.clone()) }
     }
 
-    /// `is_in_no_log` tells that no leader has accepted the command.
-    pub(crate) fn finish(mut self, outcome: &Outcome, is_in_no_log: bool) {
+    /// Reports the command's outcome. `never_appended` means that no leader accepted the command.
+    pub(crate) fn finish(mut self, outcome: &Outcome, never_appended: bool) {
         let verdict = match outcome {
-            Ok(reply) => Verdict::Applied(reply),
-            Err(error) if is_in_no_log || !may_have_been_applied(error) => Verdict::Rejected(error),
-            Err(error) => Verdict::Unknown(Some(error)),
+            Ok(reply) => AuditVerdict::Applied(reply),
+            Err(error) if never_appended || !may_have_been_applied(error) => {
+                AuditVerdict::Rejected(error)
+            }
+            Err(error) => AuditVerdict::Unknown(Some(error)),
         };
         self.report(verdict);
     }
 
-    fn report(&mut self, verdict: Verdict<'_>) {
+    fn report(&mut self, verdict: AuditVerdict<'_>) {
         if let Some(command) = self.command.take() {
             self.auditor.record(self.who, &command, verdict);
         }
@@ -57,11 +63,12 @@ impl<'a> PendingAudit<'a> {
 
 impl Drop for PendingAudit<'_> {
     fn drop(&mut self) {
-        self.report(Verdict::Unknown(None));
+        self.report(AuditVerdict::Unknown(None));
     }
 }
 
-/// In doubt this is true, because a write must never be reported as rejected.
+/// Whether a command that failed with `error` may still take effect. Errs on the side of true,
+/// because an applied write must never be reported as rejected.
 fn may_have_been_applied(error: &Error) -> bool {
     use Code::{Canceled, DeadlineExceeded, Internal, Unavailable, Unknown};
     matches!(error.code(), Canceled | DeadlineExceeded | Internal | Unavailable | Unknown)

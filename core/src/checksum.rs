@@ -1,6 +1,6 @@
 //! CRC-32C of pages and values, and SHA-256 of snapshots, with the fastest code for each target.
 
-/// `crc-fast` has no vector code for WebAssembly.
+/// WebAssembly uses `crc32c`, because `crc-fast` has no SIMD implementation for it.
 #[cfg(target_family = "wasm")]
 pub(crate) use crc32c::crc32c as checksum;
 
@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256 as Context};
 /// The CRC-32C of `bytes`.
 #[cfg(not(target_family = "wasm"))]
 pub(crate) fn checksum(bytes: &[u8]) -> u32 {
-    // Without these instructions, `crc-fast` takes half as long again for some kilobytes.
+    // Without AVX-512, `crc-fast` is 50% slower on inputs of a few kilobytes.
     #[cfg(target_arch = "x86_64")]
     if !is_x86_feature_detected!("avx512vl") {
         return crc32c::crc32c(bytes);
@@ -20,9 +20,9 @@ pub(crate) fn checksum(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// A SHA-256 that is being computed.
+/// An incremental SHA-256 hasher.
 ///
-/// On processors without SHA instructions, AWS-LC uses vector instructions, and `sha2` does not.
+/// On CPUs without SHA instructions, AWS-LC uses SIMD instructions, whereas `sha2` does not.
 pub struct Sha256(Context);
 
 impl Default for Sha256 {
@@ -40,7 +40,7 @@ impl Sha256 {
         self.0.update(bytes);
     }
 
-    /// The 32 bytes of the hash.
+    /// Returns the 32-byte digest.
     pub fn finish(self) -> Vec<u8> {
         #[cfg(feature = "aws-lc")]
         let hash = self.0.finish();
@@ -53,7 +53,7 @@ impl Sha256 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn it_is_castagnolis_crc() {
+    fn checksum_is_crc32c() {
         assert_eq!(super::checksum(b"123456789"), 0xe306_9283);
     }
 }

@@ -1,4 +1,5 @@
-//! What a member has done by itself, for its log, its metrics and the console.
+//! The journal of a member's automatic actions, such as self-healing, for its log, its metrics and
+//! the console.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ use crate::sync::Mutex;
 use crate::trace::{Event, Note};
 
 /// How many entries of each action are kept, so that frequent ones do not displace rare ones.
-const KEPT: usize = 3;
+const MAX_ENTRIES_PER_ACTION: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -39,7 +40,7 @@ impl Action {
         ]
     };
 
-    /// The value of `action` in the log and the metrics.
+    /// The value of the `action` log field and metric label.
     pub fn name(self) -> &'static str {
         match self {
             Action::Scrub => "scrub",
@@ -54,7 +55,7 @@ impl Action {
         }
     }
 
-    pub fn follows_damage(self) -> bool {
+    pub fn is_corruption_recovery(self) -> bool {
         use Action::*;
         matches!(self, Restart | RepairValues | RepairDatabase | RepairLog)
     }
@@ -64,20 +65,20 @@ impl Action {
 pub struct Entry {
     pub action: Action,
     pub unix_millis: u64,
-    /// A sentence without its subject, which is the member. It names no key, user or file.
+    /// Describes the action in a sentence whose implied subject is the member. Contains no key,
+    /// user or file names.
     pub text: String,
-    /// The corruption that made it necessary. It may name files.
+    /// The corruption that triggered the action, if any. May contain file names.
     pub cause: Option<String>,
 }
 
-/// The journal of one process.
+/// The automatic actions of this process: their counts and most recent entries.
 #[derive(Default)]
 pub struct Journal {
     /// For each action: its count, and its latest entries.
     actions: Mutex<[(u64, VecDeque<Entry>); Action::ALL.len()]>,
-    /// When attempts at a repair began since the last scrub that found nothing, in Unix
-    /// milliseconds.
-    attempts: Mutex<Vec<u64>>,
+    /// Start times of the repair attempts since the last clean scrub, in Unix milliseconds.
+    repair_attempts: Mutex<Vec<u64>>,
 }
 
 impl Journal {
@@ -85,7 +86,7 @@ impl Journal {
         self.actions.lock()[action as usize].0
     }
 
-    /// The newest first.
+    /// Returns the retained entries of all actions, newest first.
     pub fn latest(&self) -> Vec<Entry> {
         let mut all: Vec<_> =
             self.actions.lock().iter().flat_map(|(_, kept)| kept.clone()).collect();
@@ -97,7 +98,7 @@ impl Journal {
 /// Counts an attempt to repair the log or the database. Returns false if the disk keeps failing.
 pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
     let (journal, now) = (platform.journal(), platform.unix_millis());
-    let mut attempts = journal.attempts.lock();
+    let mut attempts = journal.repair_attempts.lock();
     attempts.retain(|at| now.abs_diff(*at) < 3_600_000);
     attempts.push(now);
     if attempts.len() > MAX_REPAIR_ATTEMPTS {
@@ -111,25 +112,25 @@ pub fn record(platform: &dyn Platform, action: Action, text: String) {
     add(platform, action, text, None);
 }
 
-/// As [`record`], for an action that `cause` made necessary.
+/// Like [`record`], for an action that was triggered by the corruption described in `cause`.
 pub(crate) fn record_repair(platform: &dyn Platform, action: Action, text: String, cause: String) {
     add(platform, action, text, Some(cause));
 }
 
 fn add(platform: &dyn Platform, action: Action, text: String, cause: Option<String>) {
     let line = cause.as_ref().map_or_else(|| text.clone(), |it| format!("{text} because {it}"));
-    match action.follows_damage() {
+    match action.is_corruption_recovery() {
         true => crate::log!(warn, action = action.name(), "self-healing: {line}"),
         false if action == Action::Backup => crate::log!(info, "backup: {line}"),
         false => crate::log!(info, action = action.name(), "self-healing: {line}"),
     }
     let (journal, unix_millis) = (platform.journal(), platform.unix_millis());
     if action == Action::Scrub {
-        journal.attempts.lock().clear();
+        journal.repair_attempts.lock().clear();
     }
     platform.trace().emit(|| Event::Note(Note::SelfHealing { text: line }));
     let (count, kept) = &mut journal.actions.lock()[action as usize];
     *count += 1;
     kept.push_front(Entry { action, unix_millis, text, cause });
-    kept.truncate(KEPT);
+    kept.truncate(MAX_ENTRIES_PER_ACTION);
 }

@@ -1,4 +1,4 @@
-//! Ranges of keys as requests name them, and sets of them.
+//! Key ranges as requests specify them, and sets of key ranges.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,26 +6,26 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-/// The keys that `key` and `range_end` of a request mean (KV-01). `K` is a key, borrowed from the
-/// request or owned.
+/// The keys that a request's `key` and `range_end` select (KV-01). `K` is the key type, borrowed
+/// from the request or owned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyRange<K> {
     /// `range_end` is empty: only this key.
     Key(K),
-    /// From the first key to before the second; empty if they are not in order.
+    /// The half-open range from the first key to the second; empty if they are not in order.
     Between(K, K),
     /// `range_end` is one zero byte: all keys from this one on.
     From(K),
 }
 
-/// The bounds of a range in a map.
+/// The bounds of a key range, as `BTreeMap::range` takes them.
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// The keys from the first one to before the second, or to the end if there is none.
+/// A half-open key interval `(start, end)`. An end of `None` means unbounded.
 pub type Interval = (Bytes, Option<Bytes>);
 
-/// Returns the first key of a sorted collection from the given key on.
-pub type FirstKeyFrom<'a> = dyn Fn(&[u8]) -> Option<Bytes> + 'a;
+/// A seek function: returns the first key of a sorted collection at or after the given key.
+pub type SeekFn<'a> = dyn Fn(&[u8]) -> Option<Bytes> + 'a;
 
 /// The keys that are in both intervals, if there are any.
 pub fn intersection(one: &Interval, other: &Interval) -> Option<Interval> {
@@ -43,12 +43,12 @@ impl<K: AsRef<[u8]>> KeyRange<K> {
         }
     }
 
-    /// Whether it may have a key in common with `interval`.
-    pub fn touches(&self, (least, end): &Interval) -> bool {
+    /// Whether this range may overlap `interval`.
+    pub fn may_overlap(&self, (start, end): &Interval) -> bool {
         let (KeyRange::Key(first) | KeyRange::Between(first, _) | KeyRange::From(first)) = self;
         let reaches = match self {
-            KeyRange::Key(key) => key.as_ref() >= &least[..],
-            KeyRange::Between(_, before) => before.as_ref() > &least[..],
+            KeyRange::Key(key) => key.as_ref() >= &start[..],
+            KeyRange::Between(_, before) => before.as_ref() > &start[..],
             KeyRange::From(_) => true,
         };
         reaches && end.as_ref().is_none_or(|end| first.as_ref() < &end[..])
@@ -64,7 +64,7 @@ impl<K: AsRef<[u8]>> KeyRange<K> {
 }
 
 impl<'a> KeyRange<&'a [u8]> {
-    pub fn of_interval((from, end): &'a Interval) -> KeyRange<&'a [u8]> {
+    pub fn from_interval((from, end): &'a Interval) -> KeyRange<&'a [u8]> {
         end.as_ref().map_or(KeyRange::From(from), |end| KeyRange::Between(from, end))
     }
 
@@ -76,11 +76,11 @@ impl<'a> KeyRange<&'a [u8]> {
         }
     }
 
-    /// The bounds of the part after `after`; `None` if that is empty.
+    /// The bounds of the part of this range after the key `after`; `None` if that part is empty.
     pub(crate) fn bounds(&self, after: Option<&'a [u8]>) -> Option<Bounds<'a>> {
         let from = |key| after.map_or(Bound::Included(key), Bound::Excluded);
         match *self {
-            // A map's range panics if the start is behind the end.
+            // `BTreeMap::range` panics if the start is greater than the end.
             KeyRange::Key(key) => {
                 after.is_none().then_some((Bound::Included(key), Bound::Included(key)))
             }
@@ -96,16 +96,16 @@ impl<'a> KeyRange<&'a [u8]> {
 /// ranges a client names. `K` is a key, borrowed from a request or owned.
 #[derive(Debug)]
 pub struct KeySet<K> {
-    /// The end of each range by its start.
-    ranges: BTreeMap<K, End<K>>,
+    /// Maps each range's start to its end.
+    ranges: BTreeMap<K, RangeEnd<K>>,
     keys: BTreeSet<K>,
 }
 
 /// The end of a range, exclusive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum End<K> {
+enum RangeEnd<K> {
     Before(K),
-    Never,
+    Unbounded,
 }
 
 impl<K: Ord> Default for KeySet<K> {
@@ -120,23 +120,26 @@ impl<'a> KeySet<&'a [u8]> {
             KeyRange::Key(key) => {
                 self.keys.insert(key);
             }
-            KeyRange::Between(from, end) if from < end => self.join(from, End::Before(end)),
+            KeyRange::Between(from, end) if from < end => {
+                self.insert_merged(from, RangeEnd::Before(end))
+            }
             KeyRange::Between(..) => {}
-            KeyRange::From(from) => self.join(from, End::Never),
+            KeyRange::From(from) => self.insert_merged(from, RangeEnd::Unbounded),
         }
     }
 }
 
 impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
-    /// Adds the keys from `from` to before `end`, which must be greater, or to the last key.
+    /// Adds the half-open interval `from..end`. `end` must be greater than `from`, or `None` for an
+    /// unbounded interval.
     pub fn insert_interval(&mut self, from: K, end: Option<K>) {
-        self.join(from, end.map_or(End::Never, End::Before));
+        self.insert_merged(from, end.map_or(RangeEnd::Unbounded, RangeEnd::Before));
     }
 
-    /// Adds a range, and merges it with those that touch it.
-    fn join(&mut self, mut from: K, mut end: End<K>) {
+    /// Adds a range, merging it with overlapping and adjacent ranges.
+    fn insert_merged(&mut self, mut from: K, mut end: RangeEnd<K>) {
         while let Some((other, other_end)) = self.last_range_up_to(&end) {
-            if other_end < End::Before(from.clone()) {
+            if other_end < RangeEnd::Before(from.clone()) {
                 break;
             }
             self.ranges.remove(other.borrow());
@@ -147,10 +150,10 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
     }
 
     /// The last range that starts at `end` or before.
-    fn last_range_up_to(&self, end: &End<K>) -> Option<(K, End<K>)> {
+    fn last_range_up_to(&self, end: &RangeEnd<K>) -> Option<(K, RangeEnd<K>)> {
         let last = match end {
-            End::Before(key) => Bound::Included(key.borrow()),
-            End::Never => Bound::Unbounded,
+            RangeEnd::Before(key) => Bound::Included(key.borrow()),
+            RangeEnd::Unbounded => Bound::Unbounded,
         };
         let mut up_to = self.ranges.range::<[u8], _>((Bound::Unbounded, last));
         up_to.next_back().map(|(from, end)| (from.clone(), end.clone()))
@@ -160,40 +163,40 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
     pub fn extend(&mut self, other: KeySet<K>) {
         self.keys.extend(other.keys);
         for (from, end) in other.ranges {
-            self.join(from, end);
+            self.insert_merged(from, end);
         }
     }
 
     /// The start and the end of each range, in order. Single keys are left out.
     pub fn intervals(&self) -> impl Iterator<Item = (&K, Option<&K>)> {
         self.ranges.iter().map(|(from, end)| match end {
-            End::Before(end) => (from, Some(end)),
-            End::Never => (from, None),
+            RangeEnd::Before(end) => (from, Some(end)),
+            RangeEnd::Unbounded => (from, None),
         })
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.range_with(key).is_some() || self.keys.contains(key)
+        self.range_containing(key).is_some() || self.keys.contains(key)
     }
 
-    /// Whether the ranges contain all keys of a sorted collection. `first_from` is called at most
-    /// once for each gap between the ranges.
-    pub fn contains_all(&self, first_from: &FirstKeyFrom<'_>) -> bool {
+    /// Whether the ranges contain all keys of a sorted collection. The seek function
+    /// `first_id_from` is called at most once per gap between the ranges.
+    pub fn contains_all(&self, first_from: &SeekFn<'_>) -> bool {
         let mut gap: &[u8] = &[];
         while let Some(key) = first_from(gap) {
-            match self.range_with(&key) {
+            match self.range_containing(&key) {
                 None => return false,
-                Some((_, End::Never)) => break,
-                Some((_, End::Before(end))) => gap = end.borrow(),
+                Some((_, RangeEnd::Unbounded)) => break,
+                Some((_, RangeEnd::Before(end))) => gap = end.borrow(),
             }
         }
         true
     }
 
     /// The range that contains `key`.
-    fn range_with(&self, key: &[u8]) -> Option<(&K, &End<K>)> {
+    fn range_containing(&self, key: &[u8]) -> Option<(&K, &RangeEnd<K>)> {
         let mut up_to = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
-        up_to.next_back().filter(|(_, end)| end.is_behind(key))
+        up_to.next_back().filter(|(_, end)| end.is_after(key))
     }
 
     /// Whether one range of the set covers all possible keys of `range`; single keys in the set do
@@ -201,26 +204,28 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
     pub fn covers(&self, range: &KeyRange<&[u8]>) -> bool {
         match *range {
             KeyRange::Key(key) => self.contains(key),
-            KeyRange::Between(from, before) => self.range_with(from).is_some_and(|(start, end)| {
-                start.borrow() < before && (end.is_behind(before) || end.is_at(before))
-            }),
+            KeyRange::Between(from, before) => {
+                self.range_containing(from).is_some_and(|(start, end)| {
+                    start.borrow() < before && (end.is_after(before) || end.is_at(before))
+                })
+            }
             KeyRange::From(from) => {
-                self.range_with(from).is_some_and(|(_, end)| *end == End::Never)
+                self.range_containing(from).is_some_and(|(_, end)| *end == RangeEnd::Unbounded)
             }
         }
     }
 }
 
-impl<K: Borrow<[u8]>> End<K> {
-    fn is_behind(&self, key: &[u8]) -> bool {
+impl<K: Borrow<[u8]>> RangeEnd<K> {
+    fn is_after(&self, key: &[u8]) -> bool {
         match self {
-            End::Before(end) => end.borrow() > key,
-            End::Never => true,
+            RangeEnd::Before(end) => end.borrow() > key,
+            RangeEnd::Unbounded => true,
         }
     }
 
     fn is_at(&self, key: &[u8]) -> bool {
-        matches!(self, End::Before(end) if end.borrow() == key)
+        matches!(self, RangeEnd::Before(end) if end.borrow() == key)
     }
 }
 
@@ -249,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn seeking_into_the_gaps_finds_what_a_check_of_each_key_finds() {
+    fn contains_all_agrees_with_checking_each_key() {
         let ranges = all_ranges().into_iter().filter(|range| !matches!(range, KeyRange::Key(_)));
         let ranges = Vec::from_iter(ranges);
         for (first, second) in ranges.iter().flat_map(|it| ranges.iter().map(move |to| (it, to))) {
@@ -257,7 +262,8 @@ mod tests {
             set.insert(*first);
             set.insert(*second);
             for chosen in 0..1 << KEYS.len() {
-                let keys = KEYS.iter().enumerate().filter(|(place, _)| chosen >> place & 1 == 1);
+                let keys =
+                    KEYS.iter().enumerate().filter(|(position, _)| chosen >> position & 1 == 1);
                 let keys = Vec::from_iter(keys.map(|(_, key)| Bytes::from(*key)));
                 let seeks = std::cell::Cell::new(0);
                 let first_from = |from: &[u8]| {

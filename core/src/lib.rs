@@ -1,4 +1,4 @@
-//! Coracle's store: etcd's API over Raft and MVCC, with no platform in it.
+//! Coracle's store: etcd's API on top of Raft and MVCC, with no platform-specific code.
 //!
 //! `ARCHITECTURE.md` has a map of the modules, and follows a put through them.
 //!
@@ -8,8 +8,8 @@
 //! twice, even for reading: a writer that arrives in between would block the second read.
 //!
 //! 1. `Backend::writing`, the Raft log's `Shared::writer`, `LongResponse::unsent`,
-//!    `Comparison::state`, `IncomingSnapshot::0`, `Transfers::0`, `Context::answered`,
-//!    `Consensus::leader_ended`
+//!    `DivergenceDetector::state`, `IncomingSnapshot::0`, `StateTransfers::0`,
+//!    `Context::log_end_reported`, `Consensus::leader_exited`
 //! 2. `Backend::batch`, `Backend::numbering`, the Raft log's `Shared::state`
 //! 3. `Store::writer`
 //! 4. `Store::compaction`
@@ -23,19 +23,19 @@
 //! Entries are applied under `Backend::batch`, so applying must not flush, or call anything
 //! else that takes `Backend::writing`, such as `Backend::view`.
 //!
-//! The host's disk, clocks, random numbers and log, `Worker::submit`, trace listeners and
-//! wakers may be called under any lock. They may have locks of their own, but must not call
+//! The host's disk, clocks, random number generator and logger, `Worker::submit`, trace listeners
+//! and wakers may be called under any lock. They may have locks of their own, but must not call
 //! back into the node; a waker only schedules its task.
 //!
-//! `on_fatal`, `on_damage` and `Healing::or_stop` may take `Members::table`, so their callers must
-//! hold no lock of level 6 or 7. The following functions run a closure under a lock, and the
+//! `on_fatal`, `on_corruption` and `Healing::or_stop` may take `Members::table`, so their callers
+//! must hold no lock of level 6 or 7. The following functions run a closure under a lock, and the
 //! order applies to that closure: `Store::replace`, `Store::visit_indexed` and
-//! `Store::write_checkpoint` (level 5), `Store::compact_step_if` (4), `WriteTxn::delete_range`
-//! (3), `Lessor::visit_keys`, `Lessor::every_key` and `Peer::with_contact` (7). The order also
-//! applies to destructors: those of `WatchStream` and `Reservation`, for example, take leaves.
+//! `Store::write_checkpoint` (level 5), `Store::compact_step_if` (4), `WriteTxn::delete_range` (3),
+//! `Lessor::visit_keys`, `Lessor::all_keys` and `Peer::with_contact` (7). The order also applies to
+//! destructors: those of `WatchStream` and `Reservation`, for example, take leaves.
 //!
-//! No guard is held across an `.await`, or while waiting for a worker's job. A guard in the
-//! head of a `match`, `if let` or `for` is also held in its body.
+//! No lock guard is held across an `.await`, or while waiting for a worker's job. Note that a guard
+//! created in the head of a `match`, `if let` or `for` is also held in its body.
 
 #![forbid(unsafe_code)]
 
@@ -53,16 +53,16 @@ pub mod lease;
 pub mod limits;
 pub mod lineage;
 pub mod logging;
-pub mod meters;
+pub mod metrics;
 pub mod mvcc;
 pub mod node;
 mod notify;
 pub mod platform;
 pub mod protocol;
+mod quarantine;
 pub mod quota;
 pub mod raft;
 mod record_file;
-mod set_aside;
 pub mod snapshot;
 pub mod timeline;
 pub mod trace;

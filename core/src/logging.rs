@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use crate::humanize::humanize_duration;
 
-/// A sync of the log that takes longer is logged.
-const SLOW_SYNC: Duration = Duration::from_secs(1);
+/// A WAL fsync that takes longer than this is logged as slow.
+const SLOW_SYNC_THRESHOLD: Duration = Duration::from_secs(1);
 
 thread_local! {
     static CAPTURED: RefCell<Option<Vec<Line>>> = const { RefCell::new(None) };
 }
 
-/// A captured line of the log.
+/// A captured log line.
 pub struct Line {
     pub level: &'static str,
     pub message: String,
     pub fields: Vec<(&'static str, Value)>,
 }
 
-/// The value of a field.
+/// The value of a structured log field.
 pub enum Value {
     Text(String),
     /// A number or a boolean.
@@ -81,7 +81,8 @@ impl<T: Field> Field for Option<T> {
     }
 }
 
-/// Moves one field at a time into the brackets, and then writes the line.
+/// Implementation of `log!` for captured logs: moves one field at a time into the bracketed
+/// accumulator, and then writes the line.
 macro_rules! line_of {
     ($level:ident [$($done:tt)*] $name:tt = %$value:expr, $($rest:tt)+) => {
         $crate::logging::line_of!($level [$($done)*] $name = $value.to_string(), $($rest)+)
@@ -115,16 +116,16 @@ macro_rules! log {
 
 pub(crate) use {line_of, log};
 
-/// Logs a sync of the log if it was slow.
-pub fn report_sync(took: Duration) {
-    if took > SLOW_SYNC {
-        let (took, expected) = (humanize_duration(took), humanize_duration(SLOW_SYNC));
+/// Logs a warning if a WAL fsync was slow.
+pub fn log_slow_sync(took: Duration) {
+    if took > SLOW_SYNC_THRESHOLD {
+        let (took, expected) = (humanize_duration(took), humanize_duration(SLOW_SYNC_THRESHOLD));
         log!(warn, took, expected_duration = expected, "slow fdatasync");
     }
 }
 
-/// Logs that a member does not answer.
-pub fn report_silence(member: u64, error: &dyn Display) {
+/// Logs that a peer does not respond.
+pub fn log_unresponsive_peer(member: u64, error: &dyn Display) {
     log!(
         warn,
         round_tripper_name = "ROUND_TRIPPER_RAFT_MESSAGE",

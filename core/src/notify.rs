@@ -1,4 +1,4 @@
-//! Tells a task that there is work.
+//! A wake-up signal that tells a task that there is work.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,9 +6,9 @@ use std::task::Poll;
 
 use futures_util::task::AtomicWaker;
 
-/// Wakes the one task that waits for it. Notifications while the task is busy are combined into
-/// one. No lock is held while the task is woken: with a channel, a task on the same core would
-/// first have to wait until the sender releases the channel's lock.
+/// Wakes a single waiting task. Notifications that arrive while the task is busy are coalesced. No
+/// lock is held during the wake-up; with a channel, a task on the same CPU core would first have to
+/// wait for the sender to release the channel's lock.
 #[derive(Debug, Default)]
 pub(crate) struct Notify {
     notified: AtomicBool,
@@ -22,10 +22,11 @@ impl Notify {
         }
     }
 
-    /// Waits until there is a notification since the last return.
+    /// Waits for a notification. Returns immediately if one has arrived since the previous call
+    /// returned.
     pub(crate) async fn notified(&self) {
         poll_fn(|cx| {
-            // Registers first, so that a notification in between wakes the task.
+            // Register the waker before checking the flag, so that no wake-up is lost.
             self.waker.register(cx.waker());
             match self.notified.swap(false, Ordering::AcqRel) {
                 true => Poll::Ready(()),
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notifications_before_and_while_it_waits_count_once() {
+    fn notifications_are_coalesced() {
         let notify = Arc::new(Notify::default());
         let mut cx = Context::from_waker(noop_waker_ref());
         notify.notify();
@@ -64,22 +65,22 @@ mod tests {
     #[allow(clippy::disallowed_methods)] // The test needs two threads.
     fn no_notification_from_another_thread_is_missed() {
         const ROUNDS: u32 = 100_000;
-        let (ask, answer) = (Arc::new(Notify::default()), Arc::new(Notify::default()));
-        let (asked, answering) = (ask.clone(), answer.clone());
+        let (ping, pong) = (Arc::new(Notify::default()), Arc::new(Notify::default()));
+        let (other_ping, other_pong) = (ping.clone(), pong.clone());
         let other = std::thread::spawn(move || {
             for _ in 0..ROUNDS {
-                blocking(asked.notified());
-                answering.notify();
+                block_on(other_ping.notified());
+                other_pong.notify();
             }
         });
         for _ in 0..ROUNDS {
-            ask.notify();
-            blocking(answer.notified());
+            ping.notify();
+            block_on(pong.notified());
         }
         other.join().unwrap();
     }
 
-    fn blocking(future: impl Future<Output = ()>) {
+    fn block_on(future: impl Future<Output = ()>) {
         let waker = futures_util::task::waker(Arc::new(Unpark(std::thread::current())));
         let mut cx = Context::from_waker(&waker);
         let mut future = pin!(future);

@@ -1,22 +1,22 @@
 //! The protocol that a cluster uses while its members run different releases of Coracle.
 //!
 //! A protocol covers everything that members write into the log and the state, and send to each
-//! other. Commit 0040950 knows protocol 1. A cluster uses the newest protocol that all of its
-//! members know:
+//! other. Commit 0040950 supports protocol 1. A cluster uses the newest protocol that all of its
+//! members support:
 //!
-//! 1. Each member reports the newest protocol that it knows ([`NEWEST`]) when it answers requests
-//!    for the member table, and when it connects to a peer.
+//! 1. Each member reports the newest protocol that it supports ([`NEWEST`]) when it responds to
+//!    requests for the member table, and when it connects to a peer.
 //! 2. When every member in the table has reported a newer protocol than the cluster uses, the
 //!    leader proposes the command `ProtocolSet`. Members that are down or were never started have
 //!    not reported one.
 //! 3. A member may propose commands that need protocol N after it has applied `ProtocolSet` N
 //!    ([`Protocol::is_at_least`]). In the log, all such commands therefore follow that entry.
 //!
-//! After this entry, members cannot return to an older release. If a member is replaced by an older
-//! release while the protocol changes, it stops at `ProtocolSet`, whose kind or number it does not
-//! know, before it can misread later entries. It also cannot open a state that was written after
-//! the entry, because the protocol determines the format of the backend's file. Its peers refuse
-//! its connection, so that it receives no Raft snapshot.
+//! After this entry, members cannot be downgraded to an older release. If a member is downgraded
+//! while the protocol changes, it stops at `ProtocolSet`, whose kind or number it does not know,
+//! before it can misread later entries. It also cannot open a state that was written after the
+//! entry, because the protocol determines the format of the backend's file. Its peers reject its
+//! connection, so that it receives no Raft snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -26,11 +26,11 @@ use bytes::Bytes;
 use crate::backend::{Backend, Bucket};
 use crate::error::Fatal;
 
-/// The newest protocol that this release knows. CONTRIBUTING.md says when it must increase.
+/// The newest protocol that this release supports. CONTRIBUTING.md says when it must increase.
 pub const NEWEST: u32 = 1;
-/// The protocol of commit 0040950, which does not send a number.
+/// The protocol of commit 0040950, which does not send a protocol number.
 pub const OLDEST: u32 = 1;
-/// This release of Coracle, which members tell each other.
+/// The version of this Coracle release, which members report to each other.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The key in [`Bucket::Cluster`] under which a newer protocol than [`OLDEST`] is stored: 8 bytes,
 /// little-endian.
@@ -40,13 +40,13 @@ pub(crate) const KEY: &[u8] = b"protocol";
 pub struct Protocol {
     backend: Arc<Backend>,
     newest: u32,
-    of_cluster: AtomicU32,
+    cluster_protocol: AtomicU32,
 }
 
 impl Protocol {
-    /// Reads the protocol from `backend`, for a member that knows protocols up to `newest`.
+    /// Reads the protocol from `backend`, for a member that supports protocols up to `newest`.
     pub(crate) fn open(backend: Arc<Backend>, newest: u32) -> Result<Protocol, Fatal> {
-        let protocol = Protocol { backend, newest, of_cluster: AtomicU32::new(OLDEST) };
+        let protocol = Protocol { backend, newest, cluster_protocol: AtomicU32::new(OLDEST) };
         protocol.reload()?;
         Ok(protocol)
     }
@@ -57,34 +57,34 @@ impl Protocol {
         let number = stored.and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)));
         let number = number.map_or(OLDEST, |number| u32::try_from(number).unwrap_or(u32::MAX));
         self.check("the state", number)?;
-        self.of_cluster.store(number, Ordering::Release);
+        self.cluster_protocol.store(number, Ordering::Release);
         Ok(())
     }
 
     /// The protocol that the cluster uses.
     pub fn get(&self) -> u32 {
-        self.of_cluster.load(Ordering::Acquire)
+        self.cluster_protocol.load(Ordering::Acquire)
     }
 
-    /// Whether every member knows protocol `number`, so that commands which need it may be
+    /// Whether every member supports protocol `number`, so that commands which need it may be
     /// proposed.
     pub fn is_at_least(&self, number: u32) -> bool {
         self.get() >= number
     }
 
-    /// The newest protocol that this member knows.
+    /// The newest protocol that this member supports.
     pub fn newest(&self) -> u32 {
         self.newest
     }
 
-    /// Applies `ProtocolSet`. Fails, which stops the member, if it does not know the protocol.
+    /// Applies `ProtocolSet`. Returns a fatal error if this member does not support the protocol.
     pub(crate) fn set(&self, number: u32) -> Result<(), Fatal> {
         self.check("the log", number)?;
-        // Two successive leaders may have proposed the same.
+        // Idempotent, because two successive leaders may propose the same protocol.
         if number > self.get() {
             let stored = Bytes::copy_from_slice(&u64::from(number).to_le_bytes());
             self.backend.put(Bucket::Cluster, Bytes::from_static(KEY), stored);
-            self.of_cluster.store(number, Ordering::Release);
+            self.cluster_protocol.store(number, Ordering::Release);
             crate::log!(
                 info,
                 protocol = number,
@@ -94,10 +94,10 @@ impl Protocol {
         Ok(())
     }
 
-    fn check(&self, place: &str, number: u32) -> Result<(), Fatal> {
+    fn check(&self, source_name: &str, number: u32) -> Result<(), Fatal> {
         match number > self.newest {
             true => Err(Fatal::Newer {
-                file: place.to_owned(),
+                file: source_name.to_owned(),
                 format: number.into(),
                 known: self.newest.into(),
             }),
@@ -106,9 +106,10 @@ impl Protocol {
     }
 }
 
-/// The newest protocol of a member that sent `told`, which is 0 from commit 0040950.
-pub fn newest_of(told: u32) -> u32 {
-    told.max(OLDEST)
+/// The newest protocol that a member supports, given the number that it `reported`. Commit 0040950
+/// reports 0.
+pub fn newest_from_reported(reported: u32) -> u32 {
+    reported.max(OLDEST)
 }
 
 #[cfg(test)]
@@ -135,18 +136,18 @@ mod tests {
     }
 
     #[test]
-    fn a_state_of_a_newer_protocol_is_not_changed() {
+    fn state_with_a_newer_protocol_is_rejected() {
         let disk = disk_of_protocol_2();
-        let Err(refused) = open(&disk) else { panic!("it would be read by halves") };
+        let Err(rejected) = open(&disk) else { panic!("it would be read by halves") };
         assert_eq!(
-            refused.to_string(),
+            rejected.to_string(),
             "db-0000000000000001 was written by a newer release of Coracle (format 3; this one \
              knows 2): start that release again, or restore a snapshot"
         );
     }
 
     #[test]
-    fn a_copy_of_the_state_is_of_the_same_protocol() {
+    fn snapshot_preserves_the_protocol() {
         let disk = MemoryDisk::default();
         let backend = open(&disk).unwrap();
         Protocol::open(backend.clone(), 2).unwrap().set(2).unwrap();

@@ -12,17 +12,17 @@ use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::limits;
 use crate::notify::Notify;
 
-/// How many bytes a lease counts. LEASE-11.
+/// The quota cost of a lease, in bytes. LEASE-11.
 pub const LEASE_COST: u64 = 64;
 
 /// The quota of one member.
 pub struct Quota {
-    /// Negative if there is no quota.
+    /// The quota in bytes; negative if there is no quota.
     bytes: i64,
     /// Notified when an applied entry exceeds the quota.
     pub(crate) exceeded: Notify,
-    /// Whether a client, not a full member, has last raised NOSPACE, as far as this process has
-    /// seen.
+    /// Whether the last `NOSPACE` alarm that this process has seen was raised by a client, rather
+    /// than by a member that exceeded its quota.
     pub(crate) is_alarm_manual: AtomicBool,
 }
 
@@ -36,21 +36,21 @@ impl Quota {
         Quota { bytes, exceeded: Notify::default(), is_alarm_manual: AtomicBool::new(false) }
     }
 
-    /// In bytes; negative if there is no quota.
+    /// The quota in bytes; negative if there is no quota.
     pub fn bytes(&self) -> i64 {
         self.bytes
     }
 
     /// Whether a backend of [`size`](crate::backend::Backend::size) `size` has room for a request
     /// of this `cost`.
-    pub fn admits(&self, size: u64, cost: u64) -> bool {
+    pub fn has_room(&self, size: u64, cost: u64) -> bool {
         cost == 0 || self.bytes < 0 || size + cost < self.bytes.unsigned_abs()
     }
 
-    /// Checks a request that is being applied. Exceeding the quota only notifies, because all
-    /// members must apply the request.
-    pub fn judge_applied(&self, size: u64, request: &Request) {
-        if !self.admits(size, cost(request)) {
+    /// Checks a request that is being applied. Exceeding the quota only notifies `exceeded` and
+    /// does not fail the request, because all members must apply it.
+    pub fn check_applied(&self, size: u64, request: &Request) {
+        if !self.has_room(size, cost(request)) {
             self.exceeded.notify();
         }
     }

@@ -10,19 +10,21 @@ use prost::Message;
 
 use crate::platform::{Disk, File};
 
-const LONGEST: u32 = 1 << 20;
+const MAX_MESSAGE_BYTES: u32 = 1 << 20;
 
-/// `None` if the file is missing or damaged.
+/// Reads the message. Returns `None` if the file is missing or corrupt.
 pub(crate) fn read<M: Message + Default>(disk: &dyn Disk, name: &str) -> Option<M> {
     let (file, mut header) = (disk.open(name, false).ok()?, [[0; 4]; 2]);
     file.read_exact_at(0, header.as_flattened_mut()).ok()?;
-    let [length @ 1..=LONGEST, checksum] = header.map(u32::from_le_bytes) else { return None };
+    let [length @ 1..=MAX_MESSAGE_BYTES, checksum] = header.map(u32::from_le_bytes) else {
+        return None;
+    };
     let mut message = vec![0; length as usize];
     file.read_exact_at(8, &mut message).ok()?;
     M::decode(&message[..]).ok().filter(|_| crc32c::crc32c(&message) == checksum)
 }
 
-/// Writes without a sync.
+/// Writes the message without an fsync.
 pub(crate) fn write(file: &dyn File, message: &impl Message) -> io::Result<()> {
     let message = message.encode_to_vec();
     let header = [message.len() as u32, crc32c::crc32c(&message)].map(u32::to_le_bytes);
@@ -36,8 +38,9 @@ pub(crate) fn store(disk: &dyn Disk, name: &str, message: &impl Message) -> io::
     file.sync()
 }
 
-/// Ignores a full disk: the member must run without the file, so that an operator can make room.
-pub(crate) fn unless_full(written: io::Result<()>) -> io::Result<()> {
+/// Ignores disk-full errors: the member must run without the file, so that an operator can free up
+/// space.
+pub(crate) fn ignore_disk_full(written: io::Result<()>) -> io::Result<()> {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
     match written {
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => Ok(()),

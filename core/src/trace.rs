@@ -1,9 +1,10 @@
-//! Events inside a node that a learner or a checker wants to see.
+//! Trace events: what happens inside a node, for the lessons and the checkers.
 //!
-//! A host that wants them returns a [`Trace`] with a listener from
-//! [`Platform`](crate::platform::Platform::trace); without one, an event costs a branch. Events
-//! have no time: the listener has its own clock. The host of the step executor adds virtual time
-//! and order, so that repeating a run gives the same trace, byte for byte, on every platform.
+//! A host that wants events returns a [`Trace`] with a listener from
+//! [`Platform`](crate::platform::Platform::trace); without a listener, an event costs only a
+//! branch. Events have no timestamp, because the listener has its own clock. The host of the step
+//! executor adds virtual time and ordering, so that replaying a run gives the same trace, byte for
+//! byte, on every platform.
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ pub enum Event {
         applied: u64,
         revision: i64,
     },
-    /// The node has stopped by itself, for this reason.
+    /// The node has stopped itself, for the given reason.
     Stopped {
         reason: String,
     },
@@ -38,13 +39,13 @@ pub enum Event {
         term: u64,
         leader: Option<u64>,
     },
-    /// How long this member waits for a leader, in milliseconds, before it stands for election. The
-    /// time starts now, and again whenever it hears a leader.
+    /// This member's election timeout: how many milliseconds it waits for a leader before it
+    /// campaigns. The timer starts now, and is reset by every message from a leader.
     ElectionTimeout {
         millis: u64,
     },
-    /// The member has saved its vote for this candidate. `committed` means that the candidate has
-    /// won.
+    /// The member has persisted its vote for this candidate. `committed` means that the candidate
+    /// has won.
     Voted {
         term: u64,
         candidate: u64,
@@ -56,7 +57,7 @@ pub enum Event {
         last: u64,
         term: u64,
     },
-    /// Entries after `after` were removed, because another leader has different ones.
+    /// Entries after `after` were removed, because they conflict with a new leader's log.
     Truncated {
         after: u64,
     },
@@ -64,7 +65,7 @@ pub enum Event {
     Purged {
         upto: u64,
     },
-    /// The log's file was written and synced.
+    /// The WAL was written and fsynced.
     LogSynced {
         bytes: u64,
         requests: u64,
@@ -84,7 +85,7 @@ pub enum Event {
     ReadIndex {
         index: u64,
     },
-    /// A range was answered at `revision`.
+    /// A range request was served at `revision`.
     Read {
         serializable: bool,
         revision: i64,
@@ -100,7 +101,7 @@ pub enum Event {
     },
     WatchCreated {
         watch: i64,
-        /// The store's revision at that time.
+        /// The store's revision when the watch was created.
         revision: i64,
     },
     WatchCanceled {
@@ -150,16 +151,15 @@ pub enum Note {
     /// A linearizable read may continue: a majority confirmed the leader, and this member has
     /// applied entry `index`, which was committed then.
     Confirmed { index: u64 },
-    /// This member refused its vote. With `pre_vote`, the candidate only asked whether it would get
-    /// the vote.
-    VoteRefused { candidate: u64, term: u64, pre_vote: bool, why: VoteRefusal },
-    /// The leader has asked this member to take over its leadership.
+    /// This member rejected a vote request. `pre_vote` means that it was only a pre-vote request.
+    VoteRefused { candidate: u64, term: u64, pre_vote: bool, why: VoteRejection },
+    /// The leader is transferring leadership to this member.
     AskedToLead,
-    /// This new leader restarted the time of all leases. Each has an id and its remaining
-    /// milliseconds.
+    /// This new leader has restarted the timers of all leases. Each pair is a lease ID and its
+    /// remaining TTL in milliseconds.
     LeasesPassedOn { leases: Vec<(i64, u64)> },
-    /// What this member has found or done by itself, as in its [journal](crate::journal).
-    /// The text is only for display; checkers match the notes below.
+    /// A self-healing finding or action of this member, as in its [journal](crate::journal). The
+    /// text is only for display; checkers match the notes below.
     SelfHealing { text: String },
     /// A scrub has read all files and found no corruption.
     Scrubbed,
@@ -173,17 +173,17 @@ pub enum Note {
 /// The reason why a member with intact files does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StartFailure {
-    /// It would bootstrap a cluster, but has run before. Its flags must change.
+    /// The member is configured to bootstrap a cluster, but has run before. Its flags must change.
     AlreadyBootstrapped,
-    /// The cluster that it joins is unreachable or has not applied its addition. A retry may
-    /// succeed.
+    /// The cluster to join is unreachable or has not yet applied this member's addition. A retry
+    /// may succeed.
     JoinUnconfirmed,
 }
 
-/// The reason why a member refuses its vote.
+/// The reason why a member rejects a vote request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum VoteRefusal {
-    /// The candidate's log is older, so committed entries may be missing in it. Each value is the
+pub enum VoteRejection {
+    /// The candidate's log is less up to date, so it may lack committed entries. Each value is the
     /// term and index of a log's last entry.
     OlderLog { theirs: (u64, u64), ours: (u64, u64) },
     /// This member voted for another candidate in this term.
@@ -192,16 +192,16 @@ pub enum VoteRefusal {
     OlderTerm { term: u64 },
     /// This member recently received a message from a leader, or is the leader.
     HearsLeader { leader: u64 },
-    /// This member was restarted, and must not vote before a lease has ended that it granted to a
-    /// leader.
+    /// This member has restarted, and must not vote until the leader lease that it granted before
+    /// the restart has expired.
     KeepsPromise,
     /// This member may have lost entries, and the candidate does not have the longest log.
     MayLackEntries,
-    /// This member asks for votes itself and has precedence.
+    /// This member is campaigning itself and has precedence.
     StandsItself,
 }
 
-/// Returns the content of an encoded command, and the command's number.
+/// Returns a summary of an encoded command, and the command's ID.
 pub fn change_of_command(encoded: Bytes) -> (Change, u64) {
     let command = Command::decode(encoded).unwrap_or_default();
     (change_of_request(command.request), command.id)
@@ -260,7 +260,7 @@ fn change_of_request(request: Option<Request>) -> Change {
 
 impl Event {
     /// The event for a response on a watch stream; `None` for mere progress notifications.
-    pub fn of_watch(response: &WatchResponse) -> Option<Event> {
+    pub fn from_watch_response(response: &WatchResponse) -> Option<Event> {
         let watch = response.watch_id;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.canceled {
@@ -285,12 +285,13 @@ pub trait Listener: Send + Sync + 'static {
 pub struct Trace(Option<Arc<dyn Listener>>);
 
 impl Trace {
-    pub fn to(listener: Arc<dyn Listener>) -> Trace {
+    pub fn with_listener(listener: Arc<dyn Listener>) -> Trace {
         Trace(Some(listener))
     }
 
-    /// Whether there is a listener; callers that would have to prepare an event ask first.
-    pub fn listens(&self) -> bool {
+    /// Whether there is a listener. Callers check this before doing expensive work to prepare an
+    /// event.
+    pub fn is_enabled(&self) -> bool {
         self.0.is_some()
     }
 

@@ -12,26 +12,26 @@ use super::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
-/// Fields in protobuf's text form; those with the default value are left out.
+/// A builder for protobuf's text format. Fields with the default value are omitted.
 #[derive(Default)]
-struct Text(String);
+struct ProtoText(String);
 
-impl Text {
-    fn field(mut self, name: &str, value: impl Display) -> Text {
+impl ProtoText {
+    fn field(mut self, name: &str, value: impl Display) -> ProtoText {
         // Writing to a String cannot fail.
         _ = write!(self.0, "{name}:{value} ");
         self
     }
 
-    fn bytes(self, name: &str, value: &[u8]) -> Text {
+    fn bytes(self, name: &str, value: &[u8]) -> ProtoText {
         if value.is_empty() { self } else { self.field(name, quoted(value)) }
     }
 
-    fn number(self, name: &str, value: i64) -> Text {
+    fn number(self, name: &str, value: i64) -> ProtoText {
         if value == 0 { self } else { self.field(name, value) }
     }
 
-    fn flag(self, name: &str, value: bool) -> Text {
+    fn flag(self, name: &str, value: bool) -> ProtoText {
         if value { self.field(name, true) } else { self }
     }
 }
@@ -57,7 +57,7 @@ fn quoted(bytes: &[u8]) -> String {
 pub fn range(request: &RangeRequest) -> String {
     let order = SortOrder::try_from(request.sort_order).unwrap_or(SortOrder::None);
     let target = SortTarget::try_from(request.sort_target).unwrap_or(SortTarget::Key);
-    let mut text = Text::default()
+    let mut text = ProtoText::default()
         .bytes("key", &request.key)
         .bytes("range_end", &request.range_end)
         .number("limit", request.limit)
@@ -79,7 +79,7 @@ pub fn range(request: &RangeRequest) -> String {
 }
 
 pub fn put(request: &PutRequest) -> String {
-    Text::default()
+    ProtoText::default()
         .bytes("key", &request.key)
         .number("value_size", request.value.len() as i64)
         .number("lease", request.lease)
@@ -90,7 +90,7 @@ pub fn put(request: &PutRequest) -> String {
 }
 
 pub fn delete_range(request: &DeleteRangeRequest) -> String {
-    Text::default()
+    ProtoText::default()
         .bytes("key", &request.key)
         .bytes("range_end", &request.range_end)
         .flag("prev_kv", request.prev_kv)
@@ -123,7 +123,7 @@ fn operation(operation: &RequestOp) -> String {
 fn compare(compare: &Compare) -> String {
     let result = CompareResult::try_from(compare.result).unwrap_or(CompareResult::Equal);
     let target = CompareTarget::try_from(compare.target).unwrap_or(CompareTarget::Version);
-    let mut text = Text::default();
+    let mut text = ProtoText::default();
     if result != CompareResult::Equal {
         text = text.field("result", result.as_str_name());
     }
@@ -142,14 +142,15 @@ fn compare(compare: &Compare) -> String {
     text.bytes("range_end", &compare.range_end).0
 }
 
-/// A command for the log. Commands without keys are shown only if etcd logs them.
+/// Formats a command for the member's log output. Commands without keys are shown only if etcd logs
+/// them.
 pub fn command(command: &Command) -> String {
     match command {
         Command::Put(request) => format!("put:<{}>", put(request)),
         Command::DeleteRange(request) => format!("delete_range:<{}>", delete_range(request)),
         Command::Txn(request) => format!("txn:<{}>", txn(request)),
         Command::Compaction(request) => {
-            let text = Text::default().number("revision", request.revision);
+            let text = ProtoText::default().number("revision", request.revision);
             format!("compaction:<{}>", text.flag("physical", request.physical).0)
         }
         Command::LeaseGrant(request) => {

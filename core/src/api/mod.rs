@@ -2,27 +2,33 @@
 //! and the log ([`coraclepb`], generated from `core/proto`).
 //!
 //! The same types are used from the wire to `apply`, so there is no second set of structs to keep
-//! in step.
+//! in sync.
 
 pub use coracle_api::{authpb, etcdserverpb, mvccpb, v3electionpb, v3lockpb};
 
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
 pub mod coraclepb {
     include!("generated/coraclepb.rs");
+
+    // gRPC reflection publishes the protobuf names, so they cannot change.
+    pub use self::{
+        Asker as Requester, Finding as DivergenceEvidence, Newcomer as JoinerStatus,
+        Past as LineageSummary,
+    };
 }
 
 pub mod loggable;
 pub mod validate;
 
 impl coraclepb::PeerRequest {
-    /// A request that no client has caused.
-    pub fn of(request: coraclepb::peer_request::Request) -> coraclepb::PeerRequest {
+    /// Wraps an internal request, which has no client identity.
+    pub fn new(request: coraclepb::peer_request::Request) -> coraclepb::PeerRequest {
         coraclepb::PeerRequest { request: Some(request), asker: None, past: None }
     }
 }
 
 impl coraclepb::PeerResponse {
-    pub fn of(response: coraclepb::peer_response::Response) -> coraclepb::PeerResponse {
+    pub fn new(response: coraclepb::peer_response::Response) -> coraclepb::PeerResponse {
         coraclepb::PeerResponse { response: Some(response), past: None }
     }
 }

@@ -1,7 +1,7 @@
-//! Checks requests before they are proposed or answered.
+//! Validates requests before they are proposed or served.
 //!
-//! The order of the checks is etcd's, because a request with two faults gets the first error (etcd:
-//! `v3rpc/key.go`).
+//! The checks run in etcd's order, so that a request with two faults gets the same error as in etcd
+//! (etcd: `v3rpc/key.go`).
 
 use std::collections::BTreeSet;
 
@@ -32,11 +32,11 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), Error> {
         Ok(SortOrder::Ascend) => request.sort_target == SortTarget::Key as i32,
         _ => false,
     };
-    let refused = |what: &str| {
+    let rejected = |what: &str| {
         Err(Error::Other(Code::Unimplemented, format!("RangeStream does not support {what}")))
     };
     if !in_key_order {
-        return refused("custom sort orders");
+        return rejected("custom sort orders");
     }
     let filters = [
         request.min_mod_revision,
@@ -45,7 +45,7 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), Error> {
         request.max_create_revision,
     ];
     if filters.iter().any(|revision| *revision != 0) {
-        return refused("revision filters");
+        return rejected("revision filters");
     }
     Ok(())
 }
@@ -73,8 +73,8 @@ pub fn check_delete_range(request: &DeleteRangeRequest) -> Result<(), Error> {
 /// (TXN-04, TXN-05, TXN-09). `max_txn_ops` is the operator's limit (`--max-txn-ops`).
 pub fn check_txn(request: &TxnRequest, max_txn_ops: usize) -> Result<(), Error> {
     check_txn_ops(request, max_txn_ops, MAX_TXN_DEPTH)?;
-    changes_of(&request.success)?;
-    changes_of(&request.failure)?;
+    write_set(&request.success)?;
+    write_set(&request.failure)?;
     Ok(())
 }
 
@@ -108,7 +108,7 @@ fn check_txn_ops(request: &TxnRequest, limit: usize, depth: usize) -> Result<(),
 
 /// The keys that a list of operations may change.
 #[derive(Default)]
-struct Changes<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a [u8]>,
     deletes: KeySet<&'a [u8]>,
 }
@@ -116,10 +116,11 @@ struct Changes<'a> {
 /// Collects the keys that `ops` may change. Rejects a key that could be put twice, or put and
 /// deleted.
 ///
-/// As in etcd, a put in one nested transaction and a delete in a later sibling pass, and so do puts
-/// beside a delete "from the key on", which this check takes for an empty range.
-fn changes_of(ops: &[RequestOp]) -> Result<Changes<'_>, Error> {
-    let mut all = Changes::default();
+/// As in etcd, two cases pass: a put in one nested transaction with a delete in a later sibling,
+/// and a put alongside an open-ended delete (`range_end` of `\0`), which this check treats as an
+/// empty range.
+fn write_set(ops: &[RequestOp]) -> Result<WriteSet<'_>, Error> {
+    let mut all = WriteSet::default();
     for op in ops {
         if let Some(Request::RequestDeleteRange(delete)) = &op.request
             && delete.range_end != [0][..]
@@ -131,7 +132,7 @@ fn changes_of(ops: &[RequestOp]) -> Result<Changes<'_>, Error> {
         let Some(Request::RequestTxn(txn)) = &op.request else {
             continue;
         };
-        let (success, failure) = (changes_of(&txn.success)?, changes_of(&txn.failure)?);
+        let (success, failure) = (write_set(&txn.success)?, write_set(&txn.failure)?);
         // Only one of the two branches will run, so both may put the same keys.
         let puts: BTreeSet<_> = success.puts.union(&failure.puts).copied().collect();
         if puts.iter().any(|key| all.puts.contains(key) || all.deletes.contains(key)) {
@@ -156,7 +157,7 @@ fn changes_of(ops: &[RequestOp]) -> Result<Changes<'_>, Error> {
 mod tests {
     use prost::Message;
 
-    use super::super::coraclepb::{Asker, Command, command};
+    use super::super::coraclepb::{Command, Requester, command};
     use super::super::etcdserverpb::Compare;
     use super::*;
 
@@ -243,13 +244,13 @@ mod tests {
         let command = Command {
             id: 1,
             request: Some(command::Request::Txn(deepest)),
-            asker: Some(Asker::default()),
+            asker: Some(Requester::default()),
             ..Command::default()
         };
         assert_eq!(Command::decode(&command.encode_to_vec()[..]), Ok(command));
         for depth in [MAX_TXN_DEPTH + 1, 50, 100] {
-            let refused = check_txn(&nested(depth), 128).expect_err("too deep");
-            assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+            let rejected = check_txn(&nested(depth), 128).expect_err("too deep");
+            assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected}");
         }
     }
 

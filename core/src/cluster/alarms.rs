@@ -34,7 +34,7 @@ impl Alarms {
         Ok(())
     }
 
-    /// Applies an alarm command; returns the alarms that it raised, cleared or listed.
+    /// Applies an alarm command; returns the alarms that it raised, disarmed or listed.
     pub fn apply(&self, request: &AlarmRequest) -> Vec<AlarmMember> {
         let mut raised = self.raised.lock();
         let alarm = (request.alarm, request.member_id);

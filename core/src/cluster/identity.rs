@@ -6,8 +6,8 @@ use sha1::{Digest, Sha1};
 
 use crate::api::etcdserverpb::Member;
 
-/// A member's ID: for first members it is made from the sorted peer URLs and the cluster token, for
-/// later ones from the URLs and the time when they were added, in Unix seconds.
+/// Computes a member's ID. For initial members it is derived from the sorted peer URLs and the
+/// cluster token; for later ones, from the URLs and the time when they were added, in Unix seconds.
 pub fn member_id(peer_urls: &[String], token: &str, added_unix_seconds: Option<u64>) -> u64 {
     let mut urls: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     urls.sort_unstable();
@@ -16,21 +16,21 @@ pub fn member_id(peer_urls: &[String], token: &str, added_unix_seconds: Option<u
     if let Some(seconds) = added_unix_seconds {
         text.push_str(&seconds.to_string());
     }
-    prefix(text.as_bytes())
+    sha1_prefix(text.as_bytes())
 }
 
-/// A cluster's ID, made from the sorted IDs of its first members.
+/// Computes a cluster's ID from the sorted IDs of its initial members.
 pub fn cluster_id(members: &[Member]) -> u64 {
     let mut ids: Vec<u64> = members.iter().map(|member| member.id).collect();
     ids.sort_unstable();
     let bytes: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
-    prefix(&bytes)
+    sha1_prefix(&bytes)
 }
 
 /// The ID of a cluster that was restored from data with this `checksum`. It differs from the ID of
-/// the former cluster with the same members, so the two refuse each other's connections.
+/// the former cluster with the same members, so the two reject each other's connections.
 pub(crate) fn restored_cluster_id(members: &[Member], checksum: u64) -> u64 {
-    prefix(&[cluster_id(members).to_be_bytes(), checksum.to_be_bytes()].concat())
+    sha1_prefix(&[cluster_id(members).to_be_bytes(), checksum.to_be_bytes()].concat())
 }
 
 /// The members in `--initial-cluster` with their IDs, ordered by name.
@@ -54,7 +54,7 @@ pub fn bootstrap_members(initial_cluster: &[(String, String)], token: &str) -> V
         .collect()
 }
 
-fn prefix(bytes: &[u8]) -> u64 {
+fn sha1_prefix(bytes: &[u8]) -> u64 {
     let digest = Sha1::digest(bytes);
     digest.iter().take(8).fold(0, |id, byte| (id << 8) | u64::from(*byte))
 }

@@ -3,32 +3,32 @@
 use crate::api::etcdserverpb::Member;
 
 /// The initial member called `name`, which must have exactly the advertised URLs.
-pub fn own_member<'a>(
+pub fn local_member<'a>(
     initial: &'a [Member],
     name: &str,
     advertised: &[String],
 ) -> Result<&'a Member, String> {
-    let own = initial.iter().find(|member| member.name == name).ok_or_else(|| {
+    let local = initial.iter().find(|member| member.name == name).ok_or_else(|| {
         format!("couldn't find local name \"{name}\" in the initial cluster configuration")
     })?;
-    check_own_urls(name, &own.peer_ur_ls, advertised)?;
-    Ok(own)
+    check_local_urls(name, &local.peer_ur_ls, advertised)?;
+    Ok(local)
 }
 
-fn check_own_urls(name: &str, own: &[String], advertised: &[String]) -> Result<(), String> {
+fn check_local_urls(name: &str, local: &[String], advertised: &[String]) -> Result<(), String> {
     let mut advertised = advertised.to_vec();
     advertised.sort_unstable();
-    let apart = |these: &[String], those: &[String]| {
-        let apart: Vec<_> = these
+    let urls_not_in = |these: &[String], those: &[String]| {
+        let urls_not_in: Vec<_> = these
             .iter()
             .filter(|url| !those.contains(url))
             .map(|url| format!("{name}={url}"))
             .collect();
-        apart.join(",")
+        urls_not_in.join(",")
     };
     let given = advertised.join(",");
-    let missing = apart(&advertised, own);
-    let unknown = apart(own, &advertised);
+    let missing = urls_not_in(&advertised, local);
+    let unknown = urls_not_in(local, &advertised);
     if !missing.is_empty() {
         return Err(format!(
             "--initial-cluster must include {missing} given --initial-advertise-peer-urls={given}"

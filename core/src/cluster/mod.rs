@@ -9,7 +9,7 @@
 mod alarms;
 mod identity;
 mod initial;
-mod own;
+mod local_identity;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +22,9 @@ pub use alarms::Alarms;
 pub(crate) use alarms::{alarm_key, alarm_of_key};
 pub(crate) use identity::restored_cluster_id;
 pub use identity::{bootstrap_members, cluster_id, member_id};
-pub use initial::own_member;
-pub use own::{MemberIdentity, Verdict, judge};
-pub use version::{ClusterVersion, NoVersion, Version};
+pub use initial::local_member;
+pub use local_identity::{IdentityCheck, MemberIdentity, check_identity};
+pub use version::{ClusterVersion, ParseVersionError, Version};
 
 use crate::api::coraclepb::{MemberAdd, MemberPublish};
 use crate::api::etcdserverpb::{
@@ -43,33 +43,33 @@ pub struct Members {
     table: RwLock<Table>,
     /// Wakes the task that copies the table into the file `members`.
     pub(crate) changed: Notify,
-    /// The protocol that all members know.
+    /// The protocol that all members support.
     pub protocol: Protocol,
 }
 
 #[derive(Default)]
 struct Table {
     members: BTreeMap<u64, Member>,
-    /// IDs of removed members, which can never return.
+    /// IDs of removed members, which can never rejoin.
     removed: BTreeSet<u64>,
-    /// Members that were removed while this process ran. They stay Raft's voters until the leader
-    /// has changed that.
-    departed: BTreeMap<u64, Member>,
-    /// Members from the flags, or from the cluster that this member joins, until the log has them.
-    /// They are looked up and listed, but not stored.
+    /// Members that were removed while this process ran. They stay Raft voters until the leader has
+    /// changed Raft's membership.
+    recently_removed: BTreeMap<u64, Member>,
+    /// Seed members, from the flags or from the cluster that this member joins. They are used for
+    /// lookups and listing until the log records them, but are not stored.
     seeds: BTreeMap<u64, Member>,
-    /// Whether the seeds form a new cluster, whose first leader writes them into the log.
-    seeds_are_new: bool,
+    /// Whether the seeds bootstrap a new cluster, whose first leader writes them into the log.
+    is_bootstrapping: bool,
 }
 
 impl Members {
     /// Reads the stored table; it is empty in a new data directory.
     pub fn open(backend: Arc<Backend>) -> Result<Members, Fatal> {
-        Members::open_knowing(backend, protocol::NEWEST)
+        Members::open_with_protocol(backend, protocol::NEWEST)
     }
 
-    /// The same for a member that knows the protocols up to `newest`.
-    pub(crate) fn open_knowing(backend: Arc<Backend>, newest: u32) -> Result<Members, Fatal> {
+    /// Like [`Members::open`], for a member that supports protocols up to `newest`.
+    pub(crate) fn open_with_protocol(backend: Arc<Backend>, newest: u32) -> Result<Members, Fatal> {
         let protocol = Protocol::open(backend.clone(), newest)?;
         let (table, changed) = (RwLock::default(), Notify::default());
         let members = Members { backend, table, changed, protocol };
@@ -94,21 +94,21 @@ impl Members {
         }
         let mut current = self.write();
         table.seeds = std::mem::take(&mut current.seeds);
-        table.departed = std::mem::take(&mut current.departed);
-        table.seeds_are_new = current.seeds_are_new;
+        table.recently_removed = std::mem::take(&mut current.recently_removed);
+        table.is_bootstrapping = current.is_bootstrapping;
         *current = table;
         Ok(())
     }
 
-    /// Sets the members that are known before the log has them. `new` means that they form a new
-    /// cluster, whose first leader must record them.
+    /// Sets the seed members, which are used until the log records them. `new` means that they
+    /// bootstrap a new cluster, whose first leader must record them.
     pub fn seed(&self, members: Vec<Member>, new: bool) {
         let mut table = self.write();
         table.seeds = members.into_iter().map(|member| (member.id, member)).collect();
-        table.seeds_are_new = new;
+        table.is_bootstrapping = new;
     }
 
-    /// The first members of a new cluster that the log does not have yet.
+    /// The initial members of a new cluster that are not recorded in the log yet.
     pub fn unrecorded_seeds(&self) -> Vec<Member> {
         self.read().unrecorded_seeds().cloned().collect()
     }
@@ -141,22 +141,23 @@ impl Members {
     /// The member to which Raft's messages for `id` go. This includes members that were just
     /// removed, because earlier entries may still need their acknowledgement.
     pub fn raft_peer(&self, id: u64) -> Option<Member> {
-        self.get(id).or_else(|| self.read().departed.get(&id).cloned())
+        self.get(id).or_else(|| self.read().recently_removed.get(&id).cloned())
     }
 
-    /// The address of `member` for requests, with the protocol that it must know.
+    /// The target for peer requests to `member`: its URLs, and the protocol that it must support.
     pub fn target(&self, member: Member) -> PeerTarget {
         let protocol = self.protocol.get();
         PeerTarget { id: member.id, urls: member.peer_ur_ls, protocol }
     }
 
-    /// Whether the log has no member yet.
+    /// Whether no member has been recorded through the log yet.
     pub fn is_empty(&self) -> bool {
         self.read().members.is_empty()
     }
 
-    /// Whether the member has published its client URLs, and so has had data.
-    pub fn has_run(&self, id: u64) -> bool {
+    /// Whether the member has published its client URLs, which means that it has started and had
+    /// data.
+    pub fn has_started(&self, id: u64) -> bool {
         self.read().members.get(&id).is_some_and(|member| !member.client_ur_ls.is_empty())
     }
 
@@ -176,10 +177,10 @@ impl Members {
             return Err(Error::MemberExist);
         }
         table.check_urls_free(member.id, &member.peer_ur_ls)?;
-        // Checked again here, because two simultaneous requests may each have found the last place
-        // free.
+        // Check the learner limit again at apply time, because two concurrent requests may both
+        // have passed the earlier check.
         let learners = table.members.values().filter(|member| member.is_learner).count() as u64;
-        if member.is_learner && request.max_learners.is_some_and(|most| learners >= most) {
+        if member.is_learner && request.max_learners.is_some_and(|max| learners >= max) {
             return Err(Error::TooManyLearners);
         }
         crate::log!(
@@ -204,7 +205,7 @@ impl Members {
             "removed member"
         );
         table.removed.insert(request.id);
-        table.departed.insert(request.id, member);
+        table.recently_removed.insert(request.id, member);
         self.backend.delete(Bucket::Members, key(request.id));
         self.backend.put(Bucket::MembersRemoved, key(request.id), Bytes::new());
         Ok(table.list())
@@ -237,8 +238,8 @@ impl Members {
         Ok(table.list())
     }
 
-    /// Applies a started member's name and client URLs; does nothing if the member was removed
-    /// meanwhile.
+    /// Applies a started member's name and client URLs; does nothing if the member was removed in
+    /// the meantime.
     pub fn publish(&self, request: MemberPublish) -> Vec<Member> {
         let mut table = self.write();
         if let Some(member) = table.members.get(&request.id).cloned() {
@@ -261,7 +262,8 @@ impl Members {
 
     fn write(&self) -> RwLockWriteGuard<'_, Table> {
         let table = self.table.write();
-        // The woken task can read the table only after the caller has changed it.
+        // Notifying early is safe: the woken task cannot read the table until the caller drops the
+        // guard.
         self.changed.notify();
         table
     }
@@ -270,7 +272,7 @@ impl Members {
 impl Table {
     fn unrecorded_seeds(&self) -> impl Iterator<Item = &Member> {
         let is_known = |id: &u64| self.members.contains_key(id) || self.removed.contains(id);
-        let seeds = self.seeds.values().filter(|_| self.seeds_are_new);
+        let seeds = self.seeds.values().filter(|_| self.is_bootstrapping);
         seeds.filter(move |seed| !is_known(&seed.id))
     }
 
@@ -333,7 +335,8 @@ mod tests {
             members.add(MemberAdd { member: Some(member), max_learners }).map(|all| all.len())
         };
         assert_eq!(add(1, false, Some(1)), Ok(1));
-        // Both were proposed while there was no learner.
+        // Both learners were proposed while there was none, so both passed the check before
+        // proposal.
         assert_eq!(add(2, true, Some(1)), Ok(2));
         assert_eq!(add(3, true, Some(1)), Err(Error::TooManyLearners));
         assert_eq!(add(4, false, Some(1)), Ok(3), "a voter is no learner");

@@ -1,4 +1,4 @@
-//! The cluster's version and a current downgrade. Both are replicated, because all members must
+//! The cluster version and any downgrade in progress. Both are replicated, because all members must
 //! agree which features they may use. MNT-09, CL-07.
 
 use std::fmt;
@@ -17,7 +17,7 @@ use crate::sync::RwLock;
 const VERSION_KEY: &[u8] = b"clusterVersion";
 const DOWNGRADE_KEY: &[u8] = b"downgrade";
 
-/// A version without the patch number, which clusters do not have: `3.7`.
+/// A cluster version, which has no patch number: `3.7`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     pub major: u64,
@@ -26,12 +26,12 @@ pub struct Version {
 
 impl Version {
     /// The only version to which a cluster of this version can be downgraded.
-    pub fn one_lower(self) -> Option<Version> {
+    pub fn previous_minor(self) -> Option<Version> {
         Some(Version { minor: self.minor.checked_sub(1)?, ..self })
     }
 
     /// The version with patch number 0, as etcd stores and compares it: `3.7.0`.
-    pub fn full(self) -> String {
+    pub fn to_semver(self) -> String {
         format!("{self}.0")
     }
 }
@@ -42,29 +42,29 @@ impl fmt::Display for Version {
     }
 }
 
-/// The text is not of the form `X.Y`, `X.Y.Z` or `X.Y.Z-pre+build`.
+/// The error for a string that is not of the form `X.Y`, `X.Y.Z` or `X.Y.Z-pre+build`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NoVersion;
+pub struct ParseVersionError;
 
 impl FromStr for Version {
-    type Err = NoVersion;
+    type Err = ParseVersionError;
 
-    fn from_str(text: &str) -> Result<Version, NoVersion> {
+    fn from_str(text: &str) -> Result<Version, ParseVersionError> {
         let number = |text: &str| match text.bytes().all(|byte| byte.is_ascii_digit()) {
-            true => text.parse().map_err(|_| NoVersion),
-            false => Err(NoVersion),
+            true => text.parse().map_err(|_| ParseVersionError),
+            false => Err(ParseVersionError),
         };
         let core = text.split(['-', '+']).next().unwrap_or_default();
         let parts = core.split('.').map(number).collect::<Result<Vec<u64>, _>>()?;
         match parts[..] {
             [major, minor, _] => Ok(Version { major, minor }),
             [major, minor] if core == text => Ok(Version { major, minor }),
-            _ => Err(NoVersion),
+            _ => Err(ParseVersionError),
         }
     }
 }
 
-/// The replicated state. Only `apply` changes it.
+/// The replicated cluster version and downgrade state. Only `apply` changes them.
 pub struct ClusterVersion {
     backend: Arc<Backend>,
     state: RwLock<State>,
@@ -99,19 +99,19 @@ impl ClusterVersion {
         Ok(())
     }
 
-    /// The version that all members can speak; `None` until the first leader has recorded it.
+    /// The version that all members support; `None` until the first leader has recorded it.
     pub fn get(&self) -> Option<Version> {
         self.read().version
     }
 
-    /// The current downgrade, if `enabled`.
+    /// The downgrade state. A downgrade is in progress if `enabled` is set.
     pub fn downgrade(&self) -> DowngradeInfo {
         self.read().downgrade.clone()
     }
 
     /// Applies a new cluster version.
     pub fn set(&self, version: Version) {
-        let stored = version.full().into();
+        let stored = version.to_semver().into();
         self.backend.put(Bucket::Cluster, Bytes::from_static(VERSION_KEY), stored);
         let mut state = self.write();
         match state.version.replace(version) {
@@ -121,7 +121,7 @@ impl ClusterVersion {
             }
             Some(_) => {}
         }
-        if state.downgrade.enabled && state.downgrade.target_version == version.full() {
+        if state.downgrade.enabled && state.downgrade.target_version == version.to_semver() {
             crate::log!(info, "target-version" = %version, "The server is ready to downgrade");
         }
     }
@@ -149,33 +149,36 @@ mod tests {
     use crate::platform::{Disk, MemoryDisk};
 
     #[test]
-    fn mnt_09_versions_are_read_as_etcd_reads_them() {
+    fn mnt_09_versions_are_parsed_as_in_etcd() {
         let version = |minor| Ok(Version { major: 3, minor });
         for (text, expected) in [
             ("3.6", version(6)),
             ("3.6.0", version(6)),
             ("3.16.12", version(16)),
             ("3.6.0-rc.1+git", version(6)),
-            ("3", Err(NoVersion)),
-            ("", Err(NoVersion)),
-            ("3.6.0.1", Err(NoVersion)),
-            ("v3.6", Err(NoVersion)),
-            ("3.6-rc.1", Err(NoVersion)),
-            ("3.-6", Err(NoVersion)),
-            ("3.+6", Err(NoVersion)),
-            ("3. 6", Err(NoVersion)),
-            ("3.99999999999999999999", Err(NoVersion)),
+            ("3", Err(ParseVersionError)),
+            ("", Err(ParseVersionError)),
+            ("3.6.0.1", Err(ParseVersionError)),
+            ("v3.6", Err(ParseVersionError)),
+            ("3.6-rc.1", Err(ParseVersionError)),
+            ("3.-6", Err(ParseVersionError)),
+            ("3.+6", Err(ParseVersionError)),
+            ("3. 6", Err(ParseVersionError)),
+            ("3.99999999999999999999", Err(ParseVersionError)),
         ] {
             assert_eq!(text.parse(), expected, "{text:?}");
         }
-        let of = |major, minor| Version { major, minor };
-        assert_eq!(of(3, 7).one_lower(), Some(of(3, 6)));
-        assert_eq!(of(4, 0).one_lower(), None);
-        assert_eq!((of(3, 7).to_string(), of(3, 7).full()), ("3.7".into(), "3.7.0".into()));
+        let new_version = |major, minor| Version { major, minor };
+        assert_eq!(new_version(3, 7).previous_minor(), Some(new_version(3, 6)));
+        assert_eq!(new_version(4, 0).previous_minor(), None);
+        assert_eq!(
+            (new_version(3, 7).to_string(), new_version(3, 7).to_semver()),
+            ("3.7".into(), "3.7.0".into())
+        );
     }
 
     #[test]
-    fn mnt_09_a_downgrade_and_the_version_outlive_a_restart() {
+    fn mnt_09_a_downgrade_and_the_version_survive_a_restart() {
         let disk = MemoryDisk::default();
         let open = || {
             let shared: Arc<dyn Disk> = Arc::new(disk.clone());

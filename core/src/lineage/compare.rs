@@ -1,49 +1,50 @@
-//! Compares a member's own lineage with the [`Past`] that another member has sent.
+//! Divergence detection: compares a member's own lineage with a peer's lineage summary
+//! ([`LineageSummary`]).
 //!
-//! Only what both have applied is compared, so a member that lags does not differ. What one of them
-//! does not know counts as neither equal nor different.
+//! Only entries that both have applied are compared, so a lagging member does not count as
+//! divergent. Anything that one side does not know counts as neither equal nor divergent.
 
 use std::ops::RangeInclusive;
 
 use super::LineageState;
 use crate::api::coraclepb::finding::Kind;
-use crate::api::coraclepb::{Finding, Past, TermStart};
+use crate::api::coraclepb::{DivergenceEvidence, LineageSummary, TermStart};
 
 /// How far two members are known to be equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Agreement {
     pub has_same_origin: bool,
-    /// Both have applied the same entries up to this one.
+    /// Both members have applied the same entries up to this index.
     pub entries: Option<u64>,
-    /// These entries have changed the data of both in the same way.
+    /// The entries in this range changed the data of both members in the same way.
     pub changes: Option<RangeInclusive<u64>>,
-    /// Both had the same stored data at this entry.
-    pub stored: Option<u64>,
+    /// Both members had the same stored data at this index.
+    pub stored_hash_index: Option<u64>,
 }
 
 impl Agreement {
-    /// Whether the two members are equal in the place of `finding`. A member that has not reached
-    /// that place would agree with both sides.
-    pub(crate) fn covers(&self, finding: &Finding) -> bool {
+    /// Whether the two members are known to agree at the index of `finding`. A member that has not
+    /// reached that index would agree with both sides.
+    pub(crate) fn covers(&self, finding: &DivergenceEvidence) -> bool {
         let reaches = |index: Option<u64>| index >= Some(finding.index);
         match finding.kind() {
             Kind::Origin => self.has_same_origin,
             Kind::Entries => reaches(self.entries),
             Kind::Changes => {
                 self.changes.as_ref().is_some_and(|entries| entries.contains(&finding.index))
-                    || reaches(self.stored)
+                    || reaches(self.stored_hash_index)
             }
-            Kind::Stored => reaches(self.stored),
+            Kind::Stored => reaches(self.stored_hash_index),
         }
     }
 }
 
-impl Finding {
-    pub(crate) fn new(kind: Kind, index: u64) -> Finding {
-        Finding { kind: kind as i32, index, copy: 0 }
+impl DivergenceEvidence {
+    pub(crate) fn new(kind: Kind, index: u64) -> DivergenceEvidence {
+        DivergenceEvidence { kind: kind as i32, index, copy: 0 }
     }
 
-    /// What was found about two members, for the operator.
+    /// Describes the divergence between two members, for the operator.
     pub fn describe(&self) -> String {
         let index = self.index;
         match self.kind() {
@@ -55,31 +56,36 @@ impl Finding {
     }
 }
 
-/// The error is the most basic difference between the two.
-pub(crate) fn compare(own: &LineageState, theirs: &Past) -> Result<Agreement, Finding> {
+/// Compares `own` with a peer's lineage summary. If they diverge, the error is the most fundamental
+/// divergence.
+pub(crate) fn compare(
+    own: &LineageState,
+    theirs: &LineageSummary,
+) -> Result<Agreement, DivergenceEvidence> {
     let has_origins = own.record.origin != 0 && theirs.origin != 0;
     if has_origins && own.record.origin != theirs.origin {
-        return Err(Finding::new(Kind::Origin, 1));
+        return Err(DivergenceEvidence::new(Kind::Origin, 1));
     }
-    let entries = compare_entries(own, theirs).map_err(|at| Finding::new(Kind::Entries, at))?;
+    let entries =
+        compare_entries(own, theirs).map_err(|at| DivergenceEvidence::new(Kind::Entries, at))?;
     let mut agreement = Agreement { has_same_origin: has_origins, entries, ..Agreement::default() };
     for their in [theirs.earlier_digest, theirs.digest].into_iter().flatten() {
         match own.digest_at(their.index).filter(|ours| ours.start == their.start) {
             Some(ours) if ours == their => agreement.changes = Some(their.start + 1..=their.index),
-            Some(_) => return Err(Finding::new(Kind::Changes, their.index)),
+            Some(_) => return Err(DivergenceEvidence::new(Kind::Changes, their.index)),
             None => {}
         }
     }
-    if let Some((ours, their)) = own.stored.zip(theirs.stored)
+    if let Some((ours, their)) = own.stored_hash.zip(theirs.stored)
         && ours.index == their.index
     {
         let are_keys_comparable = ours.compact_revision == their.compact_revision;
         if ours.others != their.others || (are_keys_comparable && ours.keys != their.keys) {
-            return Err(Finding::new(Kind::Stored, ours.index));
+            return Err(DivergenceEvidence::new(Kind::Stored, ours.index));
         }
-        agreement.stored = are_keys_comparable.then_some(ours.index);
+        agreement.stored_hash_index = are_keys_comparable.then_some(ours.index);
     }
-    // These hold whatever the other member has sent.
+    // These invariants hold for any input from the peer.
     let both_applied = Some(own.applied.min(theirs.applied));
     assert!(agreement.entries <= both_applied, "only what both have applied is compared");
     let changed_upto = agreement.changes.as_ref().map(|entries| *entries.end());
@@ -87,15 +93,16 @@ pub(crate) fn compare(own: &LineageState, theirs: &Past) -> Result<Agreement, Fi
     Ok(agreement)
 }
 
-/// The last entry that both are known to have applied, or the index of a different one.
-fn compare_entries(own: &LineageState, theirs: &Past) -> Result<Option<u64>, u64> {
+/// Returns the last entry that both members are known to have applied. The error is the index at
+/// which their entries diverge.
+fn compare_entries(own: &LineageState, theirs: &LineageSummary) -> Result<Option<u64>, u64> {
     let (ours, their) = (&own.record.terms[..], &theirs.terms[..]);
     let (Some(our_first), Some(their_first)) = (ours.first(), their.first()) else {
         return Ok(None);
     };
     let common = our_first.index.max(their_first.index)..=own.applied.min(theirs.applied);
     if common.is_empty() {
-        // One member's entries end before the first one that the other knows. Terms never fall.
+        // One member's entries end before the first one that the other knows. Terms never decrease.
         let (behind, first) =
             if own.applied < theirs.applied { (ours, their_first) } else { (their, our_first) };
         let is_too_high = |last: &TermStart| {
@@ -104,26 +111,27 @@ fn compare_entries(own: &LineageState, theirs: &Past) -> Result<Option<u64>, u64
         return if behind.last().is_some_and(is_too_high) { Err(*common.end()) } else { Ok(None) };
     }
     let starts = ours.iter().chain(their).map(|start| start.index);
-    let other_terms = starts.filter(|at| term_at(ours, *at) != term_at(their, *at));
-    let other_commands = their.iter().filter_map(|their| {
-        let place = ours.binary_search_by_key(&their.term, |start| start.term).ok()?;
-        other_command(&ours[place], their)
+    let term_mismatches = starts.filter(|at| term_at(ours, *at) != term_at(their, *at));
+    let command_mismatches = their.iter().filter_map(|their| {
+        let position = ours.binary_search_by_key(&their.term, |start| start.term).ok()?;
+        first_command_mismatch(&ours[position], their)
     });
-    match other_terms.chain(other_commands).filter(|at| common.contains(at)).min() {
+    match term_mismatches.chain(command_mismatches).filter(|at| common.contains(at)).min() {
         Some(index) => Err(index),
         None => Ok(Some(*common.end())),
     }
 }
 
-/// The index at which one of two records of a term has a first command that the other lacks.
-fn other_command(one: &TermStart, other: &TermStart) -> Option<u64> {
+/// Compares two records of the same term. Returns the index at which one has a first command that
+/// the other lacks.
+fn first_command_mismatch(one: &TermStart, other: &TermStart) -> Option<u64> {
     if one.is_partial || other.is_partial || one == other {
         return None;
     }
     [one.command_index, other.command_index].into_iter().filter(|index| *index != 0).min()
 }
 
-/// The term of the entry `index`, which must be applied.
+/// Returns the term of entry `index`, which must have been applied.
 pub(crate) fn term_at(terms: &[TermStart], index: u64) -> Option<u64> {
     let after = terms.partition_point(|start| start.index <= index);
     Some(terms[after.checked_sub(1)?].term)

@@ -1,22 +1,25 @@
-//! Which entries have led to a member's state, and what they have changed.
+//! A member's lineage: which entries produced its state, and what they changed.
 //!
-//! Raft assumes that no disk forgets. After wipes and rollbacks, members can have applied different
-//! entries, even with equal terms and indexes. The *lineage* lets two members find that out:
+//! Raft assumes that disks never lose data. After wipes and rollbacks, members can have applied
+//! different entries, even with equal terms and indexes. The *lineage* lets two members detect this
+//! divergence:
 //!
-//! | part | content | tells apart |
+//! | part | content | detects |
 //! |---|---|---|
-//! | origin | the random ID of the cluster's first command | clusters that began separately |
-//! | terms | where each term begins, and its first command's ID | logs, also purged ones |
+//! | origin | the random ID of the cluster's first command | separately bootstrapped clusters |
+//! | terms | where each term begins, and its first command's ID | divergent logs, even if purged |
 //! | digest | a running checksum of all changes | different results of the same entries |
-//! | stored hash | a checksum of all data at a *mark* | differences from before the digest |
+//! | stored hash | a checksum of all data at a *hash checkpoint* | divergence before the digest |
 //!
-//! It is stored in the bucket `meta`, together with the state, so Raft snapshots and repairs carry
-//! it along. Snapshots in etcd's format leave it out, so a restored cluster gets a new origin.
+//! The lineage is stored in the `meta` bucket, together with the state, so Raft snapshots and
+//! repairs carry it along. Snapshots in etcd's format omit it, so a restored cluster gets a new
+//! origin.
 //!
 //! An older release applies entries without recording them, and drops the [`LineageEnd`]. The terms
-//! then begin again at the last applied entry, and the digest is unknown. A *mark* is a command at
-//! which all members begin the digest again. They also hash their stored data there, so that the
-//! new beginning hides no difference. `node/divergence` proposes marks, and acts on differences.
+//! then restart at the last applied entry, and the digest is unknown. A *hash checkpoint* is a
+//! command at which all members restart the digest. They also hash their stored data there, so that
+//! the restart hides no divergence. `node/divergence` proposes hash checkpoints, and handles
+//! divergence.
 
 pub(crate) mod compare;
 #[cfg(test)]
@@ -31,7 +34,7 @@ use prost::Message;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::{Digest, LineageEnd, TermStart};
 use crate::backend::applied::load_state;
-use crate::backend::changes::{hash_of_others, mix};
+use crate::backend::write_checksum::{hash_non_key_buckets, mix};
 use crate::backend::{Backend, Bucket};
 use crate::error::Fatal;
 use crate::limits::{LINEAGE_DIGESTS, LINEAGE_TERMS};
@@ -47,34 +50,40 @@ pub struct Lineage {
     backend: Arc<Backend>,
     store: Arc<Store>,
     state: Mutex<LineageState>,
-    /// Notified when a mark was applied.
-    pub(crate) marked: Notify,
+    /// Notified when a hash checkpoint is applied.
+    pub(crate) checkpoint_applied: Notify,
 }
 
-/// What the lineage needs of a command.
+/// The fields of a command that the lineage uses.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AppliedCommand {
     pub id: u64,
     pub unix_millis: u64,
-    pub mark: Option<pb::ComparisonMark>,
+    pub checkpoint: Option<pb::ComparisonMark>,
     pub offers_origin: bool,
 }
 
 impl AppliedCommand {
-    /// `None` for the empty command that stands for an entry of Raft's own.
-    pub(crate) fn of(command: &pb::Command) -> Option<AppliedCommand> {
-        let pb::Command { id, unix_millis, comparison_mark: mark, offers_origin, .. } = *command;
-        command.request.is_some().then_some(AppliedCommand { id, unix_millis, mark, offers_origin })
+    /// Returns `None` for the empty command that represents one of Raft's own entries.
+    pub(crate) fn from_command(command: &pb::Command) -> Option<AppliedCommand> {
+        let pb::Command { id, unix_millis, comparison_mark: checkpoint, offers_origin, .. } =
+            *command;
+        command.request.is_some().then_some(AppliedCommand {
+            id,
+            unix_millis,
+            checkpoint,
+            offers_origin,
+        })
     }
 }
 
-/// A mark whose keys are not hashed yet.
+/// A hash checkpoint whose keys are not hashed yet.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Mark {
+pub(crate) struct HashCheckpoint {
     pub index: u64,
     pub revision: i64,
-    /// See [`pb::StoredHash::others`].
-    pub others: u64,
+    /// The hash of everything except the keys; see [`pb::StoredHash::non_key_hash`].
+    pub non_key_hash: u64,
 }
 
 /// A lineage up to one entry.
@@ -85,13 +94,13 @@ pub(crate) struct LineageState {
     pub applied: u64,
     /// The entry after which the digest begins; `None` if the digest is unknown.
     pub digest_start: Option<u64>,
-    /// The digests at the last entries, up to `applied`.
+    /// The digest after each of the most recent entries, up to `applied`.
     digests: VecDeque<u64>,
-    pub unhashed: Option<Mark>,
-    /// The hash at the last mark, once this process has computed it.
-    pub stored: Option<pb::StoredHash>,
+    pub pending_checkpoint: Option<HashCheckpoint>,
+    /// The hash at the last hash checkpoint, once this process has computed it.
+    pub stored_hash: Option<pb::StoredHash>,
     compact_revision: i64,
-    is_record_unwritten: bool,
+    is_record_dirty: bool,
 }
 
 impl LineageState {
@@ -101,9 +110,9 @@ impl LineageState {
         let state = load_state(backend)?;
         let Some(last) = state.last_applied else { return Ok(LineageState::empty()) };
         let Some(LineageEnd { digest }) = state.lineage else {
-            let mut partial = LineageState::only(last);
+            let mut partial = LineageState::from_last_entry(last);
             partial.record.origin = record.origin;
-            return Ok(LineageState { is_record_unwritten: true, ..partial });
+            return Ok(LineageState { is_record_dirty: true, ..partial });
         };
         Ok(LineageState {
             record,
@@ -120,23 +129,23 @@ impl LineageState {
     }
 
     /// A lineage of which only the last entry is known.
-    pub(crate) fn only(last: pb::LogId) -> LineageState {
+    pub(crate) fn from_last_entry(last: pb::LogId) -> LineageState {
         let pb::LogId { term, index, .. } = last;
         let terms = vec![TermStart { term, index, is_partial: true, ..TermStart::default() }];
-        LineageState::of_record(pb::Lineage { terms, ..pb::Lineage::default() })
+        LineageState::from_record(pb::Lineage { terms, ..pb::Lineage::default() })
     }
 
-    /// A lineage that ends at the last entry which `record` names.
-    pub(crate) fn of_record(record: pb::Lineage) -> LineageState {
+    /// Builds a lineage that ends at the last entry mentioned in `record`.
+    pub(crate) fn from_record(record: pb::Lineage) -> LineageState {
         let applied = record.terms.last().map_or(0, |last| last.index.max(last.command_index));
         LineageState { record, applied, ..LineageState::default() }
     }
 
-    /// The origin and the terms that another member has sent.
-    pub(crate) fn of_past(past: &pb::Past) -> LineageState {
+    /// Builds a lineage from the origin and the terms in a peer's lineage summary.
+    pub(crate) fn from_summary(summary: &pb::LineageSummary) -> LineageState {
         let record =
-            pb::Lineage { origin: past.origin, terms: past.terms.clone(), ..<_>::default() };
-        LineageState { record, applied: past.applied, ..LineageState::default() }
+            pb::Lineage { origin: summary.origin, terms: summary.terms.clone(), ..<_>::default() };
+        LineageState { record, applied: summary.applied, ..LineageState::default() }
     }
 
     /// The last applied entry.
@@ -157,34 +166,34 @@ impl LineageState {
         Some(Digest { start: self.digest_start?, index, value })
     }
 
-    /// Describes this lineage to a member that has applied the entries up to `theirs`.
-    pub(crate) fn past_for(&self, theirs: u64) -> pb::Past {
+    /// Summarizes this lineage for a peer that has applied the entries up to `peer_applied`.
+    pub(crate) fn summary_for(&self, peer_applied: u64) -> pb::LineageSummary {
         let terms = &self.record.terms;
-        let first = terms.partition_point(|start| start.index <= theirs).saturating_sub(1);
-        pb::Past {
+        let first = terms.partition_point(|start| start.index <= peer_applied).saturating_sub(1);
+        pb::LineageSummary {
             origin: self.record.origin,
             applied: self.applied,
             terms: terms[first..].to_vec(),
             omits_earlier_terms: first > 0,
             digest: self.digest_at(self.applied),
-            earlier_digest: self.digest_at(theirs).filter(|_| theirs < self.applied),
-            stored: self.stored,
-            ..pb::Past::default()
+            earlier_digest: self.digest_at(peer_applied).filter(|_| peer_applied < self.applied),
+            stored: self.stored_hash,
+            ..pb::LineageSummary::default()
         }
     }
 
-    /// Adds the entry after `applied`. `changes` is a checksum of what it has changed.
+    /// Adds the entry after `applied`. `write_checksum` is a checksum of what it has changed.
     fn advance(&mut self, entry: pb::LogId, command: Option<AppliedCommand>, changes: u64) {
         assert!(self.applied == 0 || entry.index == self.applied + 1, "entries have no gaps");
         let origin = self.record.origin;
         self.applied = entry.index;
-        self.note_term(entry, command);
-        if let Some(AppliedCommand { mark: Some(mark), .. }) = command {
+        self.record_term(entry, command);
+        if let Some(AppliedCommand { checkpoint: Some(checkpoint), .. }) = command {
             if self.record.origin == 0 {
-                self.record.origin = mark.origin;
+                self.record.origin = checkpoint.origin;
             }
-            self.record.marked_unix_millis = mark.unix_millis;
-            self.is_record_unwritten = true;
+            self.record.marked_unix_millis = checkpoint.unix_millis;
+            self.is_record_dirty = true;
             self.digest_start = Some(entry.index);
             self.digests.clear();
         }
@@ -202,19 +211,19 @@ impl LineageState {
         assert!(self.digests.len() <= LINEAGE_DIGESTS);
     }
 
-    fn note_term(&mut self, entry: pb::LogId, command: Option<AppliedCommand>) {
+    fn record_term(&mut self, entry: pb::LogId, command: Option<AppliedCommand>) {
         let pb::Lineage { origin, terms, marked_unix_millis } = &mut self.record;
         if terms.last().is_none_or(|last| last.term != entry.term) {
             terms.push(TermStart { term: entry.term, index: entry.index, ..TermStart::default() });
             terms.drain(..terms.len().saturating_sub(LINEAGE_TERMS));
-            self.is_record_unwritten = true;
+            self.is_record_dirty = true;
         }
         let lacks_command = |start: &TermStart| start.command_index == 0;
         let Some(command) = command else { return };
         if terms.last().is_none_or(|last| last.is_partial || !lacks_command(last)) {
             return;
         }
-        // Term 0 has only the first members, or a restored state.
+        // Term 0 contains only the initial membership, or a restored state.
         let is_first = terms[0].term == 0 && terms.iter().all(lacks_command);
         if is_first && command.offers_origin {
             *origin = if *origin == 0 { command.id } else { *origin };
@@ -224,30 +233,37 @@ impl LineageState {
             last.command_index = entry.index;
             last.command = command.id;
         }
-        self.is_record_unwritten = true;
+        self.is_record_dirty = true;
     }
 }
 
 impl Lineage {
     pub(crate) fn open(backend: Arc<Backend>, store: Arc<Store>) -> Result<Lineage, Fatal> {
-        let lineage =
-            Lineage { backend, store, state: Mutex::default(), marked: Notify::default() };
+        let lineage = Lineage {
+            backend,
+            store,
+            state: Mutex::default(),
+            checkpoint_applied: Notify::default(),
+        };
         lineage.reload().map(|()| lineage)
     }
 
-    /// Reads everything again, after a Raft snapshot has replaced the backend.
+    /// Reloads the lineage after a Raft snapshot has replaced the backend.
     pub(crate) fn reload(&self) -> Result<(), Fatal> {
         let mut loaded = LineageState::load(&self.backend)?;
         loaded.compact_revision = self.store.compact_revision();
-        self.backend.changes.take();
+        self.backend.write_checksum.take();
         let mut state = self.state.lock();
         // A leader of an older release may not have stored the origin.
         if loaded.record.origin == 0 && state.record.origin != 0 {
             loaded.record.origin = state.record.origin;
-            loaded.is_record_unwritten = true;
+            loaded.is_record_dirty = true;
         }
-        assert!(loaded.unhashed.is_none(), "a mark belongs to the state that was replaced");
-        assert!(loaded.stored.is_none(), "a hash belongs to the state that was replaced");
+        assert!(
+            loaded.pending_checkpoint.is_none(),
+            "a mark belongs to the state that was replaced"
+        );
+        assert!(loaded.stored_hash.is_none(), "a hash belongs to the state that was replaced");
         *state = loaded;
         Ok(())
     }
@@ -258,37 +274,39 @@ impl Lineage {
         entry: pb::LogId,
         command: Option<AppliedCommand>,
     ) -> Result<(), Fatal> {
-        let is_mark = command.is_some_and(|command| command.mark.is_some());
-        let others = is_mark.then(|| hash_of_others(&*self.backend)).transpose()?;
-        let mut changes = self.backend.changes.take();
+        let is_checkpoint = command.is_some_and(|command| command.checkpoint.is_some());
+        let non_key_hash =
+            is_checkpoint.then(|| hash_non_key_buckets(&*self.backend)).transpose()?;
+        let mut changes = self.backend.write_checksum.take();
         let compact_revision = self.store.compact_revision();
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.compact_revision, compact_revision) != compact_revision {
             changes = mix(changes, compact_revision.cast_unsigned());
         }
         state.advance(entry, command, changes);
-        if let Some(others) = others {
+        if let Some(non_key_hash) = non_key_hash {
             assert_eq!(state.digest_start, Some(entry.index), "the digest begins at each mark");
             let revision = self.store.current_revision();
-            let others = mix(others, revision.cast_unsigned());
-            state.unhashed = Some(Mark { index: entry.index, revision, others });
-            self.marked.notify();
+            let non_key_hash = mix(non_key_hash, revision.cast_unsigned());
+            state.pending_checkpoint =
+                Some(HashCheckpoint { index: entry.index, revision, non_key_hash });
+            self.checkpoint_applied.notify();
         }
         Ok(())
     }
 
-    /// Writes the record to the backend if it has changed, at the end of a group of entries.
-    /// Returns what to store with the applied log ID.
+    /// Writes the record to the backend if it has changed, at the end of a batch of entries.
+    /// Returns the value to store with the applied log ID.
     pub(crate) fn write(&self) -> LineageEnd {
         let mut state = self.state.lock();
-        if std::mem::take(&mut state.is_record_unwritten) {
+        if std::mem::take(&mut state.is_record_dirty) {
             let record = state.record.encode_to_vec().into();
             self.backend.put(Bucket::Meta, Bytes::from_static(KEY), record);
         }
         LineageEnd { digest: state.digest_at(state.applied) }
     }
 
-    /// `None` if the cluster's origin is not known.
+    /// Returns the cluster's origin; `None` if it is unknown.
     pub fn origin(&self) -> Option<u64> {
         Some(self.state.lock().record.origin).filter(|origin| *origin != 0)
     }

@@ -1,14 +1,14 @@
-//! Lineages of short logs, and what their comparisons find.
+//! Tests divergence detection on the lineages of short logs.
 
 use super::compare::{Agreement, compare};
 use super::*;
-use crate::api::coraclepb::Finding;
+use crate::api::coraclepb::DivergenceEvidence;
 use crate::api::coraclepb::finding::Kind;
 use crate::platform::SplitMix64;
 
 /// Applies entries such as `2` (Raft's own entry in term 2), `2a` (the command with the ID `a`),
-/// `2a!` (the same with another effect) and `2m` (a mark with the origin 7). An older release has
-/// proposed the command `o`.
+/// `2a!` (the same with another effect) and `2m` (a hash checkpoint with origin 7). The ID `o`
+/// means a command proposed by an older release.
 fn apply(mut lineage: LineageState, log: &str) -> LineageState {
     for entry in log.split_whitespace() {
         let (term, rest) = entry.split_at(1);
@@ -17,7 +17,7 @@ fn apply(mut lineage: LineageState, log: &str) -> LineageState {
             id: id.into(),
             unix_millis: 0,
             offers_origin: id != b'o',
-            mark: (id == b'm').then_some(pb::ComparisonMark { origin: 7, unix_millis: 0 }),
+            checkpoint: (id == b'm').then_some(pb::ComparisonMark { origin: 7, unix_millis: 0 }),
         });
         let log_id = pb::LogId { term: term.parse().unwrap(), index, node_id: 0 };
         lineage.advance(log_id, command, rest.ends_with('!').into());
@@ -25,100 +25,121 @@ fn apply(mut lineage: LineageState, log: &str) -> LineageState {
     lineage
 }
 
-fn of(log: &str) -> LineageState {
+fn lineage_of(log: &str) -> LineageState {
     apply(LineageState::empty(), log)
 }
 
 /// A member whose entries up to `index`, of `term`, were applied by an older release.
 fn upgraded(term: u64, index: u64, log: &str) -> LineageState {
-    apply(LineageState::only(pb::LogId { term, index, node_id: 0 }), log)
+    apply(LineageState::from_last_entry(pb::LogId { term, index, node_id: 0 }), log)
 }
 
-/// Each of the two must come to the same result.
-fn both(one: &LineageState, other: &LineageState) -> Result<Agreement, Finding> {
-    let found = compare(one, &other.past_for(one.applied));
-    assert_eq!(found, compare(other, &one.past_for(other.applied)));
+/// Compares two lineages in both directions, and asserts that the results are equal.
+fn compare_both_ways(
+    one: &LineageState,
+    other: &LineageState,
+) -> Result<Agreement, DivergenceEvidence> {
+    let found = compare(one, &other.summary_for(one.applied));
+    assert_eq!(found, compare(other, &one.summary_for(other.applied)));
     found
 }
 
 #[test]
-fn a_member_that_joins_an_upgraded_cluster_waits_for_the_origin_of_its_mark() {
+fn a_member_that_joins_an_upgraded_cluster_gets_the_origin_at_the_hash_checkpoint() {
     let leader = upgraded(1, 3, "1m 1b");
     for (log, has_same_origin) in [("0 1 1o 1a", false), ("0 1 1o 1a 1m", true)] {
-        assert_eq!(both(&leader, &of(log)).unwrap().has_same_origin, has_same_origin, "{log}");
+        assert_eq!(
+            compare_both_ways(&leader, &lineage_of(log)).unwrap().has_same_origin,
+            has_same_origin,
+            "{log}"
+        );
     }
 }
 
 #[test]
-fn members_differ_only_in_what_both_have_applied() {
-    let differs = |kind, index| Err(Finding::new(kind, index));
-    let own = of("0 1 1a 1b 2 2c 2d");
+fn members_diverge_only_in_entries_that_both_have_applied() {
+    let diverges = |kind, index| Err(DivergenceEvidence::new(kind, index));
+    let own = lineage_of("0 1 1a 1b 2 2c 2d");
     for (case, other, expected) in [
-        ("equal", of("0 1 1a 1b 2 2c 2d"), Ok(Some(6))),
-        ("behind", of("0 1 1a"), Ok(Some(2))),
-        ("before the first command of a term", of("0 1 1a 1b 2"), Ok(Some(4))),
-        ("empty", of(""), Ok(None)),
-        ("ahead", of("0 1 1a 1b 2 2c 2d 3 3e"), Ok(Some(6))),
-        ("were bootstrapped separately", of("0 1 1x 1b 2 2c 2d"), differs(Kind::Origin, 1)),
-        ("a longer term", of("0 1 1a 1b 1x"), differs(Kind::Entries, 4)),
-        ("a term with two leaders", of("0 1 1a 1b 2 2x"), differs(Kind::Entries, 5)),
-        ("one leader that went back", of("0 1 1a 1b 2 2c 2x"), differs(Kind::Changes, 6)),
-        ("another effect", of("0 1 1a 1b! 2 2c 2d 2e"), differs(Kind::Changes, 6)),
+        ("equal", lineage_of("0 1 1a 1b 2 2c 2d"), Ok(Some(6))),
+        ("behind", lineage_of("0 1 1a"), Ok(Some(2))),
+        ("before the first command of a term", lineage_of("0 1 1a 1b 2"), Ok(Some(4))),
+        ("empty", lineage_of(""), Ok(None)),
+        ("ahead", lineage_of("0 1 1a 1b 2 2c 2d 3 3e"), Ok(Some(6))),
+        (
+            "were bootstrapped separately",
+            lineage_of("0 1 1x 1b 2 2c 2d"),
+            diverges(Kind::Origin, 1),
+        ),
+        ("a longer term", lineage_of("0 1 1a 1b 1x"), diverges(Kind::Entries, 4)),
+        ("a term with two leaders", lineage_of("0 1 1a 1b 2 2x"), diverges(Kind::Entries, 5)),
+        ("one leader that went back", lineage_of("0 1 1a 1b 2 2c 2x"), diverges(Kind::Changes, 6)),
+        ("another effect", lineage_of("0 1 1a 1b! 2 2c 2d 2e"), diverges(Kind::Changes, 6)),
         ("upgraded", upgraded(2, 5, "2d"), Ok(Some(6))),
         ("upgraded later", upgraded(3, 9, ""), Ok(None)),
-        ("upgraded with another log", upgraded(1, 5, ""), differs(Kind::Entries, 5)),
-        ("a later entry of an earlier term", upgraded(1, 9, ""), differs(Kind::Entries, 6)),
+        ("upgraded with another log", upgraded(1, 5, ""), diverges(Kind::Entries, 5)),
+        ("a later entry of an earlier term", upgraded(1, 9, ""), diverges(Kind::Entries, 6)),
     ] {
-        assert_eq!(both(&own, &other).map(|agreement| agreement.entries), expected, "{case}");
+        assert_eq!(
+            compare_both_ways(&own, &other).map(|agreement| agreement.entries),
+            expected,
+            "{case}"
+        );
     }
 }
 
 #[test]
-fn a_mark_gives_upgraded_members_an_origin_and_a_common_digest() {
+fn a_hash_checkpoint_gives_upgraded_members_an_origin_and_a_common_digest() {
     let one = upgraded(2, 5, "2a 2m 2b");
-    let agreement = both(&one, &upgraded(2, 6, "2m 2b 2c")).unwrap();
+    let agreement = compare_both_ways(&one, &upgraded(2, 6, "2m 2b 2c")).unwrap();
     assert_eq!((one.record.origin, agreement.changes), (7, Some(8..=8)));
-    assert_eq!(both(&one, &upgraded(2, 6, "2m 2b!")), Err(Finding::new(Kind::Changes, 8)));
-    assert_eq!(of("0 1 1a 1m").record.origin, u64::from(b'a'), "a known origin stays");
+    assert_eq!(
+        compare_both_ways(&one, &upgraded(2, 6, "2m 2b!")),
+        Err(DivergenceEvidence::new(Kind::Changes, 8))
+    );
+    assert_eq!(lineage_of("0 1 1a 1m").record.origin, u64::from(b'a'), "a known origin stays");
     assert_eq!(upgraded(0, 3, "4 4a").record.origin, u64::from(b'a'), "a restored cluster");
     assert_eq!(upgraded(2, 3, "4 4a").record.origin, 0);
 }
 
 #[test]
-fn a_member_that_lags_is_no_witness_for_either_side() {
-    let (own, other) = (of("0 1 1a 1b 1c"), of("0 1 1a 1b 2"));
-    let finding = both(&own, &other).unwrap_err();
-    assert!(!both(&own, &of("0 1 1a 1b")).unwrap().covers(&finding));
-    assert!(both(&own, &of("0 1 1a 1b 1c")).unwrap().covers(&finding));
-    // Digests that began after a difference say nothing about it.
-    let later = both(&of("0 1 1a 1m 1b"), &of("0 1 1a! 1m 1b")).unwrap();
-    assert!(!later.covers(&Finding::new(Kind::Changes, 2)));
+fn a_lagging_member_confirms_neither_side_of_a_divergence() {
+    let (own, other) = (lineage_of("0 1 1a 1b 1c"), lineage_of("0 1 1a 1b 2"));
+    let finding = compare_both_ways(&own, &other).unwrap_err();
+    assert!(!compare_both_ways(&own, &lineage_of("0 1 1a 1b")).unwrap().covers(&finding));
+    assert!(compare_both_ways(&own, &lineage_of("0 1 1a 1b 1c")).unwrap().covers(&finding));
+    // Digests that start after a divergence say nothing about it.
+    let later =
+        compare_both_ways(&lineage_of("0 1 1a 1m 1b"), &lineage_of("0 1 1a! 1m 1b")).unwrap();
+    assert!(!later.covers(&DivergenceEvidence::new(Kind::Changes, 2)));
 }
 
 #[test]
 fn keys_are_compared_only_at_equal_compact_revisions() {
     let hashed = |compact_revision, keys, others| LineageState {
-        stored: Some(pb::StoredHash { index: 3, compact_revision, keys, others }),
-        ..of("0 1 1a 1m")
+        stored_hash: Some(pb::StoredHash { index: 3, compact_revision, keys, others }),
+        ..lineage_of("0 1 1a 1m")
     };
-    let stored = |other| both(&hashed(5, 1, 1), &other).map(|agreement| agreement.stored);
+    let stored = |other| {
+        compare_both_ways(&hashed(5, 1, 1), &other).map(|agreement| agreement.stored_hash_index)
+    };
     assert_eq!(stored(hashed(5, 1, 1)), Ok(Some(3)));
     assert_eq!(stored(hashed(6, 2, 1)), Ok(None));
-    assert_eq!(stored(hashed(5, 2, 1)), Err(Finding::new(Kind::Stored, 3)));
-    assert_eq!(stored(hashed(6, 1, 2)), Err(Finding::new(Kind::Stored, 3)));
+    assert_eq!(stored(hashed(5, 2, 1)), Err(DivergenceEvidence::new(Kind::Stored, 3)));
+    assert_eq!(stored(hashed(6, 1, 2)), Err(DivergenceEvidence::new(Kind::Stored, 3)));
 }
 
-/// A peer can send any numbers, which must not reach an assertion.
+/// A peer can send arbitrary numbers, which must not trip an assertion.
 #[test]
-fn a_past_that_no_member_can_have_is_compared_without_a_panic() {
-    let own = of("0 1 1a 1b 2 2m 2d");
+fn an_invalid_lineage_summary_is_compared_without_a_panic() {
+    let own = lineage_of("0 1 1a 1b 2 2m 2d");
     let random = &mut SplitMix64(1);
     let mut number = || [0, 1, 2, 3, 5, 6, 7, u64::MAX][random.below(8) as usize];
     let mut agreements = 0;
     for _ in 0..20_000 {
-        let mut past = own.past_for(number());
-        past.applied = number();
-        for start in &mut past.terms {
+        let mut summary = own.summary_for(number());
+        summary.applied = number();
+        for start in &mut summary.terms {
             match number() {
                 0 => start.term = number(),
                 1 => start.index = number(),
@@ -126,31 +147,34 @@ fn a_past_that_no_member_can_have_is_compared_without_a_panic() {
                 _ => {}
             }
         }
-        past.earlier_digest = Some(Digest { start: number(), index: number(), value: number() });
-        agreements += usize::from(compare(&own, &past).is_ok());
-        drop(compare(&LineageState::of_past(&past), &own.past_for(number())));
+        summary.earlier_digest = Some(Digest { start: number(), index: number(), value: number() });
+        agreements += usize::from(compare(&own, &summary).is_ok());
+        drop(compare(&LineageState::from_summary(&summary), &own.summary_for(number())));
     }
     assert!((1_000..19_000).contains(&agreements), "{agreements} of these agree");
 }
 
 #[test]
 #[should_panic = "entries have no gaps"]
-fn an_entry_that_is_left_out_stops_the_member() {
-    of("0 1 1a").advance(pb::LogId { term: 1, index: 4, node_id: 0 }, None, 0);
+fn a_skipped_entry_panics() {
+    lineage_of("0 1 1a").advance(pb::LogId { term: 1, index: 4, node_id: 0 }, None, 0);
 }
 
 #[test]
 fn terms_and_digests_have_bounds() {
-    let mut lineage = of("0 1 1a");
+    let mut lineage = lineage_of("0 1 1a");
     for index in 3..=2 * LINEAGE_DIGESTS as u64 {
         lineage.advance(pb::LogId { term: index, index, node_id: 0 }, None, 0);
     }
     assert_eq!(lineage.record.terms.len(), LINEAGE_TERMS);
     assert_eq!(lineage.digests.len(), LINEAGE_DIGESTS);
-    assert_eq!(both(&lineage, &of("0 1 1x")), Err(Finding::new(Kind::Origin, 1)));
+    assert_eq!(
+        compare_both_ways(&lineage, &lineage_of("0 1 1x")),
+        Err(DivergenceEvidence::new(Kind::Origin, 1))
+    );
 }
 
 #[test]
 fn all_releases_compute_this_digest() {
-    assert_eq!(of("0 1 1a 2 2b!").digest_at(4).unwrap().value, 3456740289978136433);
+    assert_eq!(lineage_of("0 1 1a 2 2b!").digest_at(4).unwrap().value, 3456740289978136433);
 }

@@ -2,13 +2,14 @@
 //!
 //! The view is visited twice, first to measure the file and then to write it (see
 //! [`coracle_bolt::Writer`]). Memory holds about one step's bytes and one page per level of a tree,
-//! whatever the size of the state. Writes continue meanwhile, because the view is of one commit.
+//! whatever the size of the state. Writes continue meanwhile, because the view is pinned to one
+//! commit.
 
 use bytes::Bytes;
 use coracle_bolt::{Layout, WriteError, Writer};
 use prost::Message;
 
-use super::{CONF_STATE, CONSISTENT_INDEX, ORIGIN, REMOVED, TERM, member_key};
+use super::{CONF_STATE, CONSISTENT_INDEX, REMOVED, SOURCE_CLUSTER_ID, TERM, member_key};
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::backend::{BackendView, Bucket, Contents};
 use crate::checksum::Sha256;
@@ -19,13 +20,13 @@ use crate::raft::storage::snapshot::first_term_in;
 use crate::raft::storage::snapshot::view_applied;
 use crate::timeline::time_records;
 
-/// Bytes of entries in one step; a single entry may exceed this.
+/// The bytes of entries to export in one step; a single entry may exceed this.
 const STEP_BYTES: usize = 512 * 1024;
 
-/// An unfinished etcd snapshot.
+/// An export of an etcd snapshot that is in progress.
 pub struct Export {
     view: BackendView,
-    tables: Vec<Table>,
+    tables: Vec<ExportBucket>,
     /// The index of the current table, and the key from which to continue.
     table: usize,
     from: Bytes,
@@ -34,37 +35,37 @@ pub struct Export {
     hash: Sha256,
     remaining: u64,
     /// Whether the last byte was returned.
-    written: bool,
+    is_complete: bool,
 }
 
 /// The result of a step of [`Export`].
-pub enum Piece {
+pub enum ExportStep {
     /// Nothing yet: the file is being measured.
     Measuring,
     /// The next bytes of the file, and how many follow them.
     Bytes { bytes: Bytes, remaining: u64 },
-    /// The SHA-256 of all bytes, after which the export has ended.
+    /// The SHA-256 of all bytes, which ends the export.
     Checksum(Bytes),
 }
 
 /// A bucket of the file.
-struct Table {
+struct ExportBucket {
     name: &'static str,
-    content: Content,
+    content: BucketContent,
 }
 
 /// Keys and values, ordered by key.
 type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
-enum Content {
-    /// Copied unchanged from this bucket.
+enum BucketContent {
+    /// Entries that are copied unchanged from this backend bucket.
     Stored(Bucket),
-    /// Converted; these are small.
-    Made(Entries),
+    /// Entries converted to etcd's format. These buckets are small.
+    Converted(Entries),
 }
 
 impl Export {
-    /// Begins a snapshot of `view`. Blocks for a short time.
+    /// Starts an export of `view`. Blocks briefly.
     pub fn new(view: BackendView) -> Result<Export, Fatal> {
         let tables = tables(&view)?;
         Ok(Export {
@@ -76,7 +77,7 @@ impl Export {
             layout: None,
             hash: Sha256::default(),
             remaining: 0,
-            written: false,
+            is_complete: false,
         })
     }
 
@@ -85,10 +86,10 @@ impl Export {
         &self.view
     }
 
-    /// Does a bounded part of the work. Blocks as long as reading that much takes.
-    pub fn step(&mut self) -> Result<Piece, Fatal> {
-        if self.written {
-            return Ok(Piece::Checksum(std::mem::take(&mut self.hash).finish().into()));
+    /// Does one bounded step of the export. Blocks while it reads that step's data.
+    pub fn step(&mut self) -> Result<ExportStep, Fatal> {
+        if self.is_complete {
+            return Ok(ExportStep::Checksum(std::mem::take(&mut self.hash).finish().into()));
         }
         // A step also writes headers, padding, and the leaf that the last step left open.
         self.writer.reserve(self.remaining.min(STEP_BYTES as u64 * 3 / 2) as usize);
@@ -98,43 +99,43 @@ impl Export {
         }
         let ended = self.table == self.tables.len();
         if ended {
-            let layout = self.writer.finish().map_err(refused)?;
+            let layout = self.writer.finish().map_err(encoding_error)?;
             if self.layout.is_none() {
                 self.layout = Some(layout);
                 self.writer = Writer::writing(layout);
                 self.remaining = layout.bytes();
                 self.table = 0;
-                return Ok(Piece::Measuring);
+                return Ok(ExportStep::Measuring);
             }
         }
         if self.layout.is_none() {
-            return Ok(Piece::Measuring);
+            return Ok(ExportStep::Measuring);
         }
-        self.written = ended;
+        self.is_complete = ended;
         let bytes = Bytes::from(self.writer.take());
         self.hash.update(&bytes);
         self.remaining -= bytes.len() as u64;
-        Ok(Piece::Bytes { bytes, remaining: self.remaining })
+        Ok(ExportStep::Bytes { bytes, remaining: self.remaining })
     }
 
     /// Passes some entries of the current table to the writer; returns their approximate size.
     fn feed(&mut self) -> Result<usize, Fatal> {
-        let Table { name, content } = &self.tables[self.table];
+        let ExportBucket { name, content } = &self.tables[self.table];
         if self.from.is_empty() {
-            self.writer.bucket(name.as_bytes()).map_err(refused)?;
+            self.writer.bucket(name.as_bytes()).map_err(encoding_error)?;
         }
         let mut fed = 0;
         match content {
-            Content::Made(entries) => {
+            BucketContent::Converted(entries) => {
                 for (key, value) in entries {
-                    self.writer.put(key, value).map_err(refused)?;
+                    self.writer.put(key, value).map_err(encoding_error)?;
                     fed += key.len() + value.len();
                 }
             }
-            Content::Stored(bucket) if self.layout.is_none() => {
+            BucketContent::Stored(bucket) if self.layout.is_none() => {
                 let page = self.view.scan_stored(*bucket, &self.from, STEP_BYTES)?;
                 for (key, value) in &page {
-                    self.writer.measure(key, value.length()).map_err(refused)?;
+                    self.writer.measure(key, value.length()).map_err(encoding_error)?;
                     fed += key.len() + value.length();
                 }
                 if let Some((last, _)) = page.last() {
@@ -142,10 +143,10 @@ impl Export {
                     return Ok(fed);
                 }
             }
-            Content::Stored(bucket) => {
+            BucketContent::Stored(bucket) => {
                 let page = self.view.scan(*bucket, &self.from, usize::MAX, STEP_BYTES)?;
                 for (key, value) in &page {
-                    self.writer.put(key, value).map_err(refused)?;
+                    self.writer.put(key, value).map_err(encoding_error)?;
                     fed += key.len() + value.len();
                 }
                 if let Some((last, _)) = page.last() {
@@ -160,26 +161,26 @@ impl Export {
     }
 }
 
-fn refused(error: WriteError) -> Fatal {
+fn encoding_error(error: WriteError) -> Fatal {
     Fatal::Invariant(format!("the state does not fit into an etcd snapshot: {error}"))
 }
 
 /// The buckets of the file, ordered by name.
-fn tables(view: &BackendView) -> Result<Vec<Table>, Fatal> {
+fn tables(view: &BackendView) -> Result<Vec<ExportBucket>, Fatal> {
     let members = members(view)?;
     let mut tables = Vec::new();
     for bucket in Bucket::ALL {
         let content = match bucket {
-            Bucket::Alarm => Content::Made(alarms(view)?),
-            Bucket::Members => Content::Made(sorted(members.iter().map(member_entry))),
-            Bucket::MembersRemoved => Content::Made(removed(view)?),
-            Bucket::Meta => Content::Made(meta(view, &members)?),
+            Bucket::Alarm => BucketContent::Converted(alarms(view)?),
+            Bucket::Members => BucketContent::Converted(sorted(members.iter().map(member_entry))),
+            Bucket::MembersRemoved => BucketContent::Converted(removed(view)?),
+            Bucket::Meta => BucketContent::Converted(meta(view, &members)?),
             // Left out, because a release of etcd rejects a state with a later version than its
             // own.
-            Bucket::Cluster => Content::Made(Vec::new()),
-            _ => Content::Stored(bucket),
+            Bucket::Cluster => BucketContent::Converted(Vec::new()),
+            _ => BucketContent::Stored(bucket),
         };
-        tables.push(Table { name: bucket.name(), content });
+        tables.push(ExportBucket { name: bucket.name(), content });
     }
     tables.sort_by_key(|table| table.name);
     Ok(tables)
@@ -209,27 +210,28 @@ fn members(view: &BackendView) -> Result<Vec<Member>, Fatal> {
 
 /// A member as etcd stores it: JSON under its ID in hexadecimal.
 fn member_entry(member: &Member) -> (Vec<u8>, Vec<u8>) {
-    let mut json = format!("{{\"id\":{},\"peerURLs\":{}", member.id, list(&member.peer_ur_ls));
+    let mut json =
+        format!("{{\"id\":{},\"peerURLs\":{}", member.id, json_array(&member.peer_ur_ls));
     if member.is_learner {
         json.push_str(",\"isLearner\":true");
     }
     if !member.name.is_empty() {
-        json.push_str(&format!(",\"name\":{}", quoted(&member.name)));
+        json.push_str(&format!(",\"name\":{}", json_string(&member.name)));
     }
     if !member.client_ur_ls.is_empty() {
-        json.push_str(&format!(",\"clientURLs\":{}", list(&member.client_ur_ls)));
+        json.push_str(&format!(",\"clientURLs\":{}", json_array(&member.client_ur_ls)));
     }
     json.push('}');
     (member_key(member.id), json.into_bytes())
 }
 
-fn list(texts: &[String]) -> String {
-    let texts: Vec<String> = texts.iter().map(|text| quoted(text)).collect();
-    format!("[{}]", texts.join(","))
+fn json_array(strings: &[String]) -> String {
+    let strings: Vec<String> = strings.iter().map(|text| json_string(text)).collect();
+    format!("[{}]", strings.join(","))
 }
 
-/// A JSON string.
-fn quoted(text: &str) -> String {
+/// Encodes `text` as a JSON string.
+fn json_string(text: &str) -> String {
     let mut json = String::from("\"");
     for letter in text.chars() {
         match letter {
@@ -262,7 +264,7 @@ fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
         }
     }
     if let Some(own) = MemberIdentity::read(view)? {
-        meta.push((ORIGIN.to_vec(), own.cluster_id.to_be_bytes().to_vec()));
+        meta.push((SOURCE_CLUSTER_ID.to_vec(), own.cluster_id.to_be_bytes().to_vec()));
     }
     let (applied, _) = view_applied(view)?;
     let (index, term) = applied.map_or((0, 0), |id| (id.index, id.leader_id.term));

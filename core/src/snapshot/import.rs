@@ -1,12 +1,13 @@
 //! Imports an etcd snapshot as a new member's backend.
 //!
 //! As in etcd's restore, the member gets the state: every revision, the compactions, leases, users,
-//! roles and alarms. The members and their cluster are new, and so is Raft's log. It begins after
-//! one entry for each member, which exist nowhere: a member that joins later is therefore sent a
-//! snapshot, and does not replay a log that lacks the restored state.
+//! roles and alarms. The members and their cluster are new, and so is Raft's log. The log starts
+//! after one placeholder entry per member, and those entries are stored nowhere: a member that
+//! joins later is therefore sent a snapshot, and does not replay a log that lacks the restored
+//! state.
 //!
 //! Unlike in etcd, Raft continues with the snapshot's term, because clients such as Patroni reject
-//! a member whose term has gone back.
+//! a member whose term has decreased.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,14 +15,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{ORIGIN, TERM};
+use super::{SOURCE_CLUSTER_ID, TERM};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::mvccpb::KeyValue;
 use crate::backend::applied::applied_record;
 use crate::backend::{BackendOptions, Bucket, Restorer};
 use crate::cluster::{
-    MemberIdentity, alarm_key, bootstrap_members, cluster_id, member_record, own_member,
+    MemberIdentity, alarm_key, bootstrap_members, cluster_id, local_member, member_record,
     restored_cluster_id,
 };
 use crate::error::{Fatal, hex};
@@ -31,11 +32,11 @@ use crate::raft::storage::snapshot::first_term_record;
 use crate::timeline::TIMES_PREFIX;
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
-const LEFT_BEHIND: [&str; 4] = ["cluster", "members", "members_removed", "meta"];
+const SKIPPED_BUCKETS: [&str; 4] = ["cluster", "members", "members_removed", "meta"];
 
 /// The largest revision, version and create revision that are accepted, so that a store can
 /// continue counting. No etcd comes near it.
-const LAST_NUMBER: i64 = i64::MAX / 2;
+const MAX_REVISION: i64 = i64::MAX / 2;
 
 /// Why a snapshot cannot be imported.
 #[derive(Debug, thiserror::Error)]
@@ -54,20 +55,22 @@ pub struct NewCluster {
     /// All members with their IDs.
     members: Vec<Member>,
     /// The ID of the restored member.
-    own: u64,
-    /// By how much to increase the newest revision. The history before it is compacted then, so
-    /// that watchers of the old cluster are told to start again.
+    own_id: u64,
+    /// How much to add to the newest revision. The history before it is then compacted, so that
+    /// watchers of the old cluster are told to resync.
     pub bump_revision: Option<u64>,
     /// Whether the cluster's ID also depends on the data. Members of the former cluster, and those
-    /// that were restored from other data, then cannot take part in it.
+    /// that were restored from other data, then cannot join it.
     pub id_from_data: bool,
     /// The cluster that this one continues, if the member takes over a whole data directory.
-    pub continues: Option<Predecessor>,
-    /// The members that were removed from that cluster. `--initial-cluster` may still name them.
+    pub predecessor: Option<Predecessor>,
+    /// The members that were removed from the predecessor cluster. `--initial-cluster` may still
+    /// name them.
     pub removed: Vec<u64>,
 }
 
-/// What clients may remember of a cluster.
+/// The identity and Raft position of a cluster that an imported member continues, which clients may
+/// remember.
 #[derive(Clone, Copy)]
 pub struct Predecessor {
     pub cluster_id: u64,
@@ -79,14 +82,14 @@ pub struct Predecessor {
 }
 
 impl NewCluster {
-    /// The cluster of `members` with their existing IDs; `own` is one of them.
-    pub fn of(members: Vec<Member>, own: u64) -> NewCluster {
+    /// The cluster of `members` with their existing IDs; `own_id` is one of them.
+    pub fn from_members(members: Vec<Member>, own_id: u64) -> NewCluster {
         NewCluster {
             members,
-            own,
+            own_id,
             bump_revision: None,
             id_from_data: false,
-            continues: None,
+            predecessor: None,
             removed: Vec::new(),
         }
     }
@@ -100,8 +103,8 @@ impl NewCluster {
         advertised: &[String],
     ) -> Result<NewCluster, ImportError> {
         let members = bootstrap_members(initial, token);
-        let own = own_member(&members, name, advertised).map_err(ImportError::Cluster)?.id;
-        Ok(NewCluster::of(members, own))
+        let own = local_member(&members, name, advertised).map_err(ImportError::Cluster)?.id;
+        Ok(NewCluster::from_members(members, own))
     }
 
     pub fn members(&self) -> &[Member] {
@@ -111,25 +114,26 @@ impl NewCluster {
 
 const SMALL_BUFFER_BYTES: usize = 1 << 20;
 
-/// An unfinished backend. If it is dropped before [`Import::finish`], its file is removed.
+/// An import in progress. If it is dropped before [`Import::finish`], the backend's file is
+/// removed.
 pub struct Import {
     restorer: Restorer,
     /// The newest revision seen.
-    latest: i64,
+    latest_revision: i64,
     /// The term of the last applied entry; 0 in a snapshot of etcd 3.4.
     term: u64,
-    /// The sum of the checksums of all keys, leases, users and roles, and of [`ORIGIN`]. Every
-    /// release must compute the same one, because the members of a cluster may be restored by
-    /// different releases.
+    /// The sum of the checksums of all keys, leases, users and roles, and of [`SOURCE_CLUSTER_ID`].
+    /// Every release must compute the same value, because the members of a cluster may be restored
+    /// by different releases.
     checksum: u64,
     /// Unknown buckets with the number of their entries.
-    unknown: BTreeMap<String, u64>,
-    /// The times of revisions, which are dropped with the history if the revision is raised.
+    unknown_buckets: BTreeMap<String, u64>,
+    /// The timestamps of revisions, which are dropped with the history if the revision is bumped.
     times: Vec<(Bytes, Bytes)>,
 }
 
 impl Import {
-    /// Begins a backend on an empty `disk`. For `large_value_bytes`, see
+    /// Starts an import into a new backend on an empty `disk`. For `large_value_bytes`, see
     /// [`BackendOptions`].
     pub fn create(disk: Arc<dyn Disk>, large_value_bytes: usize) -> Result<Import, Fatal> {
         Import::with_options(disk, BackendOptions { large_value_bytes, ..BackendOptions::DEFAULT })
@@ -137,41 +141,43 @@ impl Import {
 
     /// As [`Import::create`], within the memory that `options` allow.
     pub fn with_options(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Import, Fatal> {
-        Restorer::create(disk, options).map(Import::with)
+        Restorer::create(disk, options).map(Import::from_restorer)
     }
 
-    /// Begins a native member's backend. An import appends in key order and reads nothing back, so
-    /// small buffers are enough.
+    /// Starts an import into a native member's backend. An import appends in key order and reads
+    /// nothing back, so small buffers are enough.
     pub fn with_small_buffers(disk: Arc<dyn Disk>) -> Result<Import, Fatal> {
         let options = BackendOptions { cache_bytes: SMALL_BUFFER_BYTES, ..BackendOptions::DEFAULT };
-        Ok(Import::with(Restorer::create(disk, options)?.in_stages_of(SMALL_BUFFER_BYTES)))
+        Ok(Import::from_restorer(
+            Restorer::create(disk, options)?.with_stage_bytes(SMALL_BUFFER_BYTES),
+        ))
     }
 
-    fn with(restorer: Restorer) -> Import {
+    fn from_restorer(restorer: Restorer) -> Import {
         Import {
             restorer,
-            latest: 1,
+            latest_revision: 1,
             term: 0,
             checksum: 0,
-            unknown: BTreeMap::new(),
+            unknown_buckets: BTreeMap::new(),
             times: Vec::new(),
         }
     }
 
     /// Adds an entry from the snapshot's bucket `name`.
-    pub fn entry(&mut self, name: &str, key: Bytes, value: Bytes) -> Result<(), ImportError> {
+    pub fn add_entry(&mut self, name: &str, key: Bytes, value: Bytes) -> Result<(), ImportError> {
         let failed = |detail| ImportError::Entry { bucket: name.to_owned(), detail };
         let bucket = Bucket::ALL.into_iter().find(|bucket| bucket.name() == name);
         match bucket {
             Some(Bucket::Key) => {
                 let change = check_change(&key, &value).map_err(failed)?;
-                self.latest = self.latest.max(change.main);
+                self.latest_revision = self.latest_revision.max(change.main);
             }
             Some(Bucket::Lease) => check_lease(&key, &value).map_err(failed)?,
             Some(Bucket::Alarm) => {
                 let alarm = AlarmMember::decode(key).map_err(|error| failed(error.to_string()))?;
                 let key = alarm_key((alarm.alarm, alarm.member_id));
-                self.restorer.record(Bucket::Alarm, key, Bytes::new())?;
+                self.restorer.put(Bucket::Alarm, key, Bytes::new())?;
                 return Ok(());
             }
             Some(Bucket::Meta) if is_compaction(&key) => {
@@ -179,13 +185,13 @@ impl Import {
             }
             Some(Bucket::Meta) if key == TERM => {
                 let term = value[..].try_into().map(u64::from_be_bytes).ok();
-                let term = term.filter(|term| *term <= LAST_NUMBER as u64);
+                let term = term.filter(|term| *term <= MAX_REVISION as u64);
                 self.term = term.ok_or_else(|| failed(format!("the term {}", hex(&value))))?;
                 return Ok(());
             }
-            // Data that returns unchanged to the same members must not get their former cluster ID,
-            // because the index, and with etcd 3.4 the term, begins again.
-            Some(Bucket::Meta) if key == ORIGIN => {
+            // Unchanged data that is restored to the same members must not get their former cluster
+            // ID, because the index, and with etcd 3.4 the term, starts over.
+            Some(Bucket::Meta) if key == SOURCE_CLUSTER_ID => {
                 self.add_to_checksum(&key, &value);
                 return Ok(());
             }
@@ -193,10 +199,10 @@ impl Import {
                 self.times.push((key, value));
                 return Ok(());
             }
-            _ if LEFT_BEHIND.contains(&name) => return Ok(()),
+            _ if SKIPPED_BUCKETS.contains(&name) => return Ok(()),
             Some(_) => {}
             None => {
-                *self.unknown.entry(name.to_owned()).or_default() += 1;
+                *self.unknown_buckets.entry(name.to_owned()).or_default() += 1;
                 return Ok(());
             }
         }
@@ -210,7 +216,7 @@ impl Import {
         if matches!(bucket, Bucket::Key | Bucket::Lease | Bucket::AuthUsers | Bucket::AuthRoles) {
             self.add_to_checksum(&key, &value);
         }
-        self.restorer.record(bucket, key, value)
+        self.restorer.put(bucket, key, value)
     }
 
     fn add_to_checksum(&mut self, key: &[u8], value: &[u8]) {
@@ -219,17 +225,17 @@ impl Import {
     }
 
     /// Buckets that were not imported because they are unknown, with the number of their entries.
-    pub fn unknown(&self) -> &BTreeMap<String, u64> {
-        &self.unknown
+    pub fn unknown_buckets(&self) -> &BTreeMap<String, u64> {
+        &self.unknown_buckets
     }
 
     /// Completes the backend for a member of `cluster`, and makes it durable.
     pub fn finish(mut self, cluster: &NewCluster) -> Result<(), ImportError> {
         if let Some(amount) = cluster.bump_revision {
-            self.bump(amount)?;
+            self.bump_revision(amount)?;
         } else {
             for (key, value) in std::mem::take(&mut self.times) {
-                self.restorer.record(Bucket::Meta, key, value)?;
+                self.restorer.put(Bucket::Meta, key, value)?;
             }
         }
         let cluster_id = match cluster.id_from_data {
@@ -238,33 +244,36 @@ impl Import {
         };
         let index = cluster.members.len() as u64;
         let new = Predecessor { cluster_id, term: self.term, index, index_term: 0 };
-        let Predecessor { cluster_id, term, index, index_term } = cluster.continues.unwrap_or(new);
+        let Predecessor { cluster_id, term, index, index_term } =
+            cluster.predecessor.unwrap_or(new);
         let (name, record) = first_term_record(term.max(self.term));
-        self.restorer.record(Bucket::Meta, name, record)?;
-        let own = MemberIdentity { member_id: cluster.own, cluster_id };
+        self.restorer.put(Bucket::Meta, name, record)?;
+        let own = MemberIdentity { member_id: cluster.own_id, cluster_id };
         let (name, record) = own.record();
-        self.restorer.record(Bucket::Meta, name, record)?;
-        let (name, record) = applied_record(&first_state(&cluster.members, index_term, index));
-        self.restorer.record(Bucket::Meta, name, record)?;
+        self.restorer.put(Bucket::Meta, name, record)?;
+        let (name, record) =
+            applied_record(&initial_applied_state(&cluster.members, index_term, index));
+        self.restorer.put(Bucket::Meta, name, record)?;
         for member in &cluster.members {
             let (key, record) = member_record(member);
-            self.restorer.record(Bucket::Members, key, record)?;
+            self.restorer.put(Bucket::Members, key, record)?;
         }
         for id in &cluster.removed {
             let key = Bytes::copy_from_slice(&id.to_be_bytes());
-            self.restorer.record(Bucket::MembersRemoved, key, Bytes::new())?;
+            self.restorer.put(Bucket::MembersRemoved, key, Bytes::new())?;
         }
         Ok(self.restorer.complete()?)
     }
 
     /// Increases the newest revision and compacts up to it. As in etcd, the new revision changes no
     /// key.
-    fn bump(&mut self, amount: u64) -> Result<(), ImportError> {
-        let bumped = i64::try_from(amount).ok().and_then(|amount| self.latest.checked_add(amount));
+    fn bump_revision(&mut self, amount: u64) -> Result<(), ImportError> {
+        let bumped =
+            i64::try_from(amount).ok().and_then(|amount| self.latest_revision.checked_add(amount));
         let bumped = bumped
-            .filter(|bumped| *bumped <= LAST_NUMBER)
+            .filter(|bumped| *bumped <= MAX_REVISION)
             .ok_or_else(|| ImportError::Cluster(format!("the revision cannot grow by {amount}")))?;
-        for (bucket, key, value) in raised_to(bumped) {
+        for (bucket, key, value) in revision_bump_records(bumped) {
             self.record(bucket, key, value)?;
         }
         Ok(())
@@ -272,7 +281,7 @@ impl Import {
 }
 
 /// The records that make `revision` the newest one, and compact the history before it.
-pub(super) fn raised_to(revision: i64) -> [(Bucket, Bytes, Bytes); 2] {
+pub(super) fn revision_bump_records(revision: i64) -> [(Bucket, Bytes, Bytes); 2] {
     let change = Bytes::from(Revision::put(revision, 0).stored_key());
     let compaction = Bytes::from_static(SCHEDULED_COMPACTION);
     [(Bucket::Key, change.clone(), Bytes::new()), (Bucket::Meta, compaction, change)]
@@ -286,7 +295,7 @@ fn check_change(key: &[u8], value: &Bytes) -> Result<Revision, String> {
     let change = check_revision(key)?;
     let kv =
         KeyValue::decode(value.clone()).map_err(|error| format!("at {change} no key: {error}"))?;
-    if !(0..=change.main).contains(&kv.create_revision) || !(0..=LAST_NUMBER).contains(&kv.version)
+    if !(0..=change.main).contains(&kv.create_revision) || !(0..=MAX_REVISION).contains(&kv.version)
     {
         return Err(format!("at {change} a key of no possible history"));
     }
@@ -296,7 +305,7 @@ fn check_change(key: &[u8], value: &Bytes) -> Result<Revision, String> {
 /// Checks that `key` is a valid revision, and returns it.
 fn check_revision(key: &[u8]) -> Result<Revision, String> {
     Revision::from_stored_key(key)
-        .filter(|change| (1..=LAST_NUMBER).contains(&change.main))
+        .filter(|change| (1..=MAX_REVISION).contains(&change.main))
         .ok_or_else(|| format!("{}, which is not a revision", hex(key)))
 }
 
@@ -310,7 +319,7 @@ fn check_lease(key: &[u8], value: &Bytes) -> Result<(), String> {
 }
 
 /// The applied state up to the entry `index` of `term`, which is 0 after a restore.
-fn first_state(members: &[Member], term: u64, index: u64) -> pb::AppliedState {
+fn initial_applied_state(members: &[Member], term: u64, index: u64) -> pb::AppliedState {
     let voters = members.iter().filter(|member| !member.is_learner).map(|member| member.id);
     let log_id = |index| Some(pb::LogId { term, node_id: 0, index });
     pb::AppliedState {

@@ -27,17 +27,17 @@ mod replay;
 mod tests;
 
 pub use crate::checksum::Sha256;
-pub use export::{Export, Piece};
+pub use export::{Export, ExportStep};
 pub use import::{Import, ImportError, NewCluster, Predecessor};
-pub use replay::Replay;
+pub use replay::BackupReplay;
 
 /// etcd's keys in the bucket `meta`, besides those about compaction.
 const CONSISTENT_INDEX: &[u8] = b"consistent_index";
 const TERM: &[u8] = b"term";
 const CONF_STATE: &[u8] = b"confState";
-/// Coracle's own key there: the ID of the cluster that has exported the state. etcd ignores the
-/// key, and keeps it in its own snapshots.
-const ORIGIN: &[u8] = b"coracleClusterID";
+/// Coracle's own key in the `meta` bucket: the ID of the cluster that exported the state. etcd
+/// ignores the key, and keeps it in its own snapshots.
+const SOURCE_CLUSTER_ID: &[u8] = b"coracleClusterID";
 /// The value in a removed member's entry.
 const REMOVED: &[u8] = b"removed";
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::import::raised_to;
+use super::import::revision_bump_records;
 use crate::api::coraclepb::Command;
 use crate::api::coraclepb::command::Request;
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::backend::{Backend, BackendOptions, Bucket, Contents};
 use crate::cluster::{MemberIdentity, Members, restored_cluster_id};
 use crate::error::Fatal;
@@ -17,25 +17,29 @@ use crate::raft::storage::snapshot::{first_term_record, load_first_term};
 use crate::timeline::time_records;
 use crate::watch::WatchOptions;
 
-/// Applied bytes that may wait in memory.
+/// The number of applied but unflushed bytes that triggers a flush.
 const FLUSH_BYTES: usize = 8 << 20;
-/// A compaction makes one step after this many commands. Finishing each one at once would read the
-/// whole store as often as the cluster was compacted.
-const COMMANDS_PER_STEP: u64 = 64;
+/// A compaction advances by one step after this many commands. Finishing each compaction
+/// immediately would read the whole store as often as the cluster was compacted.
+const COMMANDS_PER_COMPACTION_STEP: u64 = 64;
 
-pub struct Replay {
-    state: Applier,
+pub struct BackupReplay {
+    state: ReplicatedState,
     commands: u64,
 }
 
-impl Replay {
-    /// Continues the state that an [`Import`](super::Import) has left on `disk`.
-    pub fn open(disk: Arc<dyn Disk>) -> Result<Replay, Fatal> {
-        let options = BackendOptions { cache_bytes: 16 << 20, recent_bytes: 0, ..<_>::default() };
+impl BackupReplay {
+    /// Opens the state that an [`Import`](super::Import) has left on `disk`.
+    pub fn open(disk: Arc<dyn Disk>) -> Result<BackupReplay, Fatal> {
+        let options =
+            BackendOptions { cache_bytes: 16 << 20, write_cache_bytes: 0, ..<_>::default() };
         let backend = Arc::new(Backend::open(disk, options)?);
         let members = Arc::new(Members::open(backend.clone())?);
         let watch = WatchOptions { ring_revisions: 1, ..WatchOptions::default() };
-        Ok(Replay { state: Applier::open(backend, members, Quota::new(-1), watch)?, commands: 0 })
+        Ok(BackupReplay {
+            state: ReplicatedState::open(backend, members, Quota::new(-1), watch)?,
+            commands: 0,
+        })
     }
 
     pub fn store(&self) -> &Store {
@@ -56,7 +60,7 @@ impl Replay {
         _ = self.state.apply_unawaited(index, command)?;
         self.commands += 1;
         let is_full = self.state.backend.pending_bytes() >= FLUSH_BYTES;
-        if is_full || self.commands.is_multiple_of(COMMANDS_PER_STEP) {
+        if is_full || self.commands.is_multiple_of(COMMANDS_PER_COMPACTION_STEP) {
             self.state.store.compact_step(COMPACTION_BATCH)?;
         }
         if is_full { self.state.backend.flush() } else { Ok(()) }
@@ -74,15 +78,16 @@ impl Replay {
         Ok(hash)
     }
 
-    /// The cluster's ID after [`Replay::finish`] with these arguments.
+    /// The cluster's ID after [`BackupReplay::finish`] with these arguments.
     pub fn cluster_id(&self, origin: u64, revision: Option<i64>) -> u64 {
         let origin = origin.wrapping_add_signed(revision.unwrap_or(0).rotate_left(32));
         restored_cluster_id(&self.state.members.list(), origin)
     }
 
-    /// Makes the state that of a new cluster without alarms, which begins at `revision` if one is
-    /// given, and in `term` or later. The cluster's ID depends on `origin`, which must identify the
-    /// restored moment: members that were restored to different moments then refuse each other.
+    /// Turns the state into that of a new cluster without alarms, which starts at `revision` if one
+    /// is given, and in `term` or later. The cluster's ID depends on `origin`, which must identify
+    /// the recovery point: members that were restored to different points in time then reject each
+    /// other.
     pub fn finish(
         self,
         origin: u64,
@@ -90,7 +95,7 @@ impl Replay {
         term: u64,
     ) -> Result<Arc<Backend>, Fatal> {
         let cluster_id = self.cluster_id(origin, revision);
-        let Applier { backend, timeline, .. } = self.state;
+        let ReplicatedState { backend, timeline, .. } = self.state;
         timeline.write();
         for (key, _) in backend.all(Bucket::Alarm)? {
             backend.delete(Bucket::Alarm, key);
@@ -99,7 +104,7 @@ impl Replay {
             for (key, _) in time_records(&*backend)? {
                 backend.delete(Bucket::Meta, key);
             }
-            for (bucket, key, value) in raised_to(revision) {
+            for (bucket, key, value) in revision_bump_records(revision) {
                 backend.put(bucket, key, value);
             }
         }

@@ -9,13 +9,13 @@ use coracle_bolt::Database;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use super::{Export, Import, ImportError, NewCluster, Piece};
+use super::{Export, ExportStep, Import, ImportError, NewCluster};
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{Command, MemberAdd};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::mvccpb::KeyValue;
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::backend::{Backend, BackendOptions};
 use crate::cluster::Members;
 use crate::mvcc::HashKv;
@@ -25,44 +25,39 @@ use crate::watch::WatchOptions;
 
 type Content = BTreeMap<String, Vec<(Bytes, Bytes)>>;
 
-fn open(disk: &MemoryDisk) -> Applier {
+fn open(disk: &MemoryDisk) -> ReplicatedState {
     let disk = Arc::new(disk.clone());
     let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
     let members = Arc::new(Members::open(backend.clone()).unwrap());
-    Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap()
+    ReplicatedState::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap()
 }
 
-fn apply(applier: &Applier, request: Request) {
+fn apply(state: &ReplicatedState, request: Request) {
     let command = Command { request: Some(request), ..Command::default() };
-    applier.apply(1, Ok(command)).unwrap().2.unwrap();
+    state.apply(1, Ok(command)).unwrap().2.unwrap();
 }
 
-fn put(applier: &Applier, key: &str, value: Vec<u8>, lease: i64) {
+fn put(state: &ReplicatedState, key: &str, value: Vec<u8>, lease: i64) {
     let (key, value) = (key.to_owned().into(), value.into());
-    apply(applier, Request::Put(pb::PutRequest { key, value, lease, ..Default::default() }));
+    apply(state, Request::Put(pb::PutRequest { key, value, lease, ..Default::default() }));
 }
 
 /// A state with some data of every kind.
-fn filled() -> Applier {
-    let applier = open(&MemoryDisk::default());
+fn populated_state() -> ReplicatedState {
+    let state = open(&MemoryDisk::default());
     for id in [7, 0x1234_5678_9abc] {
         let grant = pb::LeaseGrantRequest { id, ttl: 100 + id % 1_000 };
-        apply(&applier, Request::LeaseGrant(grant));
+        apply(&state, Request::LeaseGrant(grant));
     }
     for n in 0..3_000 {
-        put(
-            &applier,
-            &format!("key{}", n % 700),
-            vec![n as u8; n % 300],
-            7 * i64::from(n % 5 == 0),
-        );
+        put(&state, &format!("key{}", n % 700), vec![n as u8; n % 300], 7 * i64::from(n % 5 == 0));
     }
-    put(&applier, "large", vec![9; 1_000_000], 0);
+    put(&state, "large", vec![9; 1_000_000], 0);
     let range =
         pb::DeleteRangeRequest { key: "key1".into(), range_end: "key2".into(), ..<_>::default() };
-    apply(&applier, Request::DeleteRange(range));
-    apply(&applier, Request::Compaction(pb::CompactionRequest { revision: 1_000, physical: true }));
-    while applier.store.compact_step(1_000).unwrap() {}
+    apply(&state, Request::DeleteRange(range));
+    apply(&state, Request::Compaction(pb::CompactionRequest { revision: 1_000, physical: true }));
+    while state.store.compact_step(1_000).unwrap() {}
     let member = pb::Member {
         id: 0xab,
         name: "a \"b\"\n".into(),
@@ -71,30 +66,30 @@ fn filled() -> Applier {
         is_learner: true,
     };
     apply(
-        &applier,
+        &state,
         Request::MemberAdd(MemberAdd { member: Some(member.clone()), max_learners: None }),
     );
     let gone = pb::Member { id: 0xcd, peer_ur_ls: vec!["http://d:4".into()], ..member };
-    apply(&applier, Request::MemberAdd(MemberAdd { member: Some(gone), max_learners: None }));
-    apply(&applier, Request::MemberRemove(pb::MemberRemoveRequest { id: 0xcd }));
+    apply(&state, Request::MemberAdd(MemberAdd { member: Some(gone), max_learners: None }));
+    apply(&state, Request::MemberRemove(pb::MemberRemoveRequest { id: 0xcd }));
     let (action, alarm) = (AlarmAction::Activate as i32, pb::AlarmType::Nospace as i32);
-    apply(&applier, Request::Alarm(pb::AlarmRequest { action, member_id: 0xab, alarm }));
-    applier
+    apply(&state, Request::Alarm(pb::AlarmRequest { action, member_id: 0xab, alarm }));
+    state
 }
 
-/// The bytes of a snapshot without its checksum, which is verified.
-fn exported(applier: &Applier) -> Bytes {
-    let mut export = Export::new(applier.backend.view().unwrap()).unwrap();
+/// Exports a snapshot, verifies its checksum, and returns its bytes without the checksum.
+fn exported(state: &ReplicatedState) -> Bytes {
+    let mut export = Export::new(state.backend.view().unwrap()).unwrap();
     let (mut file, mut expected) = (Vec::new(), None);
     loop {
         match export.step().unwrap() {
-            Piece::Measuring => assert!(file.is_empty()),
-            Piece::Bytes { bytes, remaining } => {
+            ExportStep::Measuring => assert!(file.is_empty()),
+            ExportStep::Bytes { bytes, remaining } => {
                 file.extend_from_slice(&bytes);
                 let total = file.len() as u64 + remaining;
                 assert_eq!(*expected.get_or_insert(total), total, "the length is known at first");
             }
-            Piece::Checksum(checksum) => {
+            ExportStep::Checksum(checksum) => {
                 assert_eq!(expected, Some(file.len() as u64));
                 assert_eq!(checksum[..], Sha256::digest(&file)[..]);
                 return file.into();
@@ -125,26 +120,26 @@ fn cluster(bump_revision: Option<u64>) -> NewCluster {
     cluster
 }
 
-fn imported(content: &Content, cluster: &NewCluster) -> Result<Applier, ImportError> {
+fn imported(content: &Content, cluster: &NewCluster) -> Result<ReplicatedState, ImportError> {
     let disk = MemoryDisk::default();
     let mut import = Import::create(Arc::new(disk.clone()), 100).unwrap();
     for (bucket, entries) in content {
         for (key, value) in entries {
-            import.entry(bucket, key.clone(), value.clone())?;
+            import.add_entry(bucket, key.clone(), value.clone())?;
         }
     }
     import.finish(cluster)?;
     Ok(open(&disk))
 }
 
-fn hash(applier: &Applier) -> HashKv {
-    applier.store.hash_kv(0).unwrap().unwrap()
+fn hash(state: &ReplicatedState) -> HashKv {
+    state.store.hash_kv(0).unwrap().unwrap()
 }
 
 #[test]
-fn mnt_07_an_exported_file_has_etcds_buckets_and_forms() {
-    let applier = filled();
-    let content = content(&exported(&applier));
+fn mnt_07_an_exported_file_has_etcds_buckets_and_encodings() {
+    let state = populated_state();
+    let content = content(&exported(&state));
     let names: Vec<_> = content.keys().map(String::as_str).collect();
     let expected = ["alarm", "cluster", "key", "lease", "members", "members_removed", "meta"];
     assert!(expected.iter().all(|name| names.contains(name)), "{names:?}");
@@ -170,24 +165,24 @@ fn mnt_07_an_exported_file_has_etcds_buckets_and_forms() {
 
 #[test]
 fn mnt_07_the_state_is_restored_into_a_new_cluster() {
-    let applier = filled();
-    let file = exported(&applier);
+    let state = populated_state();
+    let file = exported(&state);
     let restored = imported(&content(&file), &cluster(None)).unwrap();
-    assert_eq!(hash(&restored), hash(&applier));
-    assert_eq!(restored.store.current_revision(), applier.store.current_revision());
-    assert_eq!(restored.lessor.records(), applier.lessor.records());
-    let keys = |applier: &Applier| {
+    assert_eq!(hash(&restored), hash(&state));
+    assert_eq!(restored.store.current_revision(), state.store.current_revision());
+    assert_eq!(restored.lessor.records(), state.lessor.records());
+    let keys = |state: &ReplicatedState| {
         let mut keys = Vec::new();
-        assert_eq!(applier.lessor.visit_keys(7, b"", &mut |key| keys.push(key.clone())), None);
+        assert_eq!(state.lessor.visit_keys(7, b"", &mut |key| keys.push(key.clone())), None);
         keys
     };
     assert!(keys(&restored).len() > 100);
-    assert_eq!(keys(&restored), keys(&applier));
+    assert_eq!(keys(&restored), keys(&state));
     let all = pb::AlarmType::None;
-    assert_eq!(restored.alarms.list(all), applier.alarms.list(all));
+    assert_eq!(restored.alarms.list(all), state.alarms.list(all));
     assert_eq!(restored.members.list().len(), 2);
     assert!(restored.members.removed().is_empty());
-    // Exported again, only the cluster and the log differ.
+    // A second export differs only in the cluster's members and the log position.
     let (again, before) = (content(&exported(&restored)), content(&file));
     for bucket in before.keys().filter(|name| !name.starts_with("me")) {
         assert!(again[bucket] == before[bucket], "bucket {bucket}");
@@ -202,7 +197,7 @@ fn mnt_07_members_form_one_cluster_only_if_they_were_restored_from_the_same_data
         let restored = imported(content, &cluster).unwrap();
         crate::cluster::MemberIdentity::load(&restored.backend).unwrap().unwrap().cluster_id
     };
-    let mut content = content(&exported(&filled()));
+    let mut content = content(&exported(&populated_state()));
     let first = id(&content, None);
     assert_ne!(first, crate::cluster::cluster_id(cluster(None).members()));
     assert_ne!(first, id(&content, Some(1_000)));
@@ -214,25 +209,25 @@ fn mnt_07_members_form_one_cluster_only_if_they_were_restored_from_the_same_data
 
 #[test]
 fn mnt_07_a_bumped_revision_compacts_all_earlier_ones() {
-    let applier = filled();
-    let restored = imported(&content(&exported(&applier)), &cluster(Some(1_000))).unwrap();
-    let revision = applier.store.current_revision() + 1_000;
+    let state = populated_state();
+    let restored = imported(&content(&exported(&state)), &cluster(Some(1_000))).unwrap();
+    let revision = state.store.current_revision() + 1_000;
     assert_eq!(restored.store.current_revision(), revision);
     assert_eq!(restored.store.compact_revision(), revision);
     while restored.store.compact_step(1_000).unwrap() {}
-    let all = |applier: &Applier, revision| {
+    let all = |state: &ReplicatedState, revision| {
         let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
         let request = pb::RangeRequest { key, range_end, revision, ..Default::default() };
-        applier.store.range(&request).unwrap().map(|response| response.kvs)
+        state.store.range(&request).unwrap().map(|response| response.kvs)
     };
-    assert_eq!(all(&restored, 0).unwrap(), all(&applier, 0).unwrap());
+    assert_eq!(all(&restored, 0).unwrap(), all(&state, 0).unwrap());
     assert_eq!(all(&restored, revision - 1), Err(crate::error::Error::Compacted));
     // The alarm was imported, too.
     let (action, alarm) = (AlarmAction::Deactivate as i32, pb::AlarmType::Nospace as i32);
     apply(&restored, Request::Alarm(pb::AlarmRequest { action, member_id: 0xab, alarm }));
     put(&restored, "next", vec![1], 0);
     assert_eq!(restored.store.current_revision(), revision + 1);
-    let too_far = imported(&content(&exported(&applier)), &cluster(Some(u64::MAX)));
+    let too_far = imported(&content(&exported(&state)), &cluster(Some(u64::MAX)));
     assert!(too_far.err().is_some_and(|error| error.to_string().contains("cannot grow")));
 }
 
@@ -262,11 +257,11 @@ fn mnt_07_files_that_etcd_cannot_have_written_are_rejected() {
         ("meta", key(b"scheduledCompactRev"), Bytes::from_static(b"5")),
     ] {
         let content = Content::from([(bucket.to_owned(), vec![(key, value)])]);
-        let refused = imported(&content, &cluster(None)).err().expect(bucket);
-        assert!(refused.to_string().starts_with(&format!("the bucket {bucket} holds")));
+        let rejected = imported(&content, &cluster(None)).err().expect(bucket);
+        assert!(rejected.to_string().starts_with(&format!("the bucket {bucket} holds")));
     }
     let alone = [("a".to_owned(), "http://a:1".to_owned())];
-    let refused = NewCluster::new(&alone, "t", "x", &[]).err().map(|error| error.to_string());
+    let rejected = NewCluster::new(&alone, "t", "x", &[]).err().map(|error| error.to_string());
     let expected = "couldn't find local name \"x\" in the initial cluster configuration";
-    assert_eq!(refused.as_deref(), Some(expected));
+    assert_eq!(rejected.as_deref(), Some(expected));
 }

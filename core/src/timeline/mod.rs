@@ -1,8 +1,9 @@
-//! What a member records about its past: the times of revisions, and the progress of its backup.
+//! A member's timeline: the timestamps of revisions, and the progress of its backup.
 //!
 //! Both come from fields of commands that older releases ignore, and are stored in the bucket
 //! `meta`, which no hash covers. No outcome of a command depends on them. So they need no newer
-//! protocol: a member that ran an older release only lacks the times of that period, and says so.
+//! protocol: a member that ran an older release only lacks the timestamps of that period, and
+//! reports that.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use self::times::Times;
+use self::times::RevisionTimes;
 pub(crate) use self::times::{TIMES_PREFIX, time_records};
 use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request;
@@ -21,13 +22,13 @@ use crate::api::coraclepb::{BackupMark, Command, Position};
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::backend::applied::load_state;
 use crate::backend::{Backend, Bucket};
-use crate::error::{Answer, Fatal};
+use crate::error::{ApplyResult, Fatal};
 use crate::mvcc::Store;
 use crate::sync::Mutex;
 
 /// The key of the [`BackupMark`]. Snapshots in etcd's format leave it out, so a restored cluster
-/// begins a history of its own.
-const MARK_KEY: &[u8] = b"backup";
+/// starts a new backup generation.
+const BACKUP_MARK_KEY: &[u8] = b"backup";
 
 /// Whether a backup contains `command`. A login changes no stored data, and contains a live token.
 pub fn is_backed_up(command: &Command) -> bool {
@@ -41,20 +42,20 @@ pub fn is_backed_up(command: &Command) -> bool {
 pub struct Timeline {
     backend: Arc<Backend>,
     store: Arc<Store>,
-    state: Mutex<State>,
+    state: Mutex<TimelineState>,
 }
 
-struct State {
-    times: Times,
+struct TimelineState {
+    times: RevisionTimes,
     position: Option<Position>,
     mark: Option<BackupMark>,
 }
 
-impl State {
-    fn load(backend: &Backend, store: &Store) -> Result<State, Fatal> {
-        let mark = backend.get(Bucket::Meta, MARK_KEY)?;
-        Ok(State {
-            times: Times::load(backend, store.current_revision())?,
+impl TimelineState {
+    fn load(backend: &Backend, store: &Store) -> Result<TimelineState, Fatal> {
+        let mark = backend.get(Bucket::Meta, BACKUP_MARK_KEY)?;
+        Ok(TimelineState {
+            times: RevisionTimes::load(backend, store.current_revision())?,
             position: load_state(backend)?.position,
             mark: mark.and_then(|mark| BackupMark::decode(mark).ok()),
         })
@@ -63,16 +64,16 @@ impl State {
 
 impl Timeline {
     pub(crate) fn open(backend: Arc<Backend>, store: Arc<Store>) -> Result<Timeline, Fatal> {
-        let state = Mutex::new(State::load(&backend, &store)?);
+        let state = Mutex::new(TimelineState::load(&backend, &store)?);
         Ok(Timeline { backend, store, state })
     }
 
-    /// Reads everything again, after a Raft snapshot has replaced the backend.
+    /// Reloads the timeline after a Raft snapshot has replaced the backend.
     pub(crate) fn reload(&self) -> Result<(), Fatal> {
-        State::load(&self.backend, &self.store).map(|state| *self.state.lock() = state)
+        TimelineState::load(&self.backend, &self.store).map(|state| *self.state.lock() = state)
     }
 
-    /// Records that `command`, the entry at `index`, was applied or refused.
+    /// Records that `command`, the entry at `index`, was applied or rejected.
     pub(crate) fn advance(&self, index: u64, command: &Command) {
         let (mut state, revision) = (self.state.lock(), self.store.current_revision());
         let former = state.position.map_or(0, |it| it.unix_millis).max(state.times.latest());
@@ -82,17 +83,17 @@ impl Timeline {
         state.position = Some(Position { index, command: command.id, revision, unix_millis });
     }
 
-    pub(crate) fn apply_mark(&self, encoded: &Bytes) {
+    pub(crate) fn apply_backup_mark(&self, encoded: &Bytes) {
         let Ok(mark) = BackupMark::decode(&encoded[..]) else { return };
         let mut state = self.state.lock();
         if mark.sequence > state.mark.map_or(0, |former| former.sequence) {
             state.mark = Some(mark);
-            self.backend.put(Bucket::Meta, Bytes::from_static(MARK_KEY), encoded.clone());
+            self.backend.put(Bucket::Meta, Bytes::from_static(BACKUP_MARK_KEY), encoded.clone());
         }
     }
 
-    /// Writes the new times to the backend, at the end of a group of entries. Returns the position
-    /// to store with them; a cluster without times and backups stores none.
+    /// Writes the new timestamps to the backend, at the end of a batch of entries. Returns the
+    /// position to store with them; a cluster without timestamps and backups stores none.
     pub(crate) fn write(&self) -> Option<Position> {
         let mut state = self.state.lock();
         state.times.write(&self.backend);
@@ -109,13 +110,13 @@ impl Timeline {
         self.state.lock().mark
     }
 
-    /// When `revision` was made, in milliseconds since 1970.
-    pub fn time_of(&self, revision: i64) -> Answer<u64> {
+    /// When `revision` was created, in Unix milliseconds.
+    pub fn time_of(&self, revision: i64) -> ApplyResult<u64> {
         self.state.lock().times.time_of(&self.backend, revision, self.store.compact_revision())
     }
 
-    /// The last revision that was made at or before `unix_millis`.
-    pub fn revision_at(&self, unix_millis: u64) -> Answer<i64> {
+    /// The last revision that was created at or before `unix_millis`.
+    pub fn revision_at(&self, unix_millis: u64) -> ApplyResult<i64> {
         let compacted = self.store.compact_revision();
         self.state.lock().times.revision_at(&self.backend, unix_millis, compacted)
     }

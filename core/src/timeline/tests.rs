@@ -1,36 +1,36 @@
-//! Tests the times of revisions and the backup's mark, on an applier without Raft.
+//! Tests the timestamps of revisions and the backup mark, on a replicated state without Raft.
 
 use super::*;
 use crate::api::etcdserverpb::{CompactionRequest, PutRequest};
-use crate::apply::Applier;
+use crate::apply::ReplicatedState;
 use crate::backend::BackendOptions;
 use crate::cluster::Members;
 use crate::error::Error;
 use crate::platform::MemoryDisk;
 use crate::quota::Quota;
 
-fn applier() -> Applier {
+fn state() -> ReplicatedState {
     let backend = Backend::open(Arc::new(MemoryDisk::default()), BackendOptions::default());
     let backend = Arc::new(backend.unwrap());
     let members = Arc::new(Members::open(backend.clone()).unwrap());
-    Applier::open(backend, members, Quota::new(-1), Default::default()).unwrap()
+    ReplicatedState::open(backend, members, Quota::new(-1), Default::default()).unwrap()
 }
 
-fn apply(applier: &Applier, unix_millis: u64, request: Request) {
+fn apply(state: &ReplicatedState, unix_millis: u64, request: Request) {
     let command = Command { request: Some(request), unix_millis, ..Command::default() };
-    applier.apply_unawaited(1, command).unwrap().unwrap();
-    applier.timeline.write();
+    state.apply_unawaited(1, command).unwrap().unwrap();
+    state.timeline.write();
 }
 
-fn put_at(applier: &Applier, times: impl IntoIterator<Item = u64>) {
+fn put_at(state: &ReplicatedState, times: impl IntoIterator<Item = u64>) {
     for time in times {
-        apply(applier, time, Request::Put(PutRequest { key: "k".into(), ..<_>::default() }));
+        apply(state, time, Request::Put(PutRequest { key: "k".into(), ..<_>::default() }));
     }
 }
 
 #[test]
-fn times_take_little_space_survive_a_restart_and_end_with_a_compaction() {
-    let applier = applier();
+fn timestamps_are_compact_survive_a_restart_and_are_removed_by_compaction() {
+    let applier = state();
     let timeline = &applier.timeline;
     put_at(&applier, (2..1_000).map(|revision| revision * 10));
     timeline.reload().unwrap();
@@ -55,8 +55,8 @@ fn times_take_little_space_survive_a_restart_and_end_with_a_compaction() {
 }
 
 #[test]
-fn times_stand_still_while_the_clock_is_behind() {
-    let applier = applier();
+fn timestamps_never_decrease_when_the_clock_goes_back() {
+    let applier = state();
     put_at(&applier, [500, 100]);
     applier.timeline.reload().unwrap();
     put_at(&applier, [200, 600]);
@@ -65,8 +65,8 @@ fn times_stand_still_while_the_clock_is_behind() {
 }
 
 #[test]
-fn revisions_of_an_older_release_have_no_times() {
-    let applier = applier();
+fn revisions_of_an_older_release_have_no_timestamps() {
+    let applier = state();
     put_at(&applier, [0, 100, 200, 0]);
     apply(&applier, 400, Request::LeaseCheckpoint(Default::default()));
     put_at(&applier, [500]);
@@ -77,11 +77,11 @@ fn revisions_of_an_older_release_have_no_times() {
 }
 
 #[test]
-fn the_first_of_two_simultaneous_claims_wins() {
-    let timeline = applier().timeline;
+fn the_first_of_two_backup_marks_with_the_same_sequence_wins() {
+    let timeline = state().timeline;
     for member in [7, 8] {
         let mark = BackupMark { sequence: 1, member, ..BackupMark::default() };
-        timeline.apply_mark(&mark.encode_to_vec().into());
+        timeline.apply_backup_mark(&mark.encode_to_vec().into());
     }
     timeline.reload().unwrap();
     assert_eq!(timeline.backup_mark().map(|mark| mark.member), Some(7));

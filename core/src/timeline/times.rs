@@ -1,4 +1,4 @@
-//! Stores the time of each revision in one to three bytes, until the revision is compacted.
+//! Stores the timestamp of each revision in one to three bytes, until the revision is compacted.
 //!
 //! A record covers consecutive revisions. Its key ends with its *base*, the revision before them.
 //! Its value is a sequence of varints: a time at which the base was current, and then for each
@@ -9,29 +9,30 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 
-use crate::backend::{Backend, Bucket, Contents, Entries, Pages};
-use crate::error::{Answer, Code, Error, Fatal};
+use crate::backend::{Backend, Bucket, Contents, Entries, Pager};
+use crate::error::{ApplyResult, Code, Error, Fatal};
 
-/// The beginning of the records' keys in the bucket `meta`, here and in snapshots.
+/// The key prefix of the timestamp records in the `meta` bucket, in the backend and in snapshots.
 pub(crate) const TIMES_PREFIX: &[u8] = b"coracleTimes/";
-/// The newest record is written again after each group of entries, so records are short.
+/// The size at which a new record starts. It is small, because the newest record is rewritten after
+/// each batch of entries.
 const RECORD_BYTES: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Times {
+pub(super) struct RevisionTimes {
     /// The base and the first time of each record.
     records: VecDeque<(i64, u64)>,
-    /// The value of the newest record, and its last revision and time.
-    open: Vec<u8>,
+    /// The encoded value of the newest record; `last` holds its last revision and time.
+    open_record: Vec<u8>,
     last: (i64, u64),
     is_dirty: bool,
-    /// The store's revision. It is above that in `last` after commands without a time.
+    /// The store's current revision. It is ahead of `last` after commands without a timestamp.
     current: i64,
 }
 
-impl Times {
-    pub(super) fn load(backend: &Backend, current: i64) -> Result<Times, Fatal> {
-        let mut times = Times { current, ..Times::default() };
+impl RevisionTimes {
+    pub(super) fn load(backend: &Backend, current: i64) -> Result<RevisionTimes, Fatal> {
+        let mut times = RevisionTimes { current, ..RevisionTimes::default() };
         for (key, value) in time_records(backend)? {
             let base = key[TIMES_PREFIX.len()..].try_into().map_or(0, i64::from_be_bytes);
             // An imported snapshot may contain anything.
@@ -41,7 +42,7 @@ impl Times {
                 && last.0 <= current
             {
                 times.records.push_back(first);
-                (times.open, times.last) = (value.to_vec(), last);
+                (times.open_record, times.last) = (value.to_vec(), last);
             }
         }
         Ok(times)
@@ -51,32 +52,33 @@ impl Times {
         self.last.1
     }
 
-    /// A command has left the store at `revision`. Its `time` is not before [`Times::latest`].
+    /// Records that a command has left the store at `revision`. Its `time` must not be before
+    /// [`RevisionTimes::latest`].
     pub(super) fn advance(&mut self, backend: &Backend, revision: i64, time: Option<u64>) {
         let before = std::mem::replace(&mut self.current, revision);
         let Some(time) = time else { return };
         if self.last.0 != before {
-            self.begin(backend, (before, time));
-        } else if self.open.len() >= RECORD_BYTES {
-            self.begin(backend, self.last);
+            self.begin_record(backend, (before, time));
+        } else if self.open_record.len() >= RECORD_BYTES {
+            self.begin_record(backend, self.last);
         }
         if revision == before + 1 {
-            encode_varint(time - self.last.1, &mut self.open);
+            encode_varint(time - self.last.1, &mut self.open_record);
             (self.last, self.is_dirty) = ((revision, time), true);
         }
     }
 
-    fn begin(&mut self, backend: &Backend, first: (i64, u64)) {
+    fn begin_record(&mut self, backend: &Backend, first: (i64, u64)) {
         self.write(backend);
         self.records.push_back(first);
-        self.open.clear();
-        encode_varint(first.1, &mut self.open);
+        self.open_record.clear();
+        encode_varint(first.1, &mut self.open_record);
         (self.last, self.is_dirty) = (first, true);
     }
 
     pub(super) fn write(&mut self, backend: &Backend) {
         if let (true, Some((base, _))) = (std::mem::take(&mut self.is_dirty), self.records.back()) {
-            backend.put(Bucket::Meta, key(*base), Bytes::copy_from_slice(&self.open));
+            backend.put(Bucket::Meta, key(*base), Bytes::copy_from_slice(&self.open_record));
         }
     }
 
@@ -88,7 +90,12 @@ impl Times {
         }
     }
 
-    pub(super) fn time_of(&self, backend: &Backend, revision: i64, compacted: i64) -> Answer<u64> {
+    pub(super) fn time_of(
+        &self,
+        backend: &Backend,
+        revision: i64,
+        compacted: i64,
+    ) -> ApplyResult<u64> {
         if revision > self.current {
             return Ok(Err(Error::FutureRev));
         }
@@ -97,26 +104,31 @@ impl Times {
         }
         let record = self.last_record(backend, |(base, _)| *base < revision)?;
         let found = record.into_iter().find(|(recorded, _)| *recorded == revision);
-        Ok(found.map(|(_, time)| time).ok_or_else(|| no_time(revision)))
+        Ok(found.map(|(_, time)| time).ok_or_else(|| no_timestamp_error(revision)))
     }
 
-    pub(super) fn revision_at(&self, backend: &Backend, at: u64, compacted: i64) -> Answer<i64> {
+    pub(super) fn revision_at(
+        &self,
+        backend: &Backend,
+        at: u64,
+        compacted: i64,
+    ) -> ApplyResult<i64> {
         let record = self.last_record(backend, |(_, first)| *first <= at)?;
         let (earlier, later) = record.split_at(record.partition_point(|(_, time)| *time <= at));
         let oldest = self.records.front().map_or(self.current, |(base, _)| *base);
         Ok(match earlier.last() {
             Some(&(revision, _)) if later.is_empty() && revision < self.current => {
-                Err(no_time(revision + 1))
+                Err(no_timestamp_error(revision + 1))
             }
             Some(&(revision, _)) if revision < compacted => Err(Error::Compacted),
             Some(&(revision, _)) => Ok(revision),
             None if oldest <= compacted => Err(Error::Compacted),
             None if oldest == 1 => Ok(1),
-            None => Err(no_time(oldest)),
+            None => Err(no_timestamp_error(oldest)),
         })
     }
 
-    /// The revisions and times in the last record for whose beginning `is_before` holds.
+    /// Decodes the revisions and times of the last record whose start satisfies `is_before`.
     fn last_record(
         &self,
         backend: &Backend,
@@ -127,13 +139,13 @@ impl Times {
         };
         let base = self.records[at].0;
         if at + 1 == self.records.len() {
-            return Ok(decode(base, &self.open).collect());
+            return Ok(decode(base, &self.open_record).collect());
         }
         Ok(decode(base, &backend.get(Bucket::Meta, &key(base))?.unwrap_or_default()).collect())
     }
 }
 
-fn no_time(revision: i64) -> Error {
+fn no_timestamp_error(revision: i64) -> Error {
     let cause = match revision {
         1 => "it is the empty store",
         _ => {
@@ -158,9 +170,9 @@ fn decode(base: i64, mut value: &[u8]) -> impl Iterator<Item = (i64, u64)> {
     })
 }
 
-/// All records of times in `contents`.
+/// Returns all timestamp records in `contents`.
 pub(crate) fn time_records(contents: &dyn Contents) -> Result<Entries, Fatal> {
-    let (mut records, mut pages) = (Entries::new(), Pages::new(Bucket::Meta, TIMES_PREFIX));
+    let (mut records, mut pages) = (Entries::new(), Pager::new(Bucket::Meta, TIMES_PREFIX));
     loop {
         let mut page = pages.next(contents)?;
         page.retain(|(key, _)| key.starts_with(TIMES_PREFIX));

@@ -1,10 +1,10 @@
-//! This member's identity, as its own data records it.
+//! This member's identity, as recorded in its backend.
 
 use bytes::Bytes;
 
 use super::Members;
 use crate::api::etcdserverpb::Member;
-use crate::backend::{Backend, Bucket, Contents, own};
+use crate::backend::{Backend, Bucket, Contents, local_records};
 use crate::error::{Fatal, hex};
 
 /// The IDs of this member and its cluster.
@@ -15,16 +15,18 @@ pub struct MemberIdentity {
 }
 
 impl MemberIdentity {
-    /// Reads the identity from `backend`; `None` in a new one.
+    /// Reads the identity from `backend`; `None` in a new backend.
     pub fn load(backend: &Backend) -> Result<Option<MemberIdentity>, Fatal> {
         MemberIdentity::read(backend)
     }
 
     pub(crate) fn read(contents: &dyn Contents) -> Result<Option<MemberIdentity>, Fatal> {
-        let Some(bytes) = contents.get(Bucket::Meta, own::IDENTITY)? else { return Ok(None) };
-        let damaged = || Fatal::Backend(format!("the identity record is {}", hex(&bytes)));
-        let (member, cluster) = bytes.split_first_chunk().ok_or_else(damaged)?;
-        let cluster = cluster.try_into().map_err(|_| damaged())?;
+        let Some(bytes) = contents.get(Bucket::Meta, local_records::IDENTITY)? else {
+            return Ok(None);
+        };
+        let corrupt = || Fatal::Backend(format!("the identity record is {}", hex(&bytes)));
+        let (member, cluster) = bytes.split_first_chunk().ok_or_else(corrupt)?;
+        let cluster = cluster.try_into().map_err(|_| corrupt())?;
         let (member_id, cluster_id) = (u64::from_be_bytes(*member), u64::from_be_bytes(cluster));
         Ok(Some(MemberIdentity { member_id, cluster_id }))
     }
@@ -37,26 +39,32 @@ impl MemberIdentity {
     /// The identity's key in the Meta bucket, and its value.
     pub fn record(self) -> (Bytes, Bytes) {
         let record = [self.member_id.to_be_bytes(), self.cluster_id.to_be_bytes()].concat();
-        (Bytes::from_static(own::IDENTITY), record.into())
+        (Bytes::from_static(local_records::IDENTITY), record.into())
     }
 }
 
-/// Whether a stored identity fits the member table and the member's flags.
+/// The result of checking a stored identity against the member table and the member's flags.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Right,
-    /// The data belongs to this member. The stored identity is a leader's, which the first release
-    /// stored together with the leader's snapshot.
+pub enum IdentityCheck {
+    Matches,
+    /// The data belongs to the member with this ID. The stored identity is a leader's, which the
+    /// first release stored together with the leader's snapshot.
     BelongsTo(u64),
-    /// The stored identity is this other member's, and the table does not show whose data it is.
+    /// The stored identity is that of the given other member, and the table does not show whose
+    /// data this is.
     Foreign(Member),
 }
 
 /// Checks the stored `member_id` against the name and peer URLs in the flags. One match is enough,
 /// because either may have changed since the last start. The only member of a cluster always
 /// matches.
-pub fn judge(member_id: u64, members: &Members, name: &str, peer_urls: &[String]) -> Verdict {
-    let Some(stored) = members.get(member_id) else { return Verdict::Right };
+pub fn check_identity(
+    member_id: u64,
+    members: &Members,
+    name: &str,
+    peer_urls: &[String],
+) -> IdentityCheck {
+    let Some(stored) = members.get(member_id) else { return IdentityCheck::Matches };
     let others: Vec<Member> =
         members.list().into_iter().filter(|member| member.id != member_id).collect();
     let mut peer_urls = peer_urls.to_vec();
@@ -67,19 +75,19 @@ pub fn judge(member_id: u64, members: &Members, name: &str, peer_urls: &[String]
         urls == peer_urls
     };
     if others.is_empty() || has_urls(&&stored) {
-        return Verdict::Right;
+        return IdentityCheck::Matches;
     }
     // A member that has not published its name yet has none in the table.
-    let may_be = |member: &&Member| member.name.is_empty() || member.name == name;
-    if let Some(owner) = others.iter().filter(may_be).find(has_urls) {
-        return Verdict::BelongsTo(owner.id);
+    let name_fits = |member: &&Member| member.name.is_empty() || member.name == name;
+    if let Some(owner) = others.iter().filter(name_fits).find(has_urls) {
+        return IdentityCheck::BelongsTo(owner.id);
     }
     if stored.name == name || stored.name.is_empty() {
-        return Verdict::Right;
+        return IdentityCheck::Matches;
     }
     match others.iter().find(|member| member.name == name) {
-        Some(owner) => Verdict::BelongsTo(owner.id),
-        None => Verdict::Foreign(stored),
+        Some(owner) => IdentityCheck::BelongsTo(owner.id),
+        None => IdentityCheck::Foreign(stored),
     }
 }
 
@@ -114,22 +122,22 @@ mod tests {
     fn a_stored_identity_is_checked_by_name_and_peer_urls() {
         let named = [(1, "a", 1), (2, "b", 2), (3, "c", 3)];
         let unnamed = [(1, "a", 1), (2, "", 2)];
-        let alike = [(1, "default", 1), (2, "default", 2)];
-        let foreign = |id| Verdict::Foreign(table(&named).get(id).unwrap());
+        let same_name = [(1, "default", 1), (2, "default", 2)];
+        let foreign = |id| IdentityCheck::Foreign(table(&named).get(id).unwrap());
         for (members, stored, name, port, expected) in [
-            (&named[..], 1, "a", 1, Verdict::Right),
-            (&named, 1, "renamed", 1, Verdict::Right),
-            (&named, 1, "a", 9, Verdict::Right),
-            (&named, 1, "b", 2, Verdict::BelongsTo(2)),
-            (&named, 1, "b", 9, Verdict::BelongsTo(2)),
+            (&named[..], 1, "a", 1, IdentityCheck::Matches),
+            (&named, 1, "renamed", 1, IdentityCheck::Matches),
+            (&named, 1, "a", 9, IdentityCheck::Matches),
+            (&named, 1, "b", 2, IdentityCheck::BelongsTo(2)),
+            (&named, 1, "b", 9, IdentityCheck::BelongsTo(2)),
             (&named, 1, "removed", 9, foreign(1)),
-            (&unnamed, 1, "b", 2, Verdict::BelongsTo(2)),
-            (&alike, 1, "default", 2, Verdict::BelongsTo(2)),
-            (&named[..1], 1, "moved", 9, Verdict::Right),
-            (&named, 7, "b", 2, Verdict::Right),
+            (&unnamed, 1, "b", 2, IdentityCheck::BelongsTo(2)),
+            (&same_name, 1, "default", 2, IdentityCheck::BelongsTo(2)),
+            (&named[..1], 1, "moved", 9, IdentityCheck::Matches),
+            (&named, 7, "b", 2, IdentityCheck::Matches),
         ] {
-            let verdict = judge(stored, &table(members), name, &[url(port)]);
-            assert_eq!(verdict, expected, "{stored} in {members:?} started as {name}:{port}");
+            let outcome = check_identity(stored, &table(members), name, &[url(port)]);
+            assert_eq!(outcome, expected, "{stored} in {members:?} started as {name}:{port}");
         }
     }
 }
