@@ -1,4 +1,4 @@
-//! The messages of Coracle's own RPC that ends a continuous backup.
+//! Messages of the Coracle-specific RPC that ends a continuous backup.
 
 pub const END_PATH: &str = "/coraclepb.History/EndBackup";
 
@@ -7,7 +7,7 @@ pub struct EndBackupRequest {}
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct EndBackupResponse {
-    /// The history that has ended, if the cluster had one.
+    /// The backup generation that was ended, if the cluster had one.
     #[prost(uint64, optional, tag = "1")]
     pub history: Option<u64>,
 }

@@ -1,8 +1,8 @@
-//! Errors. One table has every reply error with its gRPC code and etcd's exact text.
+//! Errors returned to clients. One table lists each with its gRPC code and etcd's exact message.
 //!
 //! Clients recognise errors *by their text* (Go's `rpctypes`), so the texts are part of the
-//! contract (etcd: `api/v3rpc/rpctypes/error.go`). An [`Error`] is a *reply*: if `apply` returns
-//! it, it is the same on every member.
+//! contract (etcd: `api/v3rpc/rpctypes/error.go`). An [`Error`] is a *response*, not a fatal error:
+//! if `apply` returns one, it does so on every member.
 
 macro_rules! codes {
     ($($code:ident = $number:literal,)*) => {
@@ -14,7 +14,7 @@ macro_rules! codes {
         }
 
         impl Code {
-            /// The code's name in gRPC's texts.
+            /// The code's name as it appears in gRPC error messages.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Code::$code => stringify!($code),)*
@@ -43,8 +43,8 @@ codes! {
 
 macro_rules! errors {
     ($($name:ident $code:ident $message:literal;)*) => {
-        /// A reply error. The table's variants have etcd's code and text; [`Error::Other`] has its
-        /// own, for errors that etcd's table does not have.
+        /// An error returned to a client. The variants from the table have etcd's code and message;
+        /// [`Error::Other`] carries its own, for errors that are not in etcd's table.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Error {
             $($name,)*
@@ -52,7 +52,7 @@ macro_rules! errors {
         }
 
         impl Error {
-            /// The reply's gRPC status code.
+            /// The gRPC status code.
             pub fn code(&self) -> Code {
                 match self {
                     $(Error::$name => Code::$code,)*
@@ -60,7 +60,7 @@ macro_rules! errors {
                 }
             }
 
-            /// The reply's status message, which clients compare.
+            /// The gRPC status message, which clients match on.
             pub fn message(&self) -> &str {
                 match self {
                     $(Error::$name => $message,)*
@@ -169,7 +169,7 @@ impl Code {
 }
 
 impl Error {
-    /// The reason for ending a watcher whose next response would need too much memory.
+    /// The error that cancels a watcher whose next response would need too much memory.
     pub fn revision_too_large(revision: i64) -> Error {
         let text = format!(
             "etcdserver: the events of revision {revision} need more memory than this server has; \
@@ -178,7 +178,8 @@ impl Error {
         Error::Other(Code::ResourceExhausted, text)
     }
 
-    /// The error for a response that was ended to free memory or space on the disk.
+    /// The error for a response that was aborted because its client reads too slowly, to free
+    /// memory or disk space.
     pub fn read_too_slowly() -> Error {
         let text = "etcdserver: the response was ended because the client read it too slowly, and \
                     the server needs its memory or disk space; try again";
@@ -194,8 +195,8 @@ impl std::fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// The error with `message`, if it rejects the caller's credentials or permissions. Locks and
-/// elections change an error's code, but keep its message.
+/// The authentication or authorization error with this `message`, if there is one. Matches by
+/// message, because the lock and election services change an error's code.
 pub fn denial(message: &str) -> Option<Error> {
     use Error::{AuthFailed, AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty};
     let all = [AuthFailed, AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty];

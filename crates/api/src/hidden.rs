@@ -1,24 +1,25 @@
-//! Escapes the characters with which a name could control a terminal, or reverse the text after it.
+//! Escapes control and invisible characters, with which a name could inject terminal commands or
+//! reverse the text direction.
 
 use std::fmt::Write;
 
-/// Whether a character is invisible, changes the direction of the text, or is changed by a text
-/// field, as a carriage return is.
-pub fn is_hidden(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
-        || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
+/// Whether a character is invisible, changes the text direction, or would be altered by a text
+/// field (like a carriage return).
+pub fn is_hidden(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
-/// Writes each hidden character as `\uNNNN`. One line of JSON keeps its meaning, and a second call
-/// changes nothing.
-pub fn visible(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match is_hidden(letter) {
-            true => _ = write!(shown, "\\u{:04x}", u32::from(letter)),
-            false => shown.push(letter),
+/// Escapes each hidden character as `\uNNNN`. This is idempotent, and preserves the meaning of a
+/// single line of JSON.
+pub fn escape_hidden(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_hidden(character) {
+            true => _ = write!(escaped, "\\u{:04x}", u32::from(character)),
+            false => escaped.push(character),
         }
     }
-    shown
+    escaped
 }

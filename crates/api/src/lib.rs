@@ -2,7 +2,7 @@
 //!
 //! This crate uses no other crate of Coracle, so clients and the network code compile without Raft.
 //!
-//! `cargo xtask codegen` generates the modules whose names end in `pb` from the folder `proto`.
+//! `cargo xtask codegen` generates the modules whose names end in `pb` from the `proto` directory.
 //! Field numbers, names and types are etcd's (`api/etcdserverpb/rpc.proto` of etcd 3.7).
 
 #![forbid(unsafe_code)]

@@ -1,20 +1,20 @@
-//! The messages of Coracle's own RPC that converts between revisions and times.
+//! Messages of the Coracle-specific RPC that converts between revisions and timestamps.
 
 use crate::error::{Code, Error};
 
 pub const PATH: &str = "/coraclepb.History/Moment";
-/// How far a client's clock may differ from the cluster's, in milliseconds.
-pub const CLIENT_TOLERANCE: u64 = 60_000;
+/// Maximum clock skew between a client and the cluster, in milliseconds.
+pub const MAX_CLIENT_SKEW_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct MomentRequest {
-    /// Asks for the time of this revision; 0 is the newest one.
+    /// The revision whose timestamp is requested; 0 means the latest.
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// Asks instead for the revision that was current then, in milliseconds since 1970.
+    /// If set, requests instead the revision that was current at this Unix time, in milliseconds.
     #[prost(uint64, optional, tag = "2")]
     pub unix_millis: Option<u64>,
-    /// Answers from the member's own state, which may be behind.
+    /// Whether to read the member's local state, which may be stale.
     #[prost(bool, tag = "3")]
     pub serializable: bool,
 }
@@ -23,15 +23,15 @@ pub struct MomentRequest {
 pub struct Moment {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// When the revision was made, if that is known.
+    /// When the revision was written, if known.
     #[prost(uint64, optional, tag = "2")]
     pub unix_millis: Option<u64>,
 }
 
-/// Fails if `next`, the time of the first write after the past time `asked`, is in the future. That
-/// write may really have been made before `asked`.
-pub fn check_next_write(asked: u64, next: u64, now: u64) -> Result<(), Error> {
-    if (asked..next).contains(&now.saturating_add(CLIENT_TOLERANCE)) {
+/// Fails if `next`, the timestamp of the first write after the past time `requested`, is in the
+/// future. A clock was then ahead, and that write may really have preceded `requested`.
+pub fn check_next_write(requested: u64, next: u64, now: u64) -> Result<(), Error> {
+    if (requested..next).contains(&now.saturating_add(MAX_CLIENT_SKEW_MS)) {
         let text = "the writes around that time have times in the future, because a clock was \
                     ahead; use a revision";
         return Err(Error::Other(Code::OutOfRange, text.to_owned()));

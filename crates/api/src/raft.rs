@@ -26,7 +26,7 @@ impl Role {
 /// The content of an applied entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// The empty entry of a new leader.
+    /// The no-op entry of a new leader.
     Blank,
     /// A change of Raft's voters and learners.
     Membership {
@@ -79,11 +79,11 @@ pub enum Change {
     ClusterVersionSet {
         version: String,
     },
-    /// A downgrade to this version began, or ended (`None`).
+    /// A downgrade to this version was enabled, or has ended (`None`).
     Downgrade {
         target: Option<String>,
     },
-    /// A newer protocol, a command of an unknown kind, or an empty one.
+    /// A protocol upgrade, an unknown command or an empty command.
     Other,
     /// A request for the list of alarms, which is a log entry as in etcd.
     AlarmList,

@@ -1,4 +1,4 @@
-//! The table of etcd's RPCs, from which each host derives its dispatch and its policies, and the
+//! The table of etcd's RPCs. Each host derives its dispatch and its policies from it, and the JSON
 //! gateway its paths.
 
 /// Calls the macro `$host` with all RPCs, by service.
@@ -10,7 +10,7 @@
 /// | kind | executed by |
 /// |---|---|
 /// | `unary` | the method of `Node` with the function's name, in every host |
-/// | `by_host` | a host's own function, if it traces, responds in pieces or counts a new lease |
+/// | `by_host` | a host's own function, if it traces, chunks the response or counts a new lease |
 /// | `server_stream`, `bidi_stream` | each host's own function |
 #[macro_export]
 macro_rules! rpcs {
@@ -182,17 +182,18 @@ macro_rules! rpc_properties {
     };
 }
 
-/// The columns by which the hosts treat an RPC.
+/// The properties that determine how hosts handle an RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Properties {
     pub effect: Effect,
     pub audit: AuditRule,
     pub cost: Cost,
-    /// Whether learners serve it (W-07). Of `Range`, they serve only serializable requests.
+    /// Whether learners serve the RPC (W-07). For `Range`, they serve only serializable requests.
     pub learners: bool,
-    /// Whether the gRPC proxy may retry it on another member.
+    /// Whether the gRPC proxy may retry the RPC on another member.
     pub retry: bool,
-    /// Whether this unary call waits for other clients, so that a graceful stop cannot wait for it.
+    /// Whether this unary call blocks on other clients, so that a graceful shutdown cannot wait for
+    /// it.
     pub blocks: bool,
 }
 
@@ -206,57 +207,57 @@ impl Properties {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     Read,
-    /// The replicated state.
+    /// Changes the replicated state.
     Write,
     /// A write that an edge store rejects when its memory is full. For the KV service, the edge
-    /// decides that by the request instead.
+    /// decides per request instead.
     Grow,
-    /// The cluster's membership, which is fixed at the edge.
+    /// Changes the cluster's membership, which is fixed in an edge store.
     Membership,
-    /// State outside the Raft log, such as a member's files or the leadership.
+    /// Changes state outside the Raft log, such as a member's files or the leadership.
     Unlogged,
 }
 
 /// What the audit log records for an RPC. Denials are recorded for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditRule {
-    /// Nothing else. Keep-alives count as reads.
+    /// Only denials are recorded. Keep-alives count as reads.
     Read,
-    /// Each command that it proposes, or its failure before that.
+    /// Records each command that the call proposes, or its failure if it proposed none.
     Write,
-    /// The call itself: it changes something outside of the log, or copies all data.
+    /// Records the call itself, because it changes state outside the Raft log or copies all data.
     Action,
-    /// The call itself, with the user that it names.
+    /// Records the call itself, with the user name in the request.
     Login,
 }
 
 /// The class of an RPC for rate limits and fair queuing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cost {
-    /// A health check or a query of the console, which no limit may delay.
+    /// A health check or a console query, which is never throttled.
     Monitoring,
     Login,
     /// Hashes a password, on the same threads as logins.
     Password,
     /// Queued fairly with other clients' writes.
     Write,
-    /// Writes, and then waits for other clients.
+    /// A write that then blocks on other clients, such as `Lock` or `Campaign`.
     Lock,
     /// Releases a lock or a leadership, for which other clients may be waiting.
     Unlock,
-    /// Depends on the request's fields; see `server/src/callers/demand.rs`.
+    /// Depends on the request's fields; see `server/src/callers/request_class.rs`.
     ByRequest,
-    /// Never queued. Also for administrative writes, and for streams that limit each message.
+    /// Never queued. Includes administrative writes, and streams that are limited per message.
     Other,
 }
 
 /// A row of the table, for code that needs no dispatch.
 #[derive(Debug)]
 pub struct Rpc {
-    /// With its package, such as `etcdserverpb.KV`.
+    /// The service name with its package, such as `etcdserverpb.KV`.
     pub service: &'static str,
     pub name: &'static str,
-    /// `/service/name`.
+    /// The gRPC path, `/service/name`.
     pub path: &'static str,
     pub properties: Properties,
 }
@@ -277,8 +278,8 @@ macro_rules! rows {
 
 pub static ALL: &[Rpc] = rpcs!(rows);
 
-/// The RPC called `name`, which may differ in case: `HashKv` for `HashKV`. This is a linear search,
-/// so the native server keeps the properties with its routes instead.
+/// Looks up an RPC by name, ignoring case: `HashKv` finds `HashKV`. This is a linear search, so the
+/// native server keeps the properties with its routes instead.
 pub fn find(name: &str) -> Option<&'static Rpc> {
     ALL.iter().find(|rpc| rpc.name.eq_ignore_ascii_case(name))
 }

@@ -1,6 +1,7 @@
-//! Locks that cannot fail. `clippy.toml` forbids those of the standard library.
+//! Infallible locks. `clippy.toml` forbids those of the standard library.
 //!
-//! They ignore poisoning: a panic ends the member, and its destructors must still get the lock.
+//! They ignore poisoning: a panic terminates the member, and destructors must still be able to
+//! acquire the lock.
 
 #![expect(clippy::disallowed_types, reason = "this module wraps them")]
 
@@ -24,7 +25,7 @@ impl<T: ?Sized> Mutex<T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// `None` while the mutex is locked.
+    /// Acquires the mutex without blocking, or returns `None` if it is locked.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         match self.0.try_lock() {
             Ok(guard) => Some(guard),

@@ -1,4 +1,4 @@
-//! The rules by which `coracle ctl undo` and the console bring a key back to an earlier state.
+//! The rules by which `coracle ctl undo` and the console revert a key to an earlier state.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ use crate::mvccpb::KeyValue;
 pub struct Step {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// The earlier value; without one, the key is deleted.
+    /// The value to restore; `None` deletes the key.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: Option<Bytes>,
     #[prost(int64, tag = "3")]
@@ -30,14 +30,15 @@ pub struct Step {
 pub enum Decision {
     Unchanged,
     Change(Step),
-    /// The key differs, but is left alone for this reason.
+    /// The key has changed, but is skipped for this reason.
     Skip(&'static str),
 }
 
-pub const LEASE_ENDED: &str = "its lease has ended";
+pub const LEASE_EXPIRED: &str = "its lease has ended";
 
-/// Compares one key as it was `then` and as it is `now`. `lease_exists` is about the lease that it
-/// had then: without that lease, a restored lock would never be released.
+/// Decides how to revert one key from its state `now` to its state `then`. `lease_exists` says
+/// whether its earlier lease still exists: without that lease, a restored lock would never be
+/// released.
 pub fn decide(then: Option<&KeyValue>, now: Option<&KeyValue>, lease_exists: bool) -> Decision {
     let seen = now.map_or(0, |now| now.mod_revision);
     match (then, now) {
@@ -45,7 +46,7 @@ pub fn decide(then: Option<&KeyValue>, now: Option<&KeyValue>, lease_exists: boo
         (Some(then), Some(now)) if (&then.value, then.lease) == (&now.value, now.lease) => {
             Decision::Unchanged
         }
-        (Some(then), _) if then.lease != 0 && !lease_exists => Decision::Skip(LEASE_ENDED),
+        (Some(then), _) if then.lease != 0 && !lease_exists => Decision::Skip(LEASE_EXPIRED),
         (Some(KeyValue { key, value, lease, .. }), _) => Decision::Change(Step {
             key: key.clone(),
             value: Some(value.clone()),
@@ -65,7 +66,7 @@ pub enum Outcome {
     /// The key already has its earlier state, for example from an interrupted attempt.
     AlreadyDone,
     /// A client has written the key since the preview, so it was left alone.
-    WrittenMeanwhile,
+    Conflict,
 }
 
 impl Step {
@@ -86,7 +87,7 @@ impl Step {
         }
     }
 
-    /// The transaction that carries the step out, unless the key has changed since the preview.
+    /// The transaction that executes the step, unless the key has changed since the preview.
     pub fn txn(&self) -> TxnRequest {
         let (key, lease) = (|| self.key.clone(), self.lease);
         let unchanged = Compare {
@@ -119,7 +120,7 @@ impl Step {
         match found.map(|found| (&found.value, found.lease)) {
             _ if response.succeeded => Outcome::Done,
             found if found == wanted => Outcome::AlreadyDone,
-            _ => Outcome::WrittenMeanwhile,
+            _ => Outcome::Conflict,
         }
     }
 }

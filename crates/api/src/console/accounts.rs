@@ -1,4 +1,4 @@
-//! Users and roles, and the changes of them and of leases.
+//! Console messages that list users and roles, and that modify users, roles and leases.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ pub struct Accounts {
     pub is_admin: bool,
     /// At most 100 names, each with its roles.
     pub users: Vec<(String, Vec<String>)>,
-    /// At most 100.
+    /// At most 100 roles, each with its permissions.
     pub roles: Vec<(String, Vec<Grant>)>,
     pub has_more: bool,
 }
@@ -25,7 +25,7 @@ pub struct Accounts {
 /// A permission of a role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// As in etcd: 0 is read, 1 write, and 2 both.
+    /// The permission type, as in etcd: 0 is read, 1 write, and 2 both.
     pub access: i32,
     pub key: Data,
     pub range_end: Data,
@@ -35,7 +35,7 @@ pub struct Grant {
 /// hexadecimal text, as etcdctl prints them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Manage {
+pub enum AdminRequest {
     /// With an empty password, the user needs a client certificate.
     AddUser {
         user: String,

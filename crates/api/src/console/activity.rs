@@ -1,61 +1,63 @@
-//! What members have recorded: their last day, and their clients' requests.
+//! The activity history: members' metrics and events of the past day, and statistics of their
+//! clients' requests.
 //!
-//! These messages travel between members, and some are stored, so later releases may only add
-//! fields. Times are in milliseconds since 1970.
+//! These messages are exchanged between members, and some are persisted, so later releases may only
+//! add fields. Times are Unix times in milliseconds.
 
 use serde::{Deserialize, Serialize};
 
-use super::Sentence;
-use super::{Data, Durations};
+use super::EventMessage;
+use super::{Data, DurationHistogram};
 
-/// The RPC on the client port that answers like [`GetCluster`](super::GetCluster). Its request is
-/// empty, and its response is a `google.protobuf.BytesValue` with the JSON.
+/// The RPC on the client port that is equivalent to [`GetCluster`](super::GetCluster). Its request
+/// is empty, and its response is a `google.protobuf.BytesValue` with the JSON.
 pub const CLUSTER_RPC: &str = "/coraclepb.Console/Cluster";
 
-/// The answers of all members, in the order of their names.
+/// The responses of all members, sorted by member name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Gathered<T> {
+pub struct MemberResponses<T> {
     pub now_ms: u64,
     /// Whether other callers are left out, because the user lacks the role root.
     pub is_restricted: bool,
-    pub members: Vec<Part<T>>,
+    pub members: Vec<MemberResponse<T>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Part<T> {
-    /// In hexadecimal.
+pub struct MemberResponse<T> {
+    /// The member ID in hexadecimal.
     pub id: String,
     pub name: String,
-    /// `None` without an `error` if the member records nothing.
+    /// The member's response. `None` without an `error` means that the member records no activity.
     pub answer: Option<T>,
     pub error: Option<String>,
 }
 
-/// Asks for the figures and events of a period.
+/// Requests the metrics and events of a period.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetTimeline {
     /// The length of the period, from a minute to a day.
     pub seconds: u64,
-    /// Its end; otherwise the present.
+    /// The end of the period; defaults to now.
     pub until_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Timeline {
-    /// Each sample begins at a multiple of this. There is none while the member was down.
+    /// The sampling interval. Each sample starts at a multiple of it, and there are no samples for
+    /// times when the member was down.
     pub step_ms: u64,
     pub samples: Vec<Sample>,
-    pub events: Vec<Occurrence>,
+    pub events: Vec<TimelineEvent>,
 }
 
-/// A member's figures for an interval.
+/// A member's metrics for one interval.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Sample {
     pub at_ms: u64,
-    /// For how long the member has measured.
+    /// The measured duration, in milliseconds.
     pub millis: u64,
     /// Requests by kind. A transaction that writes nothing is a read.
     pub reads: Timing,
@@ -66,32 +68,34 @@ pub struct Sample {
     pub failed: u64,
     /// Reads and writes that took longer than `--warning-unary-request-duration`.
     pub slow: u64,
-    /// How long the reads and writes took.
-    #[serde(skip_serializing_if = "Durations::is_empty")]
-    pub durations: Durations,
+    /// Latency histogram of the reads and writes.
+    #[serde(skip_serializing_if = "DurationHistogram::is_empty")]
+    pub durations: DurationHistogram,
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub syncs: Timing,
-    /// The processor time of the process and of the node's thread, and how long that thread has
-    /// waited for a processor.
+    /// CPU time of the process and of the node's thread, and the time that this thread waited for a
+    /// CPU.
     pub cpu_us: u64,
     pub node_cpu_us: u64,
     pub node_wait_us: u64,
-    /// By the peer's ID in hexadecimal.
+    /// Round-trip times, by peer ID in hexadecimal.
     pub round_trips: Vec<(String, Timing)>,
-    /// The remaining fields are the largest values in the interval.
+    /// This and the remaining fields are maximums over the interval.
     pub longest_us: u64,
     pub lag: u64,
     pub size: u64,
     pub keys: u64,
     pub watchers: u64,
-    /// Releases before 0.4.0 have not recorded these. `memory` is the resident bytes, on Linux.
+    /// Resident memory in bytes, on Linux. Releases before 0.4.0 did not record this field and the
+    /// next two.
     pub memory: Option<u64>,
     pub connections: Option<u64>,
     pub leases: Option<u64>,
 }
 
-/// A number of operations, and their microseconds together. In JSON it is a list of the two.
+/// A count of operations and their total duration in microseconds. Serialized as a two-element JSON
+/// array.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[u64; 2]", into = "[u64; 2]")]
 pub struct Timing {
@@ -125,7 +129,7 @@ impl From<Timing> for [u64; 2] {
 }
 
 impl Sample {
-    /// Extends this interval by another one.
+    /// Merges another sample into this one.
     pub fn add(&mut self, more: &Sample) {
         macro_rules! combine {
             ($with:ident: $($field:ident)*) => {
@@ -145,7 +149,7 @@ impl Sample {
         }
     }
 
-    /// The 99th percentile of the reads and writes.
+    /// The 99th percentile latency of reads and writes.
     pub fn p99_ms(&self) -> Option<f64> {
         Some(self.durations.percentile(99)?.min(self.longest_us) as f64 / 1e3)
     }
@@ -155,24 +159,25 @@ impl Sample {
     }
 }
 
-/// An event on the time axis.
+/// An event on the timeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Occurrence {
+pub struct TimelineEvent {
     pub at_ms: u64,
-    pub kind: OccurrenceKind,
-    /// A whole sentence, without keys and users. Members word an event of the cluster alike.
-    pub text: Sentence,
+    pub kind: TimelineEventKind,
+    /// A complete sentence that names no keys or users. All members use the same text for a
+    /// cluster-wide event.
+    pub text: EventMessage,
     pub deletion: Option<Deletion>,
-    /// Whether this start follows a crash or a kill.
+    /// For a start event, whether it follows a crash or a kill.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows_crash: bool,
 }
 
-/// What has happened. In JSON it is its [name](OccurrenceKind::name).
+/// The kind of a timeline event. Serialized as its [name](TimelineEventKind::name).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-pub enum OccurrenceKind {
+pub enum TimelineEventKind {
     Election,
     Start,
     Stop,
@@ -186,96 +191,96 @@ pub enum OccurrenceKind {
     Other(String),
 }
 
-impl OccurrenceKind {
+impl TimelineEventKind {
     pub fn name(&self) -> &str {
         match self {
-            OccurrenceKind::Election => "election",
-            OccurrenceKind::Start => "start",
-            OccurrenceKind::Stop => "stop",
-            OccurrenceKind::Connection => "connection",
-            OccurrenceKind::Alarm => "alarm",
-            OccurrenceKind::Compaction => "compaction",
-            OccurrenceKind::Deletion => "deletion",
-            OccurrenceKind::Backup => "backup",
-            OccurrenceKind::Other(name) => name,
+            TimelineEventKind::Election => "election",
+            TimelineEventKind::Start => "start",
+            TimelineEventKind::Stop => "stop",
+            TimelineEventKind::Connection => "connection",
+            TimelineEventKind::Alarm => "alarm",
+            TimelineEventKind::Compaction => "compaction",
+            TimelineEventKind::Deletion => "deletion",
+            TimelineEventKind::Backup => "backup",
+            TimelineEventKind::Other(name) => name,
         }
     }
 }
 
-impl Default for OccurrenceKind {
-    fn default() -> OccurrenceKind {
-        OccurrenceKind::Other(String::new())
+impl Default for TimelineEventKind {
+    fn default() -> TimelineEventKind {
+        TimelineEventKind::Other(String::new())
     }
 }
 
-impl From<String> for OccurrenceKind {
-    fn from(name: String) -> OccurrenceKind {
+impl From<String> for TimelineEventKind {
+    fn from(name: String) -> TimelineEventKind {
         match name.as_str() {
-            "election" => OccurrenceKind::Election,
-            "start" => OccurrenceKind::Start,
-            "stop" => OccurrenceKind::Stop,
-            "connection" => OccurrenceKind::Connection,
-            "alarm" => OccurrenceKind::Alarm,
-            "compaction" => OccurrenceKind::Compaction,
-            "deletion" => OccurrenceKind::Deletion,
-            "backup" => OccurrenceKind::Backup,
-            _ => OccurrenceKind::Other(name),
+            "election" => TimelineEventKind::Election,
+            "start" => TimelineEventKind::Start,
+            "stop" => TimelineEventKind::Stop,
+            "connection" => TimelineEventKind::Connection,
+            "alarm" => TimelineEventKind::Alarm,
+            "compaction" => TimelineEventKind::Compaction,
+            "deletion" => TimelineEventKind::Deletion,
+            "backup" => TimelineEventKind::Backup,
+            _ => TimelineEventKind::Other(name),
         }
     }
 }
 
-impl From<OccurrenceKind> for String {
-    fn from(kind: OccurrenceKind) -> String {
+impl From<TimelineEventKind> for String {
+    fn from(kind: TimelineEventKind) -> String {
         kind.name().to_owned()
     }
 }
 
-/// A request that has deleted several keys.
+/// A request that deleted several keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Deletion {
-    pub who: Who,
-    /// What all keys of the range begin with.
+    pub who: CallerId,
+    /// The common prefix of the deleted range.
     pub prefix: Data,
     pub keys: u64,
-    /// 0 if it is unknown.
+    /// The revision of the deletion; 0 if unknown.
     pub revision: i64,
 }
 
-/// A caller. A field is empty if the caller has no such name.
+/// A caller's identity. Fields that do not apply to the caller are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Who {
+pub struct CallerId {
     pub user: String,
-    /// The common name.
+    /// The common name of the client certificate.
     pub certificate: String,
     /// The IP address, or `unix socket`.
     pub address: String,
 }
 
-/// Asks who has made requests, and who holds watches and leases.
+/// Requests per-caller request statistics, and the holders of watches and leases.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetClients {
-    /// The length of the period, and its end if that is not the present.
+    /// The length of the period. It ends at `until_ms`, or else now.
     pub seconds: u64,
     pub until_ms: Option<u64>,
     pub prefix: Data,
-    /// Only callers with those of these names that are not empty.
-    pub who: Who,
+    /// Filter: only callers that match all non-empty fields.
+    pub who: CallerId,
     pub group: Grouping,
-    /// Only the leases whose ID in hexadecimal contains this.
+    /// Filter: only leases whose hexadecimal ID contains this string.
     pub lease: String,
 }
 
-/// The name by which callers are combined.
+/// The identity field by which callers are grouped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Grouping {
     User,
     Certificate,
     Address,
-    /// Callers are not combined. A grouping that only a later release knows has this effect too.
+    /// Callers are not grouped. Also the fallback for a grouping that only a later release knows.
     #[default]
     #[serde(rename = "", other)]
     Each,
@@ -284,31 +289,32 @@ pub enum Grouping {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Clients {
-    /// The period that was counted, which consists of whole intervals.
+    /// The period covered by the counts, which consists of whole intervals.
     pub from_ms: u64,
     pub until_ms: u64,
-    /// The busiest ones.
-    pub callers: Vec<(Who, Counts)>,
-    /// One level below the prefix of the request, and that prefix itself for the rest.
-    pub prefixes: Vec<(Data, Counts)>,
-    /// Whether small counts were combined or left out. The others may then be too low.
+    /// The busiest callers.
+    pub callers: Vec<(CallerId, RequestCounts)>,
+    /// Counts for each prefix one level below the requested one. The remainder is listed under the
+    /// requested prefix itself.
+    pub prefixes: Vec<(Data, RequestCounts)>,
+    /// Whether small counts were merged or dropped. The remaining counts may then be too low.
     pub is_estimate: bool,
-    pub watches: Vec<HeldWatch>,
-    pub leases: Vec<HeldLease>,
+    pub watches: Vec<WatchInfo>,
+    pub leases: Vec<LeaseInfo>,
     pub has_more_watches: bool,
     pub has_more_leases: bool,
 }
 
-/// Each operation of a transaction counts as a read or a write.
+/// Request counters. Each operation of a transaction counts as a read or a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Counts {
+pub struct RequestCounts {
     pub reads: u64,
     pub read_bytes: u64,
     pub writes: u64,
     pub written_bytes: u64,
     pub deleted_keys: u64,
-    /// The reads that were large lists.
+    /// The number of reads that listed a large range.
     pub lists: u64,
     pub list_bytes: u64,
     /// Requests outside the KV service, and compactions.
@@ -318,9 +324,9 @@ pub struct Counts {
     pub port: u16,
 }
 
-impl Counts {
-    /// Adds later requests.
-    pub fn add(&mut self, more: &Counts) {
+impl RequestCounts {
+    /// Adds the counts of later requests.
+    pub fn add(&mut self, more: &RequestCounts) {
         self.reads += more.reads;
         self.read_bytes += more.read_bytes;
         self.writes += more.writes;
@@ -336,60 +342,62 @@ impl Counts {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct HeldWatch {
-    pub who: Who,
+pub struct WatchInfo {
+    pub who: CallerId,
     pub port: u16,
-    /// The key, or what all keys of the range begin with.
+    /// The watched key, or the common prefix of the watched range.
     pub key: Data,
     pub is_range: bool,
-    /// These two are of the whole stream. The seconds are 0 unless its client reads too slowly.
+    /// Bytes sent on the whole watch stream. `behind_seconds` is also per stream, and is 0 unless
+    /// the client reads too slowly.
     pub sent_bytes: u64,
     pub behind_seconds: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct HeldLease {
-    /// In hexadecimal.
+pub struct LeaseInfo {
+    /// The lease ID in hexadecimal.
     pub id: String,
-    /// The caller that has last granted or renewed it through this member, and when.
-    pub who: Who,
+    /// The caller that last granted or renewed the lease through this member, with its port and the
+    /// time.
+    pub who: CallerId,
     pub port: u16,
     pub at_ms: u64,
-    /// One of its keys.
+    /// One of the keys attached to the lease.
     pub key: Option<Data>,
 }
 
-/// The part of a member's report from which the causes of slowness are found.
+/// A member's recent activity: the part of its report that is used to diagnose slowness.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Recent {
-    /// The last ten seconds.
+pub struct RecentActivity {
+    /// Metrics of the last ten seconds.
     pub sample: Sample,
-    /// By how many bytes the database has grown in them.
+    /// Database growth during the sample, in bytes.
     pub growth: u64,
     pub cores: u64,
     pub round_trips: Vec<RoundTrip>,
     /// The period of the next three fields, which is about half a minute.
     pub load_ms: u64,
     pub writes: u64,
-    pub writers: Vec<Load>,
-    pub listers: Vec<Load>,
-    pub slow_watches: Vec<HeldWatch>,
+    pub writers: Vec<CallerLoad>,
+    pub listers: Vec<CallerLoad>,
+    pub slow_watches: Vec<WatchInfo>,
     /// The latest elections and the largest deletions of the last hour.
-    pub events: Vec<Occurrence>,
-    pub minute: Minute,
-    /// `None` unless the database has grown in both halves of the period.
-    pub steady_growth: Option<Growth>,
+    pub events: Vec<TimelineEvent>,
+    pub minute: LastMinuteStats,
+    /// The sustained growth rate. `None` unless the database grew in both halves of the period.
+    pub steady_growth: Option<GrowthRate>,
 }
 
-/// What has failed or taken long in the last minute, by the measures of etcd's alerts.
+/// Failures and slow operations in the last minute, by the thresholds of etcd's alerts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Minute {
-    /// Syncs of the log above 512 ms, and commits of the database above 256 ms.
-    pub long_syncs: Share,
-    pub long_commits: Share,
+pub struct LastMinuteStats {
+    /// WAL fsyncs above 512 ms, and backend commits above 256 ms.
+    pub long_syncs: Fraction,
+    pub long_commits: Fraction,
     /// Writes that were not applied within the request timeout.
     pub failed_proposals: u64,
     pub failed_calls: Vec<FailedCalls>,
@@ -397,33 +405,33 @@ pub struct Minute {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Share {
+pub struct Fraction {
     pub count: u64,
     pub of: u64,
 }
 
-impl Share {
+impl Fraction {
     pub fn exceeds(self, percent: u64) -> bool {
         self.count.saturating_mul(100) > self.of.saturating_mul(percent)
     }
 }
 
-/// The calls of one method that have failed for another reason than their arguments or rights.
+/// The calls of one method that failed for a reason other than their arguments or permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FailedCalls {
     pub method: String,
-    /// The name of their most frequent gRPC code.
+    /// The name of the most frequent gRPC code among the failures.
     pub code: String,
-    pub share: Share,
+    pub share: Fraction,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Growth {
+pub struct GrowthRate {
     /// The length of the period, up to an hour.
     pub seconds: u64,
-    /// The rate in its slower half.
+    /// The growth rate in the slower half of the period.
     pub bytes_per_second: u64,
 }
 
@@ -435,15 +443,15 @@ pub struct RoundTrip {
     pub count: u64,
     pub least_ms: f64,
     pub median_ms: f64,
-    /// Those above 150 ms among the last 60.
-    pub long: Share,
+    /// The share of the last 60 round trips that took over 150 ms.
+    pub long: Fraction,
 }
 
-/// A caller's requests below the longest prefix that has most of them.
+/// A caller's requests under the longest key prefix that covers most of them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Load {
-    pub who: Who,
+pub struct CallerLoad {
+    pub who: CallerId,
     pub prefix: Data,
-    pub counts: Counts,
+    pub counts: RequestCounts,
 }

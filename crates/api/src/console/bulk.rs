@@ -4,13 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Data, Edit, KeyValue};
 
-/// Finds the keys with `prefix` whose names contain `text`, in ASCII letters of either case.
+/// Finds the keys with `prefix` whose names contain `text`, ignoring ASCII case.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Search {
     pub prefix: Data,
     pub text: Data,
-    /// 0 is the current one.
+    /// The revision to read at; 0 means the current one.
     pub revision: i64,
     /// [`KeyPage::next`] of the previous page.
     pub from: Option<Data>,
@@ -21,7 +21,8 @@ pub struct Search {
 #[serde(default)]
 pub struct Export {
     pub prefix: Data,
-    /// 0 is the current one. Further pages must name [`KeyPage::revision`].
+    /// The revision to read at; 0 means the current one. Later pages must pass
+    /// [`KeyPage::revision`].
     pub revision: i64,
     /// [`KeyPage::next`] of the previous page.
     pub from: Option<Data>,
@@ -30,27 +31,28 @@ pub struct Export {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyPage {
     pub revision: i64,
-    /// A search returns no values.
+    /// The keys of this page. Their values are empty for a search.
     pub kvs: Vec<KeyValue>,
-    /// The beginning of the next page. A page of a search can be empty and still have one.
+    /// The start key of the next page. A page of search results can be empty and still have a next
+    /// page.
     pub next: Option<Data>,
 }
 
-/// Asks how keys and their values differ from the store.
+/// Compares key-value pairs with those in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompareKeys {
     pub pairs: Vec<(Data, Data)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Compared {
-    /// 0 if the key does not exist.
+pub struct KeyComparison {
+    /// The key's `mod_revision` in the store; 0 if the key does not exist.
     pub mod_revision: i64,
     pub is_equal: bool,
 }
 
-/// Carries out edits. The response has the keys that were skipped because they have changed, or
-/// are too large.
+/// Applies a batch of edits. The response lists the keys that were skipped because they have
+/// changed or are too large.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditKeys {
     pub edits: Vec<Edit>,

@@ -1,78 +1,80 @@
-//! What callers hold at a member now, how its limits treat them, and the request that ends their
-//! connections.
+//! The resources that callers currently hold on a member, the limits applied to them, and the
+//! request that disconnects them.
 //!
-//! These messages travel between members, so later releases may only add fields.
+//! These messages are exchanged between members, so later releases may only add fields.
 
 use serde::{Deserialize, Serialize};
 
-use super::Who;
+use super::CallerId;
 
-/// The RPCs on the client port that answer like [`GetCallers`] and [`Disconnect`]. Each request and
-/// response is a `google.protobuf.BytesValue` with the JSON.
+/// The RPCs on the client port that are equivalent to [`GetCallers`] and [`Disconnect`]. Each
+/// request and response is a `google.protobuf.BytesValue` with the JSON.
 pub const CALLERS_RPC: &str = "/coraclepb.Console/Callers";
 pub const DISCONNECT_RPC: &str = "/coraclepb.Console/Disconnect";
 
-/// A connection with this many watchers may leak them. Healthy clients have up to some hundreds.
+/// A connection with this many watchers may be leaking them. Healthy clients have up to a few
+/// hundred.
 pub const CROWDED_CONNECTION_WATCHERS: u64 = 1_000;
 
-/// Asks all members for their callers. A user without the role root gets only its own.
+/// Requests the callers of all members. A user without the root role sees only itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetCallers {
-    /// Only callers with those of these names that are not empty.
-    pub who: Who,
+    /// Filter: only callers that match all non-empty fields.
+    pub who: CallerId,
 }
 
 /// The callers of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Callers {
-    /// Those with the largest figures: up to 50 for each figure, and 3 in a member's report.
+    /// The top callers: up to 50 per metric, or 3 in a member's report.
     pub callers: Vec<CallerState>,
     /// How many callers are left out.
     pub omitted: u64,
-    /// The open connections of all clients, and how many the limit of open files allows. A few
-    /// more are accepted from callers that have almost none.
+    /// The number of open client connections, and the number of slots that the open-file limit
+    /// allows. A few more are accepted from callers that have almost none.
     pub connections: u64,
     pub connection_places: u64,
-    /// `None` without `--limits-file`.
+    /// The state of the limits file; `None` without `--limits-file`.
     pub limits: Option<LimitsFile>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CallerState {
-    pub who: Who,
-    /// A connection counts for each user that has called through it, and else for its address.
+    pub who: CallerId,
+    /// Open connections. A connection counts for each user that has made a call on it, or else for
+    /// its address.
     pub connections: u64,
     pub watchers: u64,
-    /// Those on connections with [`CROWDED_CONNECTION_WATCHERS`] or more. `None` from 0.4.0.
+    /// Watchers on connections that have [`CROWDED_CONNECTION_WATCHERS`] or more. `None` from
+    /// release 0.4.0.
     pub crowded_watchers: Option<u64>,
-    /// The leases that it has granted through this member since the member's start, and that still
-    /// exist.
+    /// Live leases that the caller has granted through this member since the member started.
     pub leases: u64,
-    /// Calls that wait for their turn or for a limit.
+    /// Calls that are waiting in the fair queue or for a limit.
     pub waiting: u64,
-    /// The remaining counts are of the last 30 to 60 seconds, as `recent_ms` says.
+    /// The window, 30 to 60 seconds, that the following counts cover.
     pub recent_ms: u64,
     pub granted_leases: u64,
-    /// What a limit has delayed or refused, or would have if `is_report_only`.
+    /// Calls that a limit delayed or rejected, or would have if `is_report_only`.
     pub delayed: u64,
     pub refused: u64,
-    /// The rule that applies to it, such as `user batch`; empty if there is none.
+    /// The limit rule that applies to the caller, such as `user batch`; empty if there is none.
     pub rule: String,
     pub is_report_only: bool,
-    pub allowed: Allowed,
+    pub allowed: AllowedLimits,
 }
 
 /// The limits of a caller's rule at one member. `None` where the rule sets none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Allowed {
+pub struct AllowedLimits {
     pub connections: Option<u64>,
     pub watchers: Option<u64>,
     pub leases: Option<u64>,
-    /// Rounded up.
+    /// The lease grant rate limit, rounded up.
     pub leases_per_second: Option<u64>,
 }
 
@@ -81,25 +83,26 @@ pub struct Allowed {
 pub struct LimitsFile {
     /// The number of rules in force.
     pub rules: u64,
-    /// Why the file's current content is refused. Only administrators get the cause.
+    /// Why the file's current content was rejected. Only administrators see the cause.
     pub error: Option<String>,
-    /// A sentence for each of the first rules that apply to no caller. Only for administrators.
+    /// A warning for each of the first few rules that match no caller. Only for administrators.
     pub unused_rules: Vec<String>,
 }
 
-/// Ends callers' connections at all members. It needs the role root, and `--console-write` in the
-/// console. Of a connection that other users share, only the callers' own calls end.
+/// Closes callers' connections on all members. Requires the root role and, in the console,
+/// `--console-write`. On a connection shared with other users, only the callers' own calls are
+/// cancelled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disconnect {
-    /// The callers with those of these names that are not empty. At least one is required.
-    pub who: Who,
+    /// Selects the callers that match all non-empty fields. At least one field must be set.
+    pub who: CallerId,
 }
 
-/// What one member has ended.
+/// One member's response to a disconnect request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Disconnected {
+pub struct DisconnectResult {
     /// Connections that were closed.
     pub connections: u64,
     /// Connections that stay open for other users.

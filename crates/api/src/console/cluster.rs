@@ -3,28 +3,30 @@
 use crate::raft::{Change, Role};
 use serde::{Deserialize, Serialize};
 
-use super::Sentence;
-use super::{Callers, Data, Recent, Who};
+use super::EventMessage;
+use super::{CallerId, Callers, Data, RecentActivity};
 
-/// Asks for the state of all members. It needs a user, like etcd's `Status`, and no leader. The
-/// response takes up to a second if a member does not answer.
+/// Requests the state of all members. Like etcd's `Status`, it needs an authenticated user but no
+/// leader. The response takes up to a second if a member is unresponsive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetCluster {
-    /// Only the answering member reports. The demo asks each member so.
+    /// Whether to query only the member that receives the request. The demo queries each member
+    /// this way.
     pub is_local: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub cluster_id: u64,
-    /// The member that has answered, and has asked the others. 0 in the demo, which reaches all.
+    /// The ID of the member that served the request and queried the others. 0 in the demo, which
+    /// queries all members directly.
     pub viewpoint: u64,
     /// The server's time, in milliseconds since 1970.
     pub now_ms: u64,
     pub heartbeat_ms: u32,
     pub election_ms: u32,
-    /// In the order of their names. A member's number is its place here, from 1.
+    /// Sorted by name. A member's number is its 1-based position in this list.
     pub members: Vec<Member>,
     /// The demo's links that have a fault.
     pub links: Vec<Link>,
@@ -41,37 +43,38 @@ pub struct Member {
     pub client_urls: Vec<String>,
     pub peer_urls: Vec<String>,
     pub is_learner: bool,
-    /// `None` if the member has not answered, or runs a release without a console.
+    /// `None` if the member did not respond, or runs a release without a console.
     pub report: Option<Report>,
-    /// Why the member has not answered.
+    /// Why the member did not respond.
     pub error: Option<String>,
-    /// Only for members that the demo has started.
-    pub process: Option<Process>,
+    /// The state of the member's process. Only for members that the demo has started.
+    pub process: Option<ProcessState>,
 }
 
 impl Member {
-    /// Whether it counts toward the majority.
+    /// Whether the member counts toward the quorum.
     pub fn is_voter(&self) -> bool {
-        !self.is_learner && self.process != Some(Process::Removed)
+        !self.is_learner && self.process != Some(ProcessState::Removed)
     }
 }
 
-/// What would go wrong after a loss of data, with the settings that the member is running with.
+/// Results of recovery dry runs: what would fail after a data loss, given the member's current
+/// settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct DryRuns {
-    /// Why it would not rejoin its cluster after losing its disk.
+pub struct RecoveryDryRuns {
+    /// Why the member would not rejoin its cluster after losing its disk.
     pub join: Option<String>,
     /// Why `--start-from-backup` would not restore this cluster after the loss of all disks.
     pub backup: Option<String>,
-    /// `None` unless it has `--join`, and is in its `--initial-cluster`.
+    /// `None` unless the member has `--join` and is listed in its own `--initial-cluster`.
     pub bootstrap: Option<BootstrapFlags>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AuditLog {
-    /// Since the member's start.
+    /// Audit log lines dropped since the member started.
     pub dropped_lines: u64,
     /// How long ago the last line was dropped, and why.
     pub dropped_ago_ms: u64,
@@ -82,7 +85,7 @@ pub struct AuditLog {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FailingClient {
-    /// Without the port; `None` for a unix socket.
+    /// The client's IP address, without the port; `None` for a Unix socket.
     pub address: Option<String>,
     pub user: Option<String>,
     pub error: String,
@@ -102,7 +105,7 @@ pub struct BootstrapFlags {
     pub starts_from_snapshot: bool,
 }
 
-/// What a member says about itself. It travels between members, so later releases may only add
+/// A member's status report. It is exchanged between members, so later releases may only add
 /// fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -111,7 +114,7 @@ pub struct Report {
     pub release: String,
     pub role: Role,
     pub term: u64,
-    /// `None` after two election timeouts without a leader that reaches a majority.
+    /// The leader's ID. `None` after two election timeouts without a leader that reaches a quorum.
     pub leader: Option<u64>,
     pub last_index: u64,
     pub committed: u64,
@@ -121,28 +124,30 @@ pub struct Report {
     pub compact_revision: i64,
     /// The last entries of the log, the oldest first.
     pub tail: Vec<Entry>,
-    /// The members to which it has no connection, or one that carries no answers.
+    /// The peers to which the member has no connection, or whose connection delivers no responses.
     pub unreachable: Vec<u64>,
-    /// Empty from a release before 0.4.0.
-    pub contacts: Vec<Contact>,
+    /// The member's contact with each peer. Empty from releases before 0.4.0.
+    pub contacts: Vec<PeerContact>,
     /// The cluster's alarms: the member that has raised one, and `NOSPACE` or `CORRUPT`.
     pub alarms: Vec<(u64, String)>,
-    /// Whether it refuses reads and writes, because no majority agrees with its data.
+    /// Whether the member rejects reads and writes because no majority agrees with its data.
     pub refuses_clients: bool,
-    pub differences: Vec<Difference>,
-    /// The URLs of its `--join` that lead to another cluster.
+    pub differences: Vec<Divergence>,
+    /// The member's `--join` URLs that point to another cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub foreign_join_urls: Vec<String>,
-    /// The next step, while it has ignored `--force-new-cluster` and has no leader.
+    /// What the operator should do next, while the member has ignored `--force-new-cluster` and has
+    /// no leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ignored_force: Option<String>,
-    pub dry_runs: DryRuns,
-    /// `None` without `--audit-log`.
+    pub dry_runs: RecoveryDryRuns,
+    /// The state of the audit log; `None` without `--audit-log`.
     pub audit_log: Option<AuditLog>,
-    /// Empty for a caller who is no administrator.
+    /// Clients whose calls keep being denied. Empty unless the caller is an administrator.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing_clients: Vec<FailingClient>,
-    /// Its folders that systemd deletes when the service stops, each after its flag.
+    /// The member's directories that systemd deletes when the service stops, each preceded by its
+    /// flag.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub private_folders: Vec<String>,
     pub keys: u64,
@@ -150,46 +155,47 @@ pub struct Report {
     pub watchers: u64,
     pub slow_watchers: u64,
     pub leader_changes: u64,
-    /// `None` if the member keeps no history.
-    pub recent: Option<Recent>,
-    /// `None` from a release before 0.4.0.
+    /// `None` if the member keeps no activity history.
+    pub recent: Option<RecentActivity>,
+    /// The member's top callers. `None` from releases before 0.4.0.
     pub callers: Option<Callers>,
     pub disk: Disk,
     /// The latest requests that took longer than `--warning-unary-request-duration`, the newest
     /// first.
     pub slow_requests: Vec<SlowRequest>,
     pub certificates: Vec<Certificate>,
-    /// What the member has lately done by itself, the newest first.
-    pub self_healing: Vec<SelfHealing>,
-    /// `None` without `--backup-to`, unless the cluster has a backup that was not ended.
+    /// The member's recent self-healing actions, newest first.
+    pub self_healing: Vec<SelfHealingEvent>,
+    /// The backup's status. `None` without `--backup-to`, unless the cluster has a backup that was
+    /// not ended.
     pub backup: Option<Backup>,
 }
 
-/// What the reporting member has heard from another one.
+/// The state of the reporting member's communication with one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Contact {
+pub struct PeerContact {
     pub peer: u64,
-    /// Whether the peer has answered since the reporting member's start.
+    /// Whether the peer has responded since the reporting member started.
     pub has_answered: bool,
-    /// The time since its last answer, or else since the first question.
+    /// Time since the peer's last response, or else since the first request to it.
     pub quiet_ms: u64,
-    /// Whether it is reached only through a connection that it has opened itself.
+    /// Whether the peer is reachable only over a connection that the peer opened.
     pub is_one_way: bool,
-    /// How far its clock is ahead of the reporting member's, within half a second.
+    /// How far the peer's clock is ahead of the reporting member's, accurate to half a second.
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// Another member whose data differs from that of the reporting one.
+/// A divergence between the data of the reporting member and that of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Difference {
+pub struct Divergence {
     pub member: u64,
-    /// For a member that the cluster's list lacks; it may be empty.
+    /// The other member's name, used if it is not in the member list. May be empty.
     pub name: String,
-    /// When it was found, in milliseconds since 1970.
+    /// When the divergence was detected, in milliseconds since 1970.
     pub since_ms: u64,
-    /// What was found about the two, such as "their clusters began separately".
+    /// The evidence for the divergence, such as "their clusters began separately".
     pub evidence: String,
     /// The other members that agree with the reporting one, and whether they were a majority.
     pub agreeing: Vec<u64>,
@@ -205,119 +211,122 @@ pub struct Backup {
     pub max_lag_ms: u64,
     /// The last revision that is backed up; 0 before the first snapshot.
     pub revision: i64,
-    /// Whether this member writes the files.
+    /// Whether this member is the backup writer.
     pub is_writer: bool,
     /// Whether this member runs without `--backup-to`.
     pub lacks_flag: bool,
-    /// The histories in the destination whose data this cluster has begun without.
+    /// Orphaned backup generations in the destination: this cluster was bootstrapped without their
+    /// data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub orphans: Vec<String>,
-    /// The histories in the destination that another cluster has written after this one's began.
+    /// The generations in the destination that another cluster has written to since this cluster's
+    /// generation began.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rivals: Vec<String>,
-    /// The histories of clusters that only share the destination.
+    /// The generations of unrelated clusters that merely share the destination.
     pub sharers: Vec<String>,
-    /// The history that this cluster has left, because a copy of the cluster wrote to it too.
+    /// The generation that this cluster abandoned because a clone of the cluster also wrote to it.
     pub forked: Option<String>,
-    /// How many files of the history are lost although the retention needs them, and the first
-    /// such problem.
+    /// How many files of the generation are lost although retention requires them, and a
+    /// description of the first loss.
     pub lost_files: u64,
     pub loss: Option<String>,
     /// This member's `--backup-retention`. `None` without `--backup-to`, and before 0.5.0.
     pub retention_ms: Option<u64>,
-    /// Why the files are not encrypted as this member's `--backup-encrypt-to` asks.
+    /// Why the files are not encrypted as this member's `--backup-encrypt-to` specifies.
     pub unused_keys: Option<String>,
-    /// Why this member's last attempt has failed. Only administrators get the cause.
+    /// Why this member's last backup attempt failed. Only administrators see the cause.
     pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SelfHealing {
+pub struct SelfHealingEvent {
     /// Milliseconds since the Unix epoch.
     pub at_ms: u64,
     pub follows_damage: bool,
-    /// A sentence without its subject, which is the member.
-    pub text: Sentence,
+    /// What the member did, as a sentence without its subject.
+    pub text: EventMessage,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     pub index: u64,
     pub term: u64,
-    /// Keys are shortened, and empty if the caller may not read them. The IDs of leases are 0
-    /// unless the caller is an administrator.
+    /// The entry's content. Keys are truncated, and empty if the caller may not read them. Lease
+    /// IDs are 0 unless the caller is an administrator.
     pub change: Change,
     /// The first put or deletion of a transaction.
     #[serde(default)]
     pub first_write: Option<Change>,
 }
 
-/// Sizes are in bytes.
+/// A member's disk usage and WAL latency. Sizes are in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disk {
     /// The size that counts towards the quota.
     pub size: u64,
-    /// What remains of it after a defragmentation.
+    /// The size that would remain after a defragmentation.
     pub size_in_use: u64,
     /// The percentage of the stored bytes that a compaction would discard. Only the member that
-    /// was asked estimates it, and only near the quota.
+    /// received the request estimates it, and only near the quota.
     pub history_percent: Option<u64>,
-    /// Whether it compacts automatically; `None` from a release before 0.4.0.
+    /// Whether auto-compaction is enabled; `None` from releases before 0.4.0.
     pub auto_compaction: Option<bool>,
     pub quota: Option<u64>,
     pub free: Option<u64>,
-    /// The syncs of the log since the start, and their duration together.
+    /// The number of WAL fsyncs since the member started, and their total duration.
     pub syncs: u64,
     pub sync_seconds: f64,
-    /// For how long the log's current write has been waiting for the disk.
+    /// How long the current WAL write has been waiting for the disk.
     pub stalled_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlowRequest {
-    /// When it ended, in milliseconds since 1970.
+    /// When the request finished, in milliseconds since 1970.
     pub at_ms: u64,
     pub took_ms: u64,
-    /// Such as `KV/Range`.
+    /// The gRPC method, such as `KV/Range`.
     pub method: String,
     pub has_failed: bool,
     pub response_bytes: u64,
-    /// The beginning of its first key, and the client's address. Only administrators get them.
+    /// The request's first key, truncated, and the client's address. Only administrators see them.
     pub key: Option<Data>,
     pub client: Option<String>,
-    pub who: Option<Who>,
-    /// Where its time went: texts such as `the log's disk` with milliseconds, the longest first.
+    pub who: Option<CallerId>,
+    /// Latency breakdown: phases such as `the log's disk` with their milliseconds, longest first.
     pub phases: Vec<(String, u64)>,
 }
 
-/// The certificate in a file that expires first.
+/// The earliest-expiring certificate in a certificate file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Certificate {
-    /// The flag that names the file, such as `--peer-cert-file`, or that has created it.
+    /// The flag that names the file, such as `--peer-cert-file`, or that generated it.
     pub flag: String,
-    /// In seconds since 1970.
+    /// The expiry time, in seconds since 1970.
     pub expires: i64,
-    /// When it became valid; 0 from a release before 0.4.0.
+    /// The start of the validity period; 0 from releases before 0.4.0.
     pub begins: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Process {
-    /// With the ID of the process.
+pub enum ProcessState {
+    /// Running, with this process ID.
     Running(u32),
     Paused(u32),
     /// Killed by a [`Fault`] or by another program.
     Killed,
-    /// It has ended by itself. Contains the last line of its log.
+    /// The process exited on its own. Contains the last line of its log.
     Stopped(String),
-    /// A user has removed it from the cluster.
+    /// A user has removed the member from the cluster.
     Removed,
 }
 
-/// Both directions between two of the demo's members, by their numbers. `a` is the smaller one.
+/// The bidirectional link between two of the demo's members, identified by their numbers. `a` is
+/// the smaller number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     pub a: u8,
@@ -329,14 +338,15 @@ pub struct Link {
 /// The longest delay of a link, in milliseconds.
 pub const MAX_DELAY_MS: u32 = 10_000;
 
-/// What the demo does to its members, by their numbers. A member has no such route.
+/// A fault that the demo injects, with members identified by their numbers. Only the demo serves
+/// this route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// `SIGKILL`
+    /// Kills the member with `SIGKILL`.
     Crash(u8),
     Restart(u8),
-    /// `SIGSTOP`
+    /// Pauses the member with `SIGSTOP`.
     Pause(u8),
     Resume(u8),
     /// Cuts all links of the member.
@@ -345,6 +355,6 @@ pub enum Fault {
     /// Delays each direction by this number of milliseconds.
     Slow(u8, u8, u32),
     Mend(u8, u8),
-    /// Mends all links, and resumes and restarts all members.
+    /// Restores all links, and resumes and restarts all members.
     Heal,
 }

@@ -7,41 +7,41 @@ use serde::{Deserialize, Serialize};
 
 use super::Data;
 
-/// Asks which prefixes take the most space and get the most writes.
+/// Requests the prefixes that use the most space and receive the most writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetUsage {
-    /// Measures every value, which takes about a second for each million. Otherwise a large store
-    /// is sampled.
+    /// Whether to measure every value, which takes about a second per million. Otherwise a large
+    /// store is sampled.
     pub is_exact: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Each list has the first few prefixes. They end with a slash; the empty one stands for the
-    /// keys without one.
-    pub by_bytes: Vec<Prefix>,
-    pub by_writes: Vec<Prefix>,
-    /// All keys that the caller may read.
-    pub total: Prefix,
-    /// Whether the bytes are from a sample.
+    /// The top prefixes by size, and by writes. Each ends with a slash; the empty prefix represents
+    /// the keys without a slash.
+    pub by_bytes: Vec<PrefixStats>,
+    pub by_writes: Vec<PrefixStats>,
+    /// Totals over all keys that the caller may read.
+    pub total: PrefixStats,
+    /// Whether the sizes are extrapolated from a sample.
     pub is_estimate: bool,
-    /// The number of the latest revisions in which writes were counted.
+    /// How many of the latest revisions the write counts cover.
     pub revisions: i64,
-    /// The page must wait this long before it asks again by itself, to limit the cost.
+    /// Minimum delay before the console refreshes automatically, to limit the cost.
     pub refresh_after_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Prefix {
+pub struct PrefixStats {
     pub prefix: Data,
     pub keys: u64,
-    /// Of keys and values, with the history that is not compacted.
+    /// Total size of keys and values, including uncompacted history.
     pub bytes: u64,
     pub writes: u64,
 }
 
-/// Lists the keys that begin with `prefix`. Keys with a further slash are combined into folders.
+/// Lists the keys that begin with `prefix`. Keys with a further slash are grouped into directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListKeys {
@@ -55,18 +55,18 @@ pub struct KeyList {
     pub revision: i64,
     /// The number of all keys with the prefix.
     pub count: u64,
-    /// At most 100, in order.
-    pub items: Vec<Item>,
-    /// The beginning of the next page, if there is one.
+    /// At most 100 items, in key order.
+    pub items: Vec<KeyListItem>,
+    /// The start key of the next page, if there is one.
     pub next: Option<Data>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Item {
-    /// `prefix` ends with a slash.
+pub enum KeyListItem {
+    /// A group of keys with a common `prefix`, which ends with a slash.
     Folder { prefix: Data, count: u64 },
-    /// With only the beginning of its value, or a description of it.
+    /// A single key, with its value truncated or replaced by a description.
     Key(KeyValue),
 }
 
@@ -87,7 +87,7 @@ pub struct KeyValue {
 #[serde(default)]
 pub struct GetKey {
     pub key: Data,
-    /// 0 is the current one.
+    /// The revision to read at; 0 means the current one.
     pub revision: i64,
 }
 
@@ -96,13 +96,13 @@ pub struct GetKey {
 #[serde(default)]
 pub struct GetHistory {
     pub key: Data,
-    /// Only earlier revisions than this one.
+    /// If set, lists only revisions before this one.
     pub before: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct History {
-    /// At most 50, the newest first.
+pub struct KeyHistory {
+    /// At most 50 versions, newest first.
     pub versions: Vec<Version>,
     pub has_more: bool,
     /// 0 if the store was never compacted.
@@ -111,27 +111,27 @@ pub struct History {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// The revision of the change. It is before the compaction if the change was the last one then.
-    /// [`GetKey`] reads such a value at [`History::compact_revision`].
+    /// The revision of the change. It can precede the compact revision if the change was the key's
+    /// latest at that revision. [`GetKey`] reads such a value at [`KeyHistory::compact_revision`].
     pub revision: i64,
     pub is_deletion: bool,
-    /// In seconds since 1970, if it is known.
+    /// The time of the change in seconds since 1970, if known.
     pub time: Option<i64>,
 }
 
-/// Asks for the latest changes of the keys that begin with `prefix`. It does not wait for any.
+/// Requests the latest changes to the keys that begin with `prefix`. Does not block.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetChanges {
     pub prefix: Data,
-    /// [`Changes::revision`] of the previous response. Without it, there are no changes yet.
+    /// [`Changes::revision`] of the previous response. If `None`, no changes are returned.
     pub after: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
     pub revision: i64,
-    /// At most 100, the oldest first.
+    /// At most 100 events, oldest first.
     pub events: Vec<Event>,
     /// Whether earlier changes are missing, because there were too many or they were compacted.
     pub has_gap: bool,
@@ -140,11 +140,11 @@ pub struct Changes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub is_deletion: bool,
-    /// With only the beginning of its value, or a description of it.
+    /// The changed key, with its value truncated or replaced by a description.
     pub kv: KeyValue,
 }
 
-/// Lists leases. As in etcd, it needs a leader and the right to read the keys of all leases.
+/// Lists leases. As in etcd, it needs a leader and permission to read the keys of all leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListLeases {
@@ -155,7 +155,7 @@ pub struct ListLeases {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseList {
     pub count: u64,
-    /// At most 25, in the order of their IDs.
+    /// At most 25 leases, sorted by ID.
     pub leases: Vec<Lease>,
     pub has_more: bool,
 }
@@ -163,10 +163,10 @@ pub struct LeaseList {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub id: i64,
-    /// In seconds.
+    /// The remaining TTL, in seconds.
     pub ttl: i64,
     pub granted_ttl: i64,
-    /// The first few of `key_count`.
+    /// The first few of the `key_count` attached keys.
     pub keys: Vec<Data>,
     pub key_count: u64,
 }
@@ -185,7 +185,7 @@ pub struct Edit {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Edited {
+pub enum EditResult {
     Done {
         revision: i64,
     },

@@ -4,27 +4,27 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Data, Who};
+use super::{CallerId, Data};
 
-/// The RPC on the client port that answers like [`ListLocks`]. Its request and its response are a
-/// `google.protobuf.BytesValue` with the JSON.
+/// The RPC on the client port that is equivalent to [`ListLocks`]. Its request and its response are
+/// a `google.protobuf.BytesValue` with the JSON.
 pub const LOCKS_RPC: &str = "/coraclepb.Console/Locks";
 
 /// Lists the locks and elections whose keys the caller may read. It needs no leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListLocks {
-    /// What their names begin with.
+    /// Filter: only locks whose names start with this prefix.
     pub prefix: Data,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Locks {
-    /// At most 100, in the order of their names.
+    /// At most 100 locks, sorted by name.
     pub locks: Vec<Lock>,
     pub has_more: bool,
-    /// The page must wait this long before it asks again by itself, to limit the cost.
+    /// Minimum delay before the console refreshes automatically, to limit the cost.
     pub refresh_after_ms: u64,
 }
 
@@ -34,7 +34,8 @@ pub struct Locks {
 pub struct Lock {
     pub name: Data,
     pub holder: Contender,
-    /// The first ten of `waiter_count`, in the order in which they will get the lock.
+    /// The first ten of the `waiter_count` waiters, in the order in which they will acquire the
+    /// lock.
     pub waiters: Vec<Contender>,
     pub waiter_count: u64,
 }
@@ -43,15 +44,17 @@ pub struct Lock {
 #[serde(default)]
 pub struct Contender {
     pub key: Data,
-    /// The beginning of what a candidate proclaims.
+    /// The value that an election candidate proclaims, truncated.
     pub value: Data,
-    /// In hexadecimal; `None` for a key without a lease.
+    /// The lease ID in hexadecimal; `None` for a key without a lease.
     pub lease: Option<String>,
-    /// The caller that has last granted or renewed the lease, if a member knows it. A user without
-    /// the role root gets only itself.
-    pub who: Option<Who>,
-    /// For how long it has held the lock, or has waited; `None` if the revision has no time.
+    /// The caller that last granted or renewed the lease, if any member knows it. A user without
+    /// the root role sees only itself.
+    pub who: Option<CallerId>,
+    /// How long the contender has held or waited for the lock; `None` if its revision has no
+    /// timestamp.
     pub seconds: Option<u64>,
-    /// Whether it began before the last compaction, from which `seconds` then counts.
+    /// Whether `seconds` is only a lower bound: the contender predates the last compaction, from
+    /// which `seconds` then counts.
     pub is_longer: bool,
 }

@@ -1,14 +1,16 @@
-//! The requests and responses between the console's page and a member, or `coracle demo`.
+//! The API between the console's web UI and a member or `coracle demo`.
 //!
-//! Each request is a `POST` of JSON to `/console/` and the name of its [`Route`]. A response with
-//! another status than 200 is a [`Failure`]. The header `Authorization` has the user's token, as in
-//! the JSON gateway. The page asks again for what it follows, so the server keeps nothing for it.
+//! Each request is a JSON `POST` to `/console/` followed by the name of its [`Route`]. A response
+//! with a status other than 200 is a [`ErrorResponse`]. The `Authorization` header carries the
+//! user's token, as in the JSON gateway. The web UI polls for updates, so the server keeps no state
+//! for it.
 //!
-//! The demo also requires the header [`DEMO_TOKEN`]. It passes a request to the member in the
-//! header [`DEMO_MEMBER`], or else to one that works.
+//! The demo also requires the header [`DEMO_TOKEN`]. It forwards a request to the member named in
+//! the header [`DEMO_MEMBER`], or else to a working one.
 //!
-//! The page is served by the binary that answers it, so these messages are not a stable API.
-//! Only [`Cluster`], [`Timeline`], [`Clients`] and [`Callers`] also travel between releases.
+//! The web UI is served by the same binary that handles its requests, so these messages are not a
+//! stable API. Only [`Cluster`], [`Timeline`], [`Clients`] and [`Callers`] are also exchanged
+//! between different releases.
 
 mod accounts;
 mod activity;
@@ -16,10 +18,10 @@ mod bulk;
 mod callers;
 mod cluster;
 mod durations;
+mod event_message;
 mod keys;
 mod locks;
 mod past;
-mod sentence;
 
 use std::ops::Deref;
 
@@ -34,21 +36,21 @@ pub use self::bulk::*;
 pub use self::callers::*;
 pub use self::cluster::*;
 pub use self::durations::*;
+pub use self::event_message::*;
 pub use self::keys::*;
 pub use self::locks::*;
 pub use self::past::*;
-pub use self::sentence::*;
 
-/// The beginning of all paths.
+/// The path prefix of all routes.
 pub const PATH: &str = "/console/";
-/// The header with the token from the address that the demo prints.
+/// The header that carries the token from the URL that the demo prints.
 pub const DEMO_TOKEN: &str = "coracle-demo-token";
-/// The header with the number of one of the demo's members, from 1.
+/// The header that selects one of the demo's members by its 1-based number.
 pub const DEMO_MEMBER: &str = "coracle-demo-member";
 
-/// A request.
+/// A console API request, with its path and response type.
 pub trait Route: Serialize + DeserializeOwned {
-    /// The end of the path.
+    /// The last segment of the path.
     const NAME: &str;
     type Response: Serialize + DeserializeOwned;
 }
@@ -69,35 +71,35 @@ routes! {
     "session" GetSession => Session,
     "login" LogIn => Token,
     "cluster" GetCluster => Cluster,
-    "timeline" GetTimeline => Gathered<Timeline>,
-    "clients" GetClients => Gathered<Clients>,
-    "callers" GetCallers => Gathered<Callers>,
-    "disconnect" Disconnect => Gathered<Disconnected>,
+    "timeline" GetTimeline => MemberResponses<Timeline>,
+    "clients" GetClients => MemberResponses<Clients>,
+    "callers" GetCallers => MemberResponses<Callers>,
+    "disconnect" Disconnect => MemberResponses<DisconnectResult>,
     "usage" GetUsage => Usage,
     "keys" ListKeys => KeyList,
     "key" GetKey => Option<KeyValue>,
-    "history" GetHistory => History,
+    "history" GetHistory => KeyHistory,
     "changes" GetChanges => Changes,
     "leases" ListLeases => LeaseList,
     "locks" ListLocks => Locks,
-    "edit" Edit => Edited,
+    "edit" Edit => EditResult,
     "search" Search => KeyPage,
     "export" Export => KeyPage,
-    "compare" CompareKeys => Vec<Compared>,
+    "compare" CompareKeys => Vec<KeyComparison>,
     "edits" EditKeys => Vec<Data>,
     "accounts" ListAccounts => Accounts,
-    "manage" Manage => Option<String>,
-    "past" GetPast => Past,
+    "manage" AdminRequest => Option<String>,
+    "past" GetPastChanges => PastChanges,
     "deletions" GetDeletions => Deletions,
     "undo-plan" PlanUndo => UndoPlan,
     "undo" Undo => Vec<Data>,
     "fault" Fault => (),
 }
 
-/// Why a request has failed. The status is that of the JSON gateway for the code.
+/// An error response. The HTTP status is the one that the JSON gateway uses for the gRPC code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
-    /// gRPC's code.
+pub struct ErrorResponse {
+    /// The gRPC status code.
     pub code: u32,
     pub message: String,
     /// Whether the caller has to log in, for the first time or again.
@@ -105,7 +107,7 @@ pub struct Failure {
     pub needs_login: bool,
 }
 
-/// Asks what this console offers. It needs no user.
+/// Requests the console's capabilities. Needs no authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetSession {}
 
@@ -114,15 +116,15 @@ pub struct Session {
     pub auth_enabled: bool,
     /// The user of the token or the client certificate, if it is valid.
     pub user: Option<String>,
-    /// Whether [`Edit`] is switched on.
+    /// Whether [`Edit`] requests are enabled.
     pub can_write: bool,
-    /// Whether this is the demo, which carries out [`Fault`]s.
+    /// Whether this is the demo, which can inject [`Fault`]s.
     pub is_demo: bool,
-    /// The most bytes of a key and its value together; `None` if no member has answered the demo.
+    /// Maximum combined size of a key and its value; `None` if no member has responded to the demo.
     pub max_put_bytes: Option<u64>,
 }
 
-/// etcd's `Authenticate`.
+/// Logs in through etcd's `Authenticate` RPC.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogIn {
     pub name: String,

@@ -4,26 +4,26 @@ use serde::{Deserialize, Serialize};
 
 use super::Data;
 
-/// Lists the revisions around a moment that have changed keys with `prefix`.
+/// Lists the revisions around a point in time that changed keys with `prefix`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct GetPast {
+pub struct GetPastChanges {
     pub prefix: Data,
-    /// The moment. Without either field, it is the present.
+    /// The point in time, as a revision or a timestamp. If neither is set, it is now.
     pub revision: Option<i64>,
     pub time: Option<i64>,
-    /// How many revisions up to the moment and after it are wanted; at most 100 each.
+    /// How many revisions to return up to the point in time, and after it; at most 100 each.
     pub earlier: usize,
     pub later: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Past {
-    /// The revision that was current at the moment, and when it was committed.
+pub struct PastChanges {
+    /// The revision that was current at the requested point in time, and when it was committed.
     pub revision: i64,
     pub time: Option<i64>,
     pub compact_revision: i64,
-    /// The newest first.
+    /// The changes, newest first.
     pub changes: Vec<PastChange>,
 }
 
@@ -36,23 +36,24 @@ pub struct GetDeletions {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deletions {
-    /// The largest and the latest ones, the newest first.
+    /// The largest and the latest deletions, newest first.
     pub changes: Vec<PastChange>,
-    /// The page must wait this long before it asks again by itself, to limit the cost.
+    /// Minimum delay before the console refreshes automatically, to limit the cost.
     pub refresh_after_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastChange {
     pub revision: i64,
-    /// It differs only for a folder that several revisions have emptied.
+    /// Equal to `revision`, unless the change is a directory that was emptied over several
+    /// revisions.
     pub last_revision: i64,
     pub time: Option<i64>,
     pub puts: u64,
     pub deletions: u64,
-    /// A beginning that all changed keys share.
+    /// A common prefix of all changed keys.
     pub prefix: Data,
-    /// The first few of them.
+    /// The first few changed keys.
     pub keys: Vec<Data>,
 }
 
@@ -61,7 +62,7 @@ pub struct PastChange {
 #[serde(default)]
 pub struct PlanUndo {
     pub prefix: Data,
-    /// Whether `prefix` is one key.
+    /// Whether `prefix` names a single key rather than a prefix.
     pub is_key: bool,
     pub revision: i64,
     /// [`UndoPlan::next`] of the previous page.
@@ -71,7 +72,7 @@ pub struct PlanUndo {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndoPlan {
     pub steps: Vec<UndoStep>,
-    /// The beginning of the next page. An empty page can have one.
+    /// The start key of the next page. A page can be empty and still have a next page.
     pub next: Option<Data>,
 }
 
@@ -94,10 +95,10 @@ pub enum UndoAction {
     Skip,
 }
 
-/// Brings keys back to `revision`. The response has those that have changed since their preview.
+/// Reverts keys to `revision`. The response lists the keys that have changed since the preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     pub revision: i64,
-    /// Each with [`UndoStep::seen`].
+    /// The keys to revert, each with its [`UndoStep::seen`] revision.
     pub keys: Vec<(Data, i64)>,
 }

@@ -35,7 +35,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
                 format!("time: unknown unit {unit} in duration {text}")
             }
         })?;
-        let amount = scaled(number, scale).ok_or_else(invalid)?;
+        let amount = parse_scaled(number, scale).ok_or_else(invalid)?;
         nanos = nanos.checked_add(amount).ok_or_else(invalid)?;
         rest = next;
     }
@@ -57,7 +57,7 @@ fn unit_nanos(unit: &str) -> Option<u128> {
 }
 
 /// `number` (digits with at most one point) times `scale`, truncated.
-fn scaled(number: &str, scale: u128) -> Option<u128> {
+fn parse_scaled(number: &str, scale: u128) -> Option<u128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
         return None;
@@ -78,11 +78,11 @@ pub fn format_duration(duration: Duration) -> String {
     match nanos {
         0 => "0s".into(),
         1..1_000 => format!("{nanos}ns"),
-        1_000..1_000_000 => format!("{}µs", decimal(nanos, 1_000)),
-        1_000_000..NANOS_PER_SECOND => format!("{}ms", decimal(nanos, 1_000_000)),
+        1_000..1_000_000 => format!("{}µs", format_decimal(nanos, 1_000)),
+        1_000_000..NANOS_PER_SECOND => format!("{}ms", format_decimal(nanos, 1_000_000)),
         _ => {
             let minutes = nanos / (60 * NANOS_PER_SECOND);
-            let seconds = decimal(nanos % (60 * NANOS_PER_SECOND), NANOS_PER_SECOND);
+            let seconds = format_decimal(nanos % (60 * NANOS_PER_SECOND), NANOS_PER_SECOND);
             match (minutes / 60, minutes % 60) {
                 (0, 0) => format!("{seconds}s"),
                 (0, minutes) => format!("{minutes}m{seconds}s"),
@@ -93,7 +93,7 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 /// `value / unit`, without trailing zeros in the fraction.
-fn decimal(value: u128, unit: u128) -> String {
+fn format_decimal(value: u128, unit: u128) -> String {
     let digits = unit.ilog10() as usize;
     let fraction = format!("{:0digits$}", value % unit);
     let fraction = fraction.trim_end_matches('0');

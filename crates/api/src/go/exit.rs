@@ -1,6 +1,6 @@
-//! The text of Go's `exec.ExitError` for the end of a program.
+//! Formats a process's exit status as Go's `exec.ExitError` does.
 
-/// The text for this exit code, or for a signal if `code` is its negative number.
+/// The message for this exit code, or for a signal if `code` is its negated number.
 pub fn exit_text(code: i32) -> String {
     if code >= 0 {
         return format!("exit status {code}");

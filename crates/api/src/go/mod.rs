@@ -1,8 +1,8 @@
 //! Go's text formats, where etcdctl's input and output use them.
 //!
 //! etcdctl is a Go program and relies on Go's standard library: `%q` quoting in `-w fields`,
-//! `time.Duration` in `endpoint health`, `strconv`'s errors for invalid numbers. Scripts compare
-//! these texts, so each is implemented once, here.
+//! `time.Duration` in `endpoint health`, `strconv`'s errors for invalid numbers. Scripts match on
+//! these strings, so each is implemented once, here.
 
 mod duration;
 mod exit;
@@ -11,6 +11,6 @@ mod quote;
 
 pub use duration::{format_duration, parse_duration};
 pub use exit::exit_text;
-pub use number::{NumberError, NumberFault, parse_bool, parse_i64, parse_u64};
+pub use number::{NumberError, NumberErrorKind, parse_bool, parse_i64, parse_u64};
 pub use quote::quote;
 pub use quote::scan_quoted;

@@ -13,15 +13,15 @@ pub fn parse_i64(text: &str, radix: u32) -> Result<i64, NumberError> {
         Some(b'+') => (false, &text[1..]),
         _ => (false, text),
     };
-    let failed = |what| error("ParseInt", text, what);
-    let magnitude = magnitude(digits, radix).map_err(failed)?;
+    let failed = |kind| error("ParseInt", text, kind);
+    let magnitude = parse_magnitude(digits, radix).map_err(failed)?;
     let value = if negative { -i128::from(magnitude) } else { i128::from(magnitude) };
-    i64::try_from(value).map_err(|_| failed(NumberFault::Range))
+    i64::try_from(value).map_err(|_| failed(NumberErrorKind::Range))
 }
 
 /// Parses an unsigned integer, with the rules of [`parse_i64`].
 pub fn parse_u64(text: &str, radix: u32) -> Result<u64, NumberError> {
-    magnitude(text, radix).map_err(|what| error("ParseUint", text, what))
+    parse_magnitude(text, radix).map_err(|kind| error("ParseUint", text, kind))
 }
 
 /// Parses a Go boolean: `1 t T true TRUE True` and their opposites.
@@ -29,31 +29,31 @@ pub fn parse_bool(text: &str) -> Result<bool, NumberError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(error("ParseBool", text, NumberFault::Syntax)),
+        _ => Err(error("ParseBool", text, NumberErrorKind::Syntax)),
     }
 }
 
-/// `strconv.NumError`.
+/// A parse error, equivalent to Go's `strconv.NumError`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberError {
     function: &'static str,
     input: String,
-    pub fault: NumberFault,
+    pub kind: NumberErrorKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NumberFault {
+pub enum NumberErrorKind {
     Syntax,
     Range,
 }
 
 impl fmt::Display for NumberError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let fault = match self.fault {
-            NumberFault::Syntax => "invalid syntax",
-            NumberFault::Range => "value out of range",
+        let kind = match self.kind {
+            NumberErrorKind::Syntax => "invalid syntax",
+            NumberErrorKind::Range => "value out of range",
         };
-        write!(f, "strconv.{}: parsing {}: {fault}", self.function, quote(self.input.as_bytes()))
+        write!(f, "strconv.{}: parsing {}: {kind}", self.function, quote(self.input.as_bytes()))
     }
 }
 
@@ -65,21 +65,21 @@ impl From<NumberError> for String {
     }
 }
 
-fn error(function: &'static str, input: &str, fault: NumberFault) -> NumberError {
-    NumberError { function, input: input.to_owned(), fault }
+fn error(function: &'static str, input: &str, kind: NumberErrorKind) -> NumberError {
+    NumberError { function, input: input.to_owned(), kind }
 }
 
-fn magnitude(digits: &str, radix: u32) -> Result<u64, NumberFault> {
+fn parse_magnitude(digits: &str, radix: u32) -> Result<u64, NumberErrorKind> {
     let is_grouped = radix == 0 && !digits.split('_').any(str::is_empty);
-    let (digits, radix) = if radix == 0 { prefixed(digits) } else { (digits, radix) };
+    let (digits, radix) = if radix == 0 { strip_radix_prefix(digits) } else { (digits, radix) };
     let digits = &if is_grouped { digits.replace('_', "") } else { digits.to_owned() };
     if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
-        return Err(NumberFault::Syntax);
+        return Err(NumberErrorKind::Syntax);
     }
-    u64::from_str_radix(digits, radix).map_err(|_| NumberFault::Range)
+    u64::from_str_radix(digits, radix).map_err(|_| NumberErrorKind::Range)
 }
 
-fn prefixed(digits: &str) -> (&str, u32) {
+fn strip_radix_prefix(digits: &str) -> (&str, u32) {
     let lower = digits.get(..2).map(str::to_ascii_lowercase);
     match lower.as_deref() {
         Some("0x") => (&digits[2..], 16),

@@ -47,16 +47,15 @@ fn push_escaped(quoted: &mut String, character: char) {
     quoted.push_str(escape);
 }
 
-/// Whether Go would print the character as it is. Rust's own table of printable characters agrees
-/// with Go's; a combining mark would be escaped at the beginning of a text, hence the letter before
-/// it.
+/// Whether Go would print the character unescaped. Rust's table of printable characters agrees with
+/// Go's, but Rust escapes a combining mark at the start of a string, so a letter is prepended.
 fn is_printable(character: char) -> bool {
     let text: String = ['a', character].iter().collect();
     character == '\'' || text.escape_debug().nth(1) == Some(character)
 }
 
-/// Reads one quoted string at the start of `input` after optional spaces: `"..."` with Go's
-/// escapes or `` `...` `` as it stands. Returns its value and what follows.
+/// Reads one quoted string at the start of `input` after optional spaces: `"..."` with Go's escapes
+/// or `` `...` `` verbatim. Returns its value and what follows.
 pub fn scan_quoted(input: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let input = input.trim_ascii_start();
     match input.first()? {
@@ -128,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quoting_is_go_s() {
+    fn quoting_matches_go() {
         for (value, quoted) in [
             (&b"foo"[..], r#""foo""#),
             (b"from stdin\ntwo", r#""from stdin\ntwo""#),

@@ -1,0 +1,57 @@
+//! What a member did and why, with the cause kept apart because only administrators may see it.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Part of the wire format, so it must not be reworded: releases up to 0.5.0 redact what follows
+/// it, also in the reports of newer members, and it is the only marker of a cause in their reports
+/// and stored activity histories.
+const SEPARATOR: &str = " because ";
+
+/// A description of a member's action and its cause. Serialized as one JSON string, in the same
+/// form in all releases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct EventMessage {
+    /// What the member did. Never names a key, user or file.
+    pub action: String,
+    /// Why the member did it. May contain paths on the server.
+    pub cause: Option<String>,
+}
+
+impl EventMessage {
+    /// Creates a message without a cause.
+    pub fn new(action: String) -> EventMessage {
+        EventMessage { action, cause: None }
+    }
+
+    /// Removes what a user without the role root may not see.
+    pub fn redact(&mut self) {
+        self.cause = None;
+    }
+}
+
+impl fmt::Display for EventMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.action)?;
+        self.cause.iter().try_for_each(|cause| write!(f, "{SEPARATOR}{cause}"))
+    }
+}
+
+impl From<String> for EventMessage {
+    fn from(encoded: String) -> EventMessage {
+        match encoded.split_once(SEPARATOR) {
+            Some((action, cause)) => {
+                EventMessage { action: action.into(), cause: Some(cause.into()) }
+            }
+            None => EventMessage::new(encoded),
+        }
+    }
+}
+
+impl From<EventMessage> for String {
+    fn from(message: EventMessage) -> String {
+        message.to_string()
+    }
+}
