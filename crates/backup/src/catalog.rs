@@ -1,56 +1,77 @@
-//! What the files of a history can restore, judged by their names and the end marker.
+//! The catalog of a backup generation: what its files can restore, based on their names and the end
+//! marker.
 
 use std::io::Read;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::destination::{Destination, Outage};
-use crate::encoding::Layers;
-use crate::format::{End, FORKED, History, Position, Span};
+use crate::encoding::EncodingLayers;
+use crate::format::{EndMarker, FORK_MARKER, Generation, Position, Span};
 use crate::problem::Problem;
 
-/// The limit for an end marker, which has about 250 bytes for each snapshot.
-const END_BYTES: u64 = 64 << 20;
+/// Maximum size of an end marker, which takes about 250 bytes per snapshot.
+const END_MARKER_BYTES_MAX: u64 = 64 << 20;
 
-/// The end markers of a history. There are several while a member takes over from another.
+/// The end markers of a generation. There are several while one member takes over as the writer
+/// from another.
 #[derive(Default)]
-pub(crate) struct Ends {
-    pub(crate) intact: Vec<End>,
-    pub(crate) damaged: Vec<String>,
-    pub(crate) names: Vec<String>,
+pub(crate) struct EndMarkers {
+    pub(crate) intact: Vec<EndMarker>,
+    pub(crate) corrupt: Vec<String>,
+    pub(crate) list_names: Vec<String>,
     pub(crate) is_forked: bool,
 }
 
-impl Ends {
-    pub(crate) fn names(destination: &dyn Destination, history: History) -> Result<Vec<String>> {
-        let names = destination.list(&format!("{history}/end"))?.into_iter().map(|(name, _)| name);
-        Ok(names.filter(|name| name == FORKED || History::parse(name).is_some()).collect())
+impl EndMarkers {
+    pub(crate) fn list_names(
+        destination: &dyn Destination,
+        generation: Generation,
+    ) -> Result<Vec<String>> {
+        let names =
+            destination.list(&format!("{generation}/end"))?.into_iter().map(|(name, _)| name);
+        Ok(names.filter(|name| name == FORK_MARKER || Generation::parse(name).is_some()).collect())
     }
 
-    /// The content of the marker at `path`, unless it is missing.
-    pub(crate) fn bytes(destination: &dyn Destination, path: &str) -> Result<Option<Vec<u8>>> {
+    /// Reads the raw marker at `path`. Returns `None` if it is missing.
+    pub(crate) fn read_bytes(destination: &dyn Destination, path: &str) -> Result<Option<Vec<u8>>> {
         let Some(file) = destination.open(path)? else { return Ok(None) };
         let mut bytes = Vec::new();
-        file.take(END_BYTES).read_to_end(&mut bytes)?;
+        file.take(END_MARKER_BYTES_MAX).read_to_end(&mut bytes)?;
         Ok(Some(bytes))
     }
 
-    pub(crate) fn read(destination: &dyn Destination, history: History) -> Result<Ends> {
-        let mut ends = Ends::default();
-        // A writer may replace a marker by one with another name, during the listing or after it.
+    pub(crate) fn read(
+        destination: &dyn Destination,
+        generation: Generation,
+    ) -> Result<EndMarkers> {
+        let mut ends = EndMarkers::default();
+        // Retry once: a writer may replace a marker with one of another name during or after the
+        // listing.
         for _ in 0..2 {
-            ends = Ends { names: Ends::names(destination, history)?, ..Ends::default() };
-            ends.is_forked = ends.names.iter().any(|name| name == FORKED);
-            for name in ends.names.iter().filter(|name| *name != FORKED).map(|it| history.end(it)) {
-                let read =
-                    || Ends::bytes(destination, &name)?.map(|it| End::decode(&it)).transpose();
+            ends = EndMarkers {
+                list_names: EndMarkers::list_names(destination, generation)?,
+                ..EndMarkers::default()
+            };
+            ends.is_forked = ends.list_names.iter().any(|name| name == FORK_MARKER);
+            for name in ends
+                .list_names
+                .iter()
+                .filter(|name| *name != FORK_MARKER)
+                .map(|it| generation.marker_path(it))
+            {
+                let read = || {
+                    EndMarkers::read_bytes(destination, &name)?
+                        .map(|it| EndMarker::decode(&it))
+                        .transpose()
+                };
                 match read().with_context(|| format!("cannot read {name}"))? {
                     Some(Some(end)) => ends.intact.push(end),
-                    Some(None) => ends.damaged.push(name),
+                    Some(None) => ends.corrupt.push(name),
                     None => {}
                 }
             }
-            if ends.intact.len() + usize::from(ends.is_forked) >= ends.names.len().max(1) {
+            if ends.intact.len() + usize::from(ends.is_forked) >= ends.list_names.len().max(1) {
                 break;
             }
         }
@@ -61,131 +82,151 @@ impl Ends {
 }
 
 pub struct Catalog {
-    pub history: History,
-    /// The end marker that reaches furthest.
-    pub end: Option<End>,
-    pub damaged_ends: Vec<String>,
+    pub generation: Generation,
+    /// The end marker with the highest position.
+    pub end_marker: Option<EndMarker>,
+    pub corrupt_markers: Vec<String>,
     pub is_forked: bool,
-    /// The existing files, in order. Logs may overlap.
+    /// The snapshots and logs that exist, sorted by position. Logs may overlap.
     pub snapshots: Vec<Position>,
     pub logs: Vec<Span>,
     pub bytes: u64,
-    pub layers: Layers,
-    /// Snapshots and logs with other layers, which no restore uses.
-    pub strays: Vec<String>,
-    /// Why the history cannot be read. It then has no marker, and the files that could be listed.
-    pub unreadable: Option<String>,
+    pub layers: EncodingLayers,
+    /// Snapshots and logs whose encoding layers are not the generation's. Restores ignore them.
+    pub stray_files: Vec<String>,
+    /// The error, if the generation cannot be read. The catalog then has no marker, and only the
+    /// files that could be listed.
+    pub read_error: Option<String>,
 }
 
-/// The histories that have a folder in `destination`.
-pub(crate) fn histories(destination: &dyn Destination) -> Result<Vec<History>> {
-    Ok(destination.list("")?.iter().filter_map(|(name, _)| History::parse(name)).collect())
+/// Lists the generations that have a directory in `destination`.
+pub(crate) fn generations(destination: &dyn Destination) -> Result<Vec<Generation>> {
+    Ok(destination.list("")?.iter().filter_map(|(name, _)| Generation::parse(name)).collect())
 }
 
 /// How far a cluster has written a generation.
-pub struct Reach {
-    /// 0 if the end marker is lost.
+pub struct GenerationProgress {
+    /// The ID of the cluster, or 0 if the end marker is lost.
     pub cluster_id: u64,
     pub revision: i64,
 }
 
-/// One for each generation with data. Lists the many logs only of a generation without a marker.
-pub fn reaches(destination: &dyn Destination) -> Result<Vec<Result<Reach>>> {
-    let read = |history| -> Result<Option<Reach>> {
-        let end = Ends::read(destination, history)?.intact.pop().filter(|it| it.position.index > 0);
+/// Returns the progress of each generation that has data. Listing logs is expensive, so that is
+/// done only for a generation without a marker.
+pub fn generation_progress(
+    destination: &dyn Destination,
+) -> Result<Vec<Result<GenerationProgress>>> {
+    let read = |generation| -> Result<Option<GenerationProgress>> {
+        let end = EndMarkers::read(destination, generation)?
+            .intact
+            .pop()
+            .filter(|it| it.position.index > 0);
         Ok(match end {
-            Some(end) => {
-                Some(Reach { cluster_id: end.cluster_id, revision: end.position.revision })
-            }
-            None => (Catalog::read(destination, history)?.newest())
+            Some(end) => Some(GenerationProgress {
+                cluster_id: end.cluster_id,
+                revision: end.position.revision,
+            }),
+            None => (Catalog::read(destination, generation)?.newest_position())
                 .filter(|newest| newest.index > 0)
-                .map(|newest| Reach { cluster_id: 0, revision: newest.revision }),
+                .map(|newest| GenerationProgress { cluster_id: 0, revision: newest.revision }),
         })
     };
-    Ok(histories(destination)?.into_iter().filter_map(|it| read(it).transpose()).collect())
+    Ok(generations(destination)?.into_iter().filter_map(|it| read(it).transpose()).collect())
 }
 
 impl Catalog {
-    /// All histories that have files, the one that has changed last at the end.
-    pub fn all(destination: &dyn Destination) -> Result<Vec<Catalog>> {
-        let mut all = Catalog::every(destination)?;
+    /// Reads all generations that have files, with the most recently changed one last.
+    pub fn read_all_with_data(destination: &dyn Destination) -> Result<Vec<Catalog>> {
+        let mut all = Catalog::read_all(destination)?;
         all.retain(Catalog::has_data);
         ensure!(
             !all.is_empty(),
             "there is no backup in {destination}; specify the value of --backup-to"
         );
-        all.sort_by_key(|catalog| catalog.newest().map(|newest| newest.unix_millis));
+        all.sort_by_key(|catalog| catalog.newest_position().map(|newest| newest.unix_millis));
         Ok(all)
     }
 
-    /// All histories that have a folder. An unreadable one stays among them, because it may be the
-    /// newest.
-    pub fn every(destination: &dyn Destination) -> Result<Vec<Catalog>> {
-        let read = |history| match Catalog::read(destination, history) {
+    /// Reads all generations that have a directory. Unreadable ones are included, because one of
+    /// them may be the newest.
+    pub fn read_all(destination: &dyn Destination) -> Result<Vec<Catalog>> {
+        let read = |generation| match Catalog::read(destination, generation) {
             Err(error) if !error.is::<Outage>() => {
-                let list = |folder| destination.list(&format!("{history}/{folder}"));
+                let list = |dir| destination.list(&format!("{generation}/{dir}"));
                 let [snapshots, logs] = ["snapshot", "log"].map(|it| list(it).unwrap_or_default());
-                let catalog = Catalog::of_files(history, Ends::default(), &snapshots, &logs);
-                Ok(Catalog { unreadable: Some(format!("{error:#}")), ..catalog })
+                let catalog =
+                    Catalog::from_files(generation, EndMarkers::default(), &snapshots, &logs);
+                Ok(Catalog { read_error: Some(format!("{error:#}")), ..catalog })
             }
             read => read,
         };
-        histories(destination)?.into_iter().map(read).collect()
+        generations(destination)?.into_iter().map(read).collect()
     }
 
-    /// In format 2, a member stores an empty marker before it knows that its history will count.
+    /// Whether the generation may contain data. In format 2, a member stores an empty marker before
+    /// it knows that its new generation will be used.
     pub fn has_data(&self) -> bool {
-        self.unreadable.is_some() || self.newest().is_some_and(|newest| newest.index > 0)
+        self.read_error.is_some() || self.newest_position().is_some_and(|newest| newest.index > 0)
     }
 
-    pub fn read(destination: &dyn Destination, history: History) -> Result<Catalog> {
+    pub fn read(destination: &dyn Destination, generation: Generation) -> Result<Catalog> {
         // The marker is read first, because it is written last.
-        let ends = Ends::read(destination, history)?;
-        let snapshots = destination.list(&format!("{history}/snapshot"))?;
-        let logs = destination.list(&format!("{history}/log"))?;
-        Ok(Catalog::of_files(history, ends, &snapshots, &logs))
+        let ends = EndMarkers::read(destination, generation)?;
+        let snapshots = destination.list(&format!("{generation}/snapshot"))?;
+        let logs = destination.list(&format!("{generation}/log"))?;
+        Ok(Catalog::from_files(generation, ends, &snapshots, &logs))
     }
 
-    pub(crate) fn of_files(
-        history: History,
-        mut ends: Ends,
+    pub(crate) fn from_files(
+        generation: Generation,
+        mut ends: EndMarkers,
         snapshots: &[(String, u64)],
         logs: &[(String, u64)],
     ) -> Catalog {
-        let end = ends.intact.pop();
-        let named = snapshots.iter().chain(logs).map(|(name, _)| Layers::of_name(name).1).max();
+        let end_marker = ends.intact.pop();
+        let named = snapshots
+            .iter()
+            .chain(logs)
+            .map(|(name, _)| EncodingLayers::split_file_name(name).1)
+            .max();
         let mut catalog = Catalog {
-            history,
-            layers: end.as_ref().map(|end| end.encoding.layers()).or(named).unwrap_or_default(),
-            end,
-            damaged_ends: ends.damaged,
+            generation,
+            layers: end_marker
+                .as_ref()
+                .map(|end_marker| end_marker.encoding.layers())
+                .or(named)
+                .unwrap_or_default(),
+            end_marker,
+            corrupt_markers: ends.corrupt,
             is_forked: ends.is_forked,
             bytes: snapshots.iter().chain(logs).map(|(_, bytes)| bytes).sum(),
             snapshots: Vec::new(),
             logs: Vec::new(),
-            strays: Vec::new(),
-            unreadable: None,
+            stray_files: Vec::new(),
+            read_error: None,
         };
-        catalog.snapshots = catalog.select(snapshots, "snapshot", Position::of_snapshot);
-        catalog.logs = catalog.select(logs, "log", Span::of_log);
+        catalog.snapshots =
+            catalog.parse_file_names(snapshots, "snapshot", Position::from_snapshot_name);
+        catalog.logs = catalog.parse_file_names(logs, "log", Span::from_log_name);
         catalog.snapshots.sort_unstable();
         catalog.logs.sort_unstable();
         catalog
     }
 
-    /// Reads the names of the files in `folder` that have the history's layers, and notes others.
-    fn select<T>(
+    /// Parses the names of the files in `dir` that have the generation's encoding layers, and
+    /// records the others as stray files.
+    fn parse_file_names<T>(
         &mut self,
         files: &[(String, u64)],
-        folder: &str,
+        dir: &str,
         parse: fn(&str) -> Option<T>,
     ) -> Vec<T> {
         let mut selected = Vec::new();
         for (name, _) in files {
-            let (plain, layers) = Layers::of_name(name);
+            let (plain, layers) = EncodingLayers::split_file_name(name);
             match parse(plain) {
                 Some(parsed) if layers == self.layers => selected.push(parsed),
-                Some(_) => self.strays.push(format!("{}/{folder}/{name}", self.history)),
+                Some(_) => self.stray_files.push(format!("{}/{dir}/{name}", self.generation)),
                 None => {}
             }
         }
@@ -193,27 +234,27 @@ impl Catalog {
     }
 
     pub fn snapshot_name(&self, position: Position) -> String {
-        self.history.snapshot(position, self.layers)
+        self.generation.snapshot_path(position, self.layers)
     }
 
     pub fn log_name(&self, span: Span) -> String {
-        self.history.log(span, self.layers)
+        self.generation.log_path(span, self.layers)
     }
 
     /// Whether the snapshot or log at `path` is older than all that the retention keeps.
     pub fn has_expired(&self, path: &str) -> bool {
-        let oldest = self.end.as_ref().and_then(End::oldest_index);
+        let oldest = self.end_marker.as_ref().and_then(EndMarker::oldest_index);
         oldest.is_some_and(|index| is_before(path, index))
     }
 
-    /// The latest position that any file names.
-    pub fn newest(&self) -> Option<Position> {
+    /// The latest position in any file name or in the end marker.
+    pub fn newest_position(&self) -> Option<Position> {
         let files = self.logs.iter().map(|log| log.to).chain(self.snapshots.last().copied());
-        files.chain(self.end.as_ref().map(|end| end.position)).max()
+        files.chain(self.end_marker.as_ref().map(|end| end.position)).max()
     }
 
-    /// The periods of which every moment can be restored. Each begins with a snapshot.
-    pub fn periods(&self) -> Vec<Span> {
+    /// The spans within which point-in-time recovery is possible. Each starts at a snapshot.
+    pub fn restorable_spans(&self) -> Vec<Span> {
         assert!(self.snapshots.is_sorted(), "a catalog's snapshots must be sorted");
         assert!(self.logs.is_sorted(), "a catalog's logs must be sorted");
         let (mut periods, mut logs) = (Vec::<Span>::new(), self.logs.iter().peekable());
@@ -229,41 +270,41 @@ impl Catalog {
         periods
     }
 
-    /// A problem for each file that is missing, and for each damaged end marker.
+    /// Returns a problem for each missing file and each corrupt end marker.
     pub fn problems(&self) -> Vec<Problem> {
-        if let Some(cause) = &self.unreadable {
-            let text = format!("the generation {} cannot be read: {cause}", self.history);
-            return vec![Problem::of_history(text)];
+        if let Some(cause) = &self.read_error {
+            let text = format!("the generation {} cannot be read: {cause}", self.generation);
+            return vec![Problem::in_generation(text)];
         }
-        let (history, periods) = (self.history, self.periods());
+        let (generation, periods) = (self.generation, self.restorable_spans());
         let before = |index: u64| {
             let last = periods.iter().rfind(|period| period.from.index < index);
             match last {
                 Some(period) if period.to.index >= index => {
                     "an older snapshot replaces it".to_owned()
                 }
-                last => last_moment(last.map(|period| period.to)),
+                last => last_restore_point_advice(last.map(|period| period.to)),
             }
         };
-        let damaged = self.damaged_ends.iter();
-        let mut problems: Vec<_> = damaged
-            .map(|name| Problem::of_file(name, "is corrupt").with_advice(&before(u64::MAX)))
+        let corrupt = self.corrupt_markers.iter();
+        let mut problems: Vec<_> = corrupt
+            .map(|name| Problem::in_file(name, "is corrupt").with_advice(&before(u64::MAX)))
             .collect();
-        if let Some(first) = self.strays.first() {
+        if let Some(first) = self.stray_files.first() {
             let layers = self.layers;
-            let count = self.strays.len();
+            let count = self.stray_files.len();
             let fault = format!("is not {layers} like its generation (such files: {count})");
-            problems.push(Problem::of_file(first, &fault).with_advice("move it elsewhere"));
+            problems.push(Problem::in_file(first, &fault).with_advice("move it elsewhere"));
         }
         // The empty first marker of format 2 lists no files.
-        let Some(end) = self.end.as_ref().filter(|end| end.position.index > 0) else {
-            if self.damaged_ends.is_empty() {
+        let Some(end) = self.end_marker.as_ref().filter(|end| end.position.index > 0) else {
+            if self.corrupt_markers.is_empty() {
                 let text = format!(
-                    "the end marker in {history}/end is missing, so newer files may be missing \
+                    "the end marker in {generation}/end is missing, so newer files may be missing \
                      too; {}",
                     before(u64::MAX)
                 );
-                problems.push(Problem::of_history(text));
+                problems.push(Problem::in_generation(text));
             }
             return problems;
         };
@@ -273,13 +314,13 @@ impl Catalog {
             problems.push(Problem::missing(&name).with_advice(&before(lost.index)));
         }
         if periods.is_empty() && end.snapshots.is_empty() {
-            let text = format!("{history} has no snapshot; {}", last_moment(None));
-            problems.push(Problem::of_history(text));
+            let text = format!("{generation} has no snapshot; {}", last_restore_point_advice(None));
+            problems.push(Problem::in_generation(text));
         }
-        // The marker is behind the logs if the destination has refused to replace it.
+        // The marker is behind the logs if the destination rejected its replacement.
         let is_reached =
             |newest: &Position| periods.last().is_some_and(|it| it.to.index >= newest.index);
-        let last = self.newest().filter(|it| !is_reached(it)).unwrap_or(end.position);
+        let last = self.newest_position().filter(|it| !is_reached(it)).unwrap_or(end.position);
         for from in periods.iter().map(|period| period.to) {
             let mut gaps =
                 end.snapshots.iter().filter_map(|it| Some(it.gap_from?.index..it.position.index));
@@ -289,22 +330,26 @@ impl Catalog {
                 let starts = starts.chain(end.snapshots.iter().filter_map(|it| it.gap_from));
                 let to = starts.filter(|start| start.index > from.index).min().unwrap_or(last);
                 let name = self.log_name(Span { from, to });
-                problems.push(Problem::missing(&name).with_advice(&last_moment(Some(from))));
+                problems.push(
+                    Problem::missing(&name).with_advice(&last_restore_point_advice(Some(from))),
+                );
             }
         }
         problems
     }
 }
 
-/// Whether only moments before the entry `index` need the snapshot or log at `path`.
+/// Whether the snapshot or log at `path` is needed only for restore points before log index
+/// `index`.
 pub(crate) fn is_before(path: &str, index: u64) -> bool {
-    let (name, _) = Layers::of_name(path.rsplit('/').next().unwrap_or(path));
-    Position::of_snapshot(name).is_some_and(|it| it.index < index)
-        || Span::of_log(name).is_some_and(|it| it.to.index <= index)
+    let (name, _) = EncodingLayers::split_file_name(path.rsplit('/').next().unwrap_or(path));
+    Position::from_snapshot_name(name).is_some_and(|it| it.index < index)
+        || Span::from_log_name(name).is_some_and(|it| it.to.index <= index)
 }
 
-/// Tells how to restore `position`, the last one before a missing or damaged file.
-pub fn last_moment(position: Option<Position>) -> String {
+/// Returns advice on how to restore `position`, the last restore point before a missing or corrupt
+/// file.
+pub fn last_restore_point_advice(position: Option<Position>) -> String {
     match position {
         Some(last) => {
             format!(

@@ -1,7 +1,8 @@
-//! Continuous backups: snapshots, and the commands since, in a folder or an S3 bucket.
+//! Continuous backups to a directory or an S3 bucket: periodic snapshots, and the commands applied
+//! after them.
 //!
 //! `docs/backups.md` describes the files. A member runs a [`writer`]; `coracle utl backup` reads a
-//! [`catalog`]. All calls block, so a member makes them on threads that do nothing else.
+//! [`catalog`]. All calls block, so a member makes them on dedicated threads.
 
 #![forbid(unsafe_code)]
 

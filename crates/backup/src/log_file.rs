@@ -1,7 +1,7 @@
 //! Writes and reads a file of commands.
 //!
 //! Each command is followed by a checksum of the file's name and all commands so far. So a reader
-//! can apply a command at once, and notices a file that was cut, reordered or renamed.
+//! can apply a command at once, and detects a file that was truncated, reordered or renamed.
 
 use std::io::{BufReader, ErrorKind, Read};
 
@@ -43,7 +43,7 @@ impl Encoder {
         self.buffer.extend(self.checksum.to_le_bytes());
     }
 
-    /// The bytes since the last call.
+    /// Takes the bytes encoded since the last call.
     pub(crate) fn take(&mut self) -> Bytes {
         std::mem::take(&mut self.buffer).into()
     }
@@ -54,14 +54,15 @@ pub struct Decoder {
     checksum: u32,
     /// The index of the last command that was read, and of the file's last one.
     index: u64,
-    last: u64,
+    last_index: u64,
 }
 
 impl Decoder {
     pub fn new(span: Span, file: Reader) -> Result<Decoder> {
         let (file, checksum) =
             (BufReader::with_capacity(64 << 10, file), crc32c(span.name().as_bytes()));
-        let mut decoder = Decoder { file, checksum, index: span.from.index, last: span.to.index };
+        let mut decoder =
+            Decoder { file, checksum, index: span.from.index, last_index: span.to.index };
         ensure!(
             decoder.read::<{ HEADER.len() }>()? == HEADER.as_bytes(),
             "its first line is wrong"
@@ -69,14 +70,14 @@ impl Decoder {
         Ok(decoder)
     }
 
-    /// The next command with its index.
-    pub fn command(&mut self) -> Result<Option<(u64, Command)>> {
-        if self.index >= self.last {
+    /// Reads the next command and its log index. Returns `None` at the end of the file.
+    pub fn next_command(&mut self) -> Result<Option<(u64, Command)>> {
+        if self.index >= self.last_index {
             ensure!(self.file.read(&mut [0])? == 0, "it continues after its last command");
             return Ok(None);
         }
         let (index, length) = (self.read::<8>()?, self.read::<4>()?);
-        // The length is not checked yet, so memory is taken only as bytes arrive.
+        // The length has not been verified yet, so allocate memory only as bytes arrive.
         let wanted = u32::from_le_bytes(length);
         ensure!(wanted as usize <= PEER_MESSAGE_BYTES, "a command is too long");
         let mut command = Vec::with_capacity(wanted.min(2 << 20) as usize);
@@ -86,7 +87,7 @@ impl Decoder {
         ensure!(self.read()? == self.checksum.to_le_bytes(), "checksum mismatch");
         let index = u64::from_le_bytes(index);
         ensure!(index > self.index, "entry {index} follows entry {}", self.index);
-        ensure!(index <= self.last, "entry {index} is beyond the last one in its name");
+        ensure!(index <= self.last_index, "entry {index} is beyond the last one in its name");
         self.index = index;
         Ok(Some((self.index, decode(command.into())?)))
     }
@@ -107,7 +108,7 @@ mod tests {
     use std::io::Cursor;
 
     use super::*;
-    use crate::format::{End, Position};
+    use crate::format::{EndMarker, Position};
 
     fn span(from: u64, to: u64) -> Span {
         let at = |index| Position { index, ..Position::default() };
@@ -126,7 +127,7 @@ mod tests {
 
     fn indexes_in(file: Vec<u8>) -> Result<Vec<u64>> {
         let mut decoder = Decoder::new(span(10, 14), Box::new(Cursor::new(file)))?;
-        std::iter::from_fn(|| decoder.command().transpose()).map(|it| Ok(it?.0)).collect()
+        std::iter::from_fn(|| decoder.next_command().transpose()).map(|it| Ok(it?.0)).collect()
     }
 
     /// Every truncation of `file`, and every flip of one bit.
@@ -144,8 +145,8 @@ mod tests {
         let log = forged(&[11, 13, 14]);
         assert_eq!(indexes_in(log.clone()).unwrap(), [11, 13, 14]);
         assert!(corruptions(&log).all(|file| indexes_in(file).is_err()));
-        let marker = End::default().encode().unwrap();
-        assert!(corruptions(&marker).all(|file| End::decode(&file).unwrap().is_none()));
+        let marker = EndMarker::default().encode().unwrap();
+        assert!(corruptions(&marker).all(|file| EndMarker::decode(&file).unwrap().is_none()));
     }
 
     #[test]

@@ -1,27 +1,27 @@
-//! Something that is wrong with the files of a backup.
+//! A problem with a backup's files, such as a missing or corrupt file.
 
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The file that it concerns, if it is about one.
+    /// The affected file, if there is one.
     file: Option<String>,
     is_missing: bool,
-    /// The whole sentence for the operator.
+    /// The complete message for the operator.
     text: String,
 }
 
 impl Problem {
     pub fn missing(file: &str) -> Problem {
-        Problem { is_missing: true, ..Problem::of_file(file, "is missing") }
+        Problem { is_missing: true, ..Problem::in_file(file, "is missing") }
     }
 
-    /// `fault` continues a sentence that begins with the file's name.
-    pub fn of_file(file: &str, fault: &str) -> Problem {
+    /// Creates a problem whose message is the file's name followed by `fault`.
+    pub fn in_file(file: &str, fault: &str) -> Problem {
         Problem { file: Some(file.to_owned()), is_missing: false, text: format!("{file} {fault}") }
     }
 
-    pub(crate) fn of_history(text: String) -> Problem {
+    pub(crate) fn in_generation(text: String) -> Problem {
         Problem { file: None, is_missing: false, text }
     }
 

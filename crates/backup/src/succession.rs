@@ -1,34 +1,35 @@
-//! Which history in a destination continues which.
+//! Determines which backup generation in a destination succeeds which.
 //!
-//! The first writer of a history compares its cluster with the histories that are there already,
-//! and notes the result in the end marker. `--start-from-backup` follows all these notes, and
-//! the commands those within one cluster.
+//! The first writer of a generation compares its cluster with the existing generations, and records
+//! a link to each in the end marker. `--start-from-backup` follows all these links; the backup
+//! commands follow only those within one cluster.
 
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
-use crate::format::{End, History, Position};
+use crate::format::{EndMarker, Generation, Position};
 
-/// A restore raises the revision by at least this much above all that are backed up, because
-/// clients may have seen later ones. It rounds up to a multiple, so that all members get the same.
-const MARGIN: i64 = 1_000_000_000;
+/// A restore bumps the revision at least this far above all backed-up revisions, because clients
+/// may have seen later ones. The result is rounded up to a multiple of the margin, so that all
+/// members get the same revision.
+const REVISION_MARGIN: i64 = 1_000_000_000;
 
 /// The revision after a restore from a destination whose highest revision is `highest`.
 pub fn raised_revision(highest: i64) -> i64 {
-    (highest / MARGIN + 2).saturating_mul(MARGIN)
+    (highest / REVISION_MARGIN + 2).saturating_mul(REVISION_MARGIN)
 }
 
 /// The revision at which a restore has started a cluster that is now at `revision`, unless it has
 /// advanced by more than the margin.
 pub fn restored_revision(revision: i64) -> i64 {
-    revision / MARGIN * MARGIN
+    revision / REVISION_MARGIN * REVISION_MARGIN
 }
 
-/// A history that was in the destination when another one began.
+/// A link to a generation that was already in the destination when the current one started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Earlier {
+pub struct EarlierGeneration {
     pub history: u64,
-    /// Where it ended then.
+    /// The generation's last log index at that time.
     pub index: u64,
     pub relation: Relation,
 }
@@ -36,169 +37,180 @@ pub struct Earlier {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Relation {
-    /// The same cluster has written it, before `backup end` or with other flags.
+    /// The same cluster wrote the earlier generation, before `backup end` or with different flags.
     Continued,
     /// The cluster was restored from this destination afterwards.
     Restored,
-    /// The cluster does not have its data.
+    /// The cluster does not have the earlier generation's data.
     Unrelated,
 }
 
-/// The histories that no other one continues.
+/// The generations that have no successor.
 pub fn heads(all: &[Catalog]) -> impl Iterator<Item = &Catalog> {
     all.iter().filter(|earlier| !all.iter().any(|later| continues(later, earlier)))
 }
 
-/// Whether the cluster of `earlier` has gone on with `later`. Unlike a restore, which only the
-/// revision shows, that is known from the cluster's ID and its log.
-pub fn continues_own(later: &Catalog, earlier: &Catalog) -> bool {
+/// Whether the cluster that wrote `earlier` went on to write `later`. This is known from the
+/// cluster ID and the log, whereas a restore can only be inferred from the revision.
+pub fn continues_in_same_cluster(later: &Catalog, earlier: &Catalog) -> bool {
     continues(later, earlier)
-        && notes_about(earlier, later).any(|note| note.relation == Relation::Continued)
+        && links_to(earlier, later).any(|link| link.relation == Relation::Continued)
 }
 
-/// False also if `earlier` has grown since, because two clusters have then run side by side.
+/// Whether `later` succeeds `earlier`. It does not if `earlier` has grown since, because two
+/// clusters have then run concurrently.
 pub fn continues(later: &Catalog, earlier: &Catalog) -> bool {
-    let end = end_of(earlier);
-    let later_end = end_of(later);
-    notes_about(earlier, later).any(|note| match note.relation {
-        // The former writer may have finished an upload after the note was made.
+    let end = end_position(earlier);
+    let later_end = end_position(later);
+    links_to(earlier, later).any(|link| match link.relation {
+        // The former writer may have finished an upload after the link was recorded.
         Relation::Continued => {
             end.index <= later_end.index
                 && end.revision <= later_end.revision
                 && end.unix_millis <= later_end.unix_millis
         }
-        Relation::Restored => end.index <= note.index,
+        Relation::Restored => end.index <= link.index,
         Relation::Unrelated => false,
     })
 }
 
-fn notes_about<'a>(earlier: &'a Catalog, later: &'a Catalog) -> impl Iterator<Item = &'a Earlier> {
-    later.end.iter().flat_map(|end| &end.earlier).filter(|it| it.history == earlier.history.0)
+fn links_to<'a>(
+    earlier: &'a Catalog,
+    later: &'a Catalog,
+) -> impl Iterator<Item = &'a EarlierGeneration> {
+    later
+        .end_marker
+        .iter()
+        .flat_map(|end| &end.earlier)
+        .filter(|it| it.history == earlier.generation.0)
 }
 
-/// The notes about the `others` for a new history, whose cluster and position are in `own`.
-/// `last` is the cluster's last history, if its mark tells that. Otherwise `is_foreign` must tell
-/// whether a position is not from the cluster's log.
-pub(crate) fn relate(
-    own: &End,
-    last: Option<History>,
+/// Computes the links from a new generation to the `others`. `own` has the new generation's cluster
+/// and position. `last` is the cluster's previous generation, if the backup mark names one.
+/// Otherwise, `is_foreign` must report whether a position is absent from the cluster's log.
+pub(crate) fn link_to_earlier(
+    own: &EndMarker,
+    last: Option<Generation>,
     others: &[Catalog],
     is_foreign: impl Fn(Position) -> bool,
-) -> Vec<Earlier> {
-    let note = |catalog: &Catalog, relation| Earlier {
-        history: catalog.history.0,
-        index: end_of(catalog).index,
+) -> Vec<EarlierGeneration> {
+    let link = |catalog: &Catalog, relation| EarlierGeneration {
+        history: catalog.generation.0,
+        index: end_position(catalog).index,
         relation,
     };
-    // The revision shows a restore also if it was made by hand, and by way of a snapshot file.
-    let highest = others.iter().map(|other| end_of(other).revision).max().unwrap_or(0);
-    let last = others.iter().find(|other| Some(other.history) == last);
-    if last.is_none() && own.position.revision / MARGIN == raised_revision(highest) / MARGIN {
-        return others.iter().map(|other| note(other, Relation::Restored)).collect();
+    // The revision reveals a restore, even a manual one through a snapshot file.
+    let highest = others.iter().map(|other| end_position(other).revision).max().unwrap_or(0);
+    let last = others.iter().find(|other| Some(other.generation) == last);
+    if last.is_none()
+        && own.position.revision / REVISION_MARGIN == raised_revision(highest) / REVISION_MARGIN
+    {
+        return others.iter().map(|other| link(other, Relation::Restored)).collect();
     }
-    let mut notes = Vec::new();
+    let mut links = Vec::new();
     if let Some(last) = last {
-        notes.push(note(last, Relation::Continued));
-        notes.extend(inherited(last));
+        links.push(link(last, Relation::Continued));
+        links.extend(inherited_links(last));
     }
-    // An unreadable history may be another user's. Without a note, it counts as not continued.
-    for head in heads(others).filter(|head| head.unreadable.is_none()) {
-        if notes.iter().any(|note| note.history == head.history.0) {
+    // An unreadable generation may be another user's. Without a link, it counts as not continued.
+    for head in heads(others).filter(|head| head.read_error.is_none()) {
+        if links.iter().any(|link| link.history == head.generation.0) {
             continue;
         }
-        let mut known = others.iter().flat_map(|other| notes_about(head, other));
-        let was_unrelated = known.any(|note| note.relation == Relation::Unrelated);
+        let mut known = others.iter().flat_map(|other| links_to(head, other));
+        let was_unrelated = known.any(|link| link.relation == Relation::Unrelated);
         // An empty cluster with the same flags has the same ID, but other commands.
-        let is_own = |end: &End| {
+        let is_own = |end: &EndMarker| {
             last.is_none()
                 && !was_unrelated
                 && end.cluster_id == own.cluster_id
                 && end.position.revision <= own.position.revision
                 && !is_foreign(end.position)
         };
-        if head.end.as_ref().is_some_and(is_own) {
-            notes.push(note(head, Relation::Continued));
-            notes.extend(inherited(head));
+        if head.end_marker.as_ref().is_some_and(is_own) {
+            links.push(link(head, Relation::Continued));
+            links.extend(inherited_links(head));
         } else {
-            notes.push(note(head, Relation::Unrelated));
+            links.push(link(head, Relation::Unrelated));
         }
     }
-    notes
+    links
 }
 
-/// The notes of a continued history, which must still hold if the operator deletes it.
-fn inherited(continued: &Catalog) -> impl Iterator<Item = Earlier> {
-    let notes = continued.end.iter().flat_map(|end| &end.earlier);
-    notes.filter(|note| note.relation != Relation::Unrelated).copied()
+/// The links of a continued generation. Its successor copies them, so that they survive if the
+/// operator deletes that generation.
+fn inherited_links(continued: &Catalog) -> impl Iterator<Item = EarlierGeneration> {
+    let links = continued.end_marker.iter().flat_map(|end| &end.earlier);
+    links.filter(|link| link.relation != Relation::Unrelated).copied()
 }
 
-fn end_of(catalog: &Catalog) -> Position {
-    catalog.newest().unwrap_or_default()
+fn end_position(catalog: &Catalog) -> Position {
+    catalog.newest_position().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Ends;
+    use crate::catalog::EndMarkers;
 
-    /// Begins the history with the next number, for a cluster whose log has this `command`.
-    fn begin(all: &mut Vec<Catalog>, cluster_id: u64, command: u64, revision: i64) {
+    /// Starts a generation with the next ID, for a cluster whose log has this `command`.
+    fn start_generation(all: &mut Vec<Catalog>, cluster_id: u64, command: u64, revision: i64) {
         let position = Position { index: 10, command, revision, unix_millis: 0 };
-        let mut end = End { cluster_id, position, ..End::default() };
-        end.earlier = relate(&end, None, all, |other| other.command != command);
-        let history = History(all.last().map_or(1, |last| last.history.0 + 1));
-        all.push(Catalog::of_files(
-            history,
-            Ends { intact: vec![end], ..Ends::default() },
+        let mut end = EndMarker { cluster_id, position, ..EndMarker::default() };
+        end.earlier = link_to_earlier(&end, None, all, |other| other.command != command);
+        let generation = Generation(all.last().map_or(1, |last| last.generation.0 + 1));
+        all.push(Catalog::from_files(
+            generation,
+            EndMarkers { intact: vec![end], ..EndMarkers::default() },
             &[],
             &[],
         ));
     }
 
     fn newest(all: &[Catalog]) -> Vec<u64> {
-        heads(all).map(|head| head.history.0).collect()
+        heads(all).map(|head| head.generation.0).collect()
     }
 
     #[test]
     fn the_chain_leads_through_restores_and_new_flags_also_after_a_deletion() {
         let mut all = Vec::new();
-        begin(&mut all, 1, 1, 50);
-        begin(&mut all, 2, 2, raised_revision(50) + 3);
-        begin(&mut all, 2, 2, raised_revision(50) + 9);
+        start_generation(&mut all, 1, 1, 50);
+        start_generation(&mut all, 2, 2, raised_revision(50) + 3);
+        start_generation(&mut all, 2, 2, raised_revision(50) + 9);
         assert_eq!(newest(&all), [3]);
         all.remove(1);
         assert_eq!(newest(&all), [3]);
-        begin(&mut all, 3, 3, raised_revision(raised_revision(50)));
+        start_generation(&mut all, 3, 3, raised_revision(raised_revision(50)));
         assert_eq!(newest(&all), [4]);
     }
 
     #[test]
     fn an_empty_cluster_with_the_same_id_continues_nothing() {
         let mut all = Vec::new();
-        begin(&mut all, 1, 1, 50);
-        begin(&mut all, 1, 2, 70);
+        start_generation(&mut all, 1, 1, 50);
+        start_generation(&mut all, 1, 2, 70);
         assert_eq!(newest(&all), [1, 2]);
-        // Later its log no longer shows that the first history is foreign.
-        let notes = relate(all[1].end.as_ref().unwrap(), None, &all, |_| false);
-        let relations = Vec::from_iter(notes.iter().map(|note| note.relation));
+        // Later, the cluster's log no longer shows that the first generation is foreign.
+        let links = link_to_earlier(all[1].end_marker.as_ref().unwrap(), None, &all, |_| false);
+        let relations = Vec::from_iter(links.iter().map(|link| link.relation));
         assert_eq!(relations, [Relation::Unrelated, Relation::Continued]);
     }
 
     #[test]
-    fn a_member_that_is_rolled_back_into_its_earlier_history_makes_a_fork() {
+    fn a_member_rolled_back_into_its_earlier_generation_makes_a_fork() {
         let mut all = Vec::new();
-        begin(&mut all, 1, 1, 50);
-        begin(&mut all, 1, 1, 70);
-        all[0].end.as_mut().unwrap().position.unix_millis += 1;
+        start_generation(&mut all, 1, 1, 50);
+        start_generation(&mut all, 1, 1, 70);
+        all[0].end_marker.as_mut().unwrap().position.unix_millis += 1;
         assert_eq!(newest(&all), [1, 2]);
     }
 
     #[test]
-    fn a_cluster_that_runs_on_beside_its_restored_copy_makes_a_fork() {
+    fn a_cluster_that_keeps_running_alongside_its_restored_copy_makes_a_fork() {
         let mut all = Vec::new();
-        begin(&mut all, 1, 1, 50);
-        begin(&mut all, 2, 2, raised_revision(50));
-        all[0].end.as_mut().unwrap().position.index += 1;
+        start_generation(&mut all, 1, 1, 50);
+        start_generation(&mut all, 2, 2, raised_revision(50));
+        all[0].end_marker.as_mut().unwrap().position.index += 1;
         assert_eq!(newest(&all), [1, 2]);
     }
 }

@@ -1,4 +1,4 @@
-//! A destination in memory, with faults, for tests in virtual time.
+//! An in-memory destination with fault injection, for tests in virtual time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,14 +8,14 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use coracle_core::sync::Mutex;
 
-use super::{Destination, Outage, Pieces, Reader};
+use super::{Chunks, Destination, Outage, Reader};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     Down,
     Full,
     /// An upload takes effect, but reports an error.
-    LosesAnswers,
+    LosesResponses,
     WriteOnce,
     NoDeletions,
 }
@@ -23,68 +23,68 @@ pub(crate) enum Fault {
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
 #[derive(Clone, Default)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryDestination {
     pub(crate) files: Arc<Mutex<Files>>,
     fault: Arc<Mutex<Option<Fault>>>,
-    /// The kind of each request, as S3 would call it.
+    /// The S3 method name of each request received.
     pub(crate) requests: Arc<Mutex<Vec<&'static str>>>,
-    /// How often each name was written.
-    pub(crate) versions: Arc<Mutex<BTreeMap<String, usize>>>,
+    /// How many times each file was written.
+    pub(crate) write_counts: Arc<Mutex<BTreeMap<String, usize>>>,
 }
 
-impl Memory {
+impl MemoryDestination {
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
         *self.fault.lock() = fault;
     }
 
-    /// The same files, without faults.
-    pub(crate) fn working(&self) -> Memory {
-        Memory { files: self.files.clone(), ..Memory::default() }
+    /// Returns a destination that shares these files but has no faults.
+    pub(crate) fn without_faults(&self) -> MemoryDestination {
+        MemoryDestination { files: self.files.clone(), ..MemoryDestination::default() }
     }
 
-    fn has(&self, fault: Fault) -> bool {
+    fn has_fault(&self, fault: Fault) -> bool {
         *self.fault.lock() == Some(fault)
     }
 
     fn request(&self, kind: &'static str) -> Result<(), Outage> {
         self.requests.lock().push(kind);
-        self.answer()
+        self.check_available()
     }
 
-    fn answer(&self) -> Result<(), Outage> {
-        match self.has(Fault::Down) {
+    fn check_available(&self) -> Result<(), Outage> {
+        match self.has_fault(Fault::Down) {
             true => Err(Outage { text: "down".to_owned(), has_connected: true }),
             false => Ok(()),
         }
     }
 }
 
-impl fmt::Display for Memory {
+impl fmt::Display for MemoryDestination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("memory")
     }
 }
 
-impl Destination for Memory {
-    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
+impl Destination for MemoryDestination {
+    fn list(&self, dir: &str) -> Result<Vec<(String, u64)>> {
         self.request("LIST")?;
         let files = self.files.lock();
-        let below = files.range(folder.to_owned()..).map_while(|(it, _)| it.strip_prefix(folder));
+        let below = files.range(dir.to_owned()..).map_while(|(it, _)| it.strip_prefix(dir));
         let names = below.filter_map(|rest| rest.trim_start_matches('/').split('/').next());
         let mut listed = Vec::from_iter(names.map(|name| (name.to_owned(), 0)));
         listed.dedup();
         Ok(listed)
     }
 
-    fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
+    fn put(&self, name: &str, chunks: Chunks<'_>) -> Result<()> {
         self.request("PUT")?;
-        ensure!(!self.has(Fault::Full), "full");
-        let content = pieces.collect::<Result<Vec<_>>>()?.concat();
+        ensure!(!self.has_fault(Fault::Full), "full");
+        let content = chunks.collect::<Result<Vec<_>>>()?.concat();
         let mut files = self.files.lock();
-        ensure!(!self.has(Fault::WriteOnce) || !files.contains_key(name), "it exists");
+        ensure!(!self.has_fault(Fault::WriteOnce) || !files.contains_key(name), "it exists");
         files.insert(name.to_owned(), content);
-        *self.versions.lock().entry(name.to_owned()).or_default() += 1;
-        ensure!(!self.has(Fault::LosesAnswers), "no response");
+        *self.write_counts.lock().entry(name.to_owned()).or_default() += 1;
+        ensure!(!self.has_fault(Fault::LosesResponses), "no response");
         Ok(())
     }
 
@@ -97,20 +97,20 @@ impl Destination for Memory {
 
     fn remove(&self, name: &str) -> Result<()> {
         self.request("DELETE")?;
-        ensure!(!self.has(Fault::NoDeletions), "denied");
+        ensure!(!self.has_fault(Fault::NoDeletions), "denied");
         self.files.lock().remove(name);
         Ok(())
     }
 }
 
 struct Download {
-    memory: Memory,
+    memory: MemoryDestination,
     rest: Cursor<Vec<u8>>,
 }
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.memory.answer().map_err(io::Error::other)?;
+        self.memory.check_available().map_err(io::Error::other)?;
         self.rest.read(buffer)
     }
 }

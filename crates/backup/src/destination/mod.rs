@@ -1,9 +1,9 @@
-//! Where a backup's files are. A destination needs no locks and no conditional writes.
+//! The storage that holds a backup's files. A destination needs no locks and no conditional writes.
 
-mod folder;
+mod directory;
 #[cfg(test)]
 pub(crate) mod memory;
-mod patient;
+mod retry;
 #[cfg(feature = "s3")]
 mod s3;
 
@@ -16,14 +16,14 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use self::patient::{Patient, Waiter};
+pub use self::retry::{RetryContext, RetryingDestination};
 
-/// The content of a file, in pieces.
-pub type Pieces<'a> = &'a mut dyn Iterator<Item = Result<Bytes>>;
+/// The content of a file, as a stream of chunks.
+pub type Chunks<'a> = &'a mut dyn Iterator<Item = Result<Bytes>>;
 
 pub type Reader = Box<dyn Read + Send>;
 
-/// An error after which the same request may succeed.
+/// A transient error: the request may succeed if it is retried.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct Outage {
@@ -32,36 +32,39 @@ pub struct Outage {
     has_connected: bool,
 }
 
-/// What is at the address of a destination. Another file system may be mounted there later.
+/// Identifies what is currently at a destination's address, to detect that a different file system
+/// is mounted there later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Root {
+pub enum RootIdentity {
     Bucket,
     Missing,
     Folder { device: u64, inode: u64 },
 }
 
-/// Names are relative, with `/` between folders. Errors contain no credentials.
+/// A store for backup files. Names are relative paths with `/` as the separator. Errors contain no
+/// credentials.
 pub trait Destination: fmt::Display + Send + Sync {
-    /// The files and folders directly in `folder`, with their sizes; none if it is missing.
-    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>>;
+    /// Lists the files and subdirectories directly in `dir`, with their sizes. The list is empty if
+    /// `dir` is missing.
+    fn list(&self, dir: &str) -> Result<Vec<(String, u64)>>;
 
-    /// Prepares the folder of a history. Until then, and after it has vanished, uploads may fail.
-    fn create(&self, _history: &str) -> Result<()> {
+    /// Creates a generation's directory. Uploads may fail while it does not exist.
+    fn create(&self, _generation: &str) -> Result<()> {
         Ok(())
     }
 
-    /// Creates or replaces a file durably, and either completely or not at all.
-    fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()>;
+    /// Creates or replaces a file, atomically and durably.
+    fn put(&self, name: &str, chunks: Chunks<'_>) -> Result<()>;
 
-    /// `None` if the file is missing.
+    /// Opens a file for reading. Returns `None` if it is missing.
     fn open(&self, name: &str) -> Result<Option<Reader>> {
         self.open_at(name, 0)
     }
 
-    /// As [`Destination::open`], without the first `offset` bytes.
+    /// Like [`Destination::open`], but skips the first `offset` bytes.
     fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>>;
 
-    /// Succeeds also if the file is missing.
+    /// Deletes a file. Succeeds even if the file is missing.
     fn remove(&self, name: &str) -> Result<()>;
 
     /// The file's path, if it can be read without a download.
@@ -69,22 +72,22 @@ pub trait Destination: fmt::Display + Send + Sync {
         None
     }
 
-    fn root(&self) -> Root {
-        Root::Bucket
+    fn root(&self) -> RootIdentity {
+        RootIdentity::Bucket
     }
 }
 
-/// A folder, or `s3://BUCKET/PREFIX`.
+/// The address of a destination: a directory, or `s3://BUCKET/PREFIX`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    Folder(PathBuf),
+    Directory(PathBuf),
     S3 { bucket: String, prefix: String },
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Address::Folder(path) => path.display().fmt(f),
+            Address::Directory(path) => path.display().fmt(f),
             Address::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
         }
     }
@@ -94,17 +97,17 @@ impl Address {
     /// The same destination under a name that depends neither on the working directory nor, if it
     /// exists, on symbolic links.
     pub fn canonical(&self) -> Address {
-        let Address::Folder(path) = self else { return self.clone() };
-        let found = path.canonicalize().or_else(|_| std::path::absolute(path));
-        Address::Folder(found.unwrap_or_else(|_| path.clone()))
+        let Address::Directory(path) = self else { return self.clone() };
+        let resolved = path.canonicalize().or_else(|_| std::path::absolute(path));
+        Address::Directory(resolved.unwrap_or_else(|_| path.clone()))
     }
 
-    /// The errors do not repeat `text`, which may contain credentials.
+    /// Parses an address. Errors do not quote `text`, which may contain credentials.
     pub fn parse(text: &str) -> Result<Address> {
         match text.split_once("://").unwrap_or(("file", text)) {
             ("file", path) if !path.is_empty() && !path.starts_with("s3:") => {
                 ensure!(!path.starts_with('~'), "the shell has not expanded ~; use $HOME");
-                Ok(Address::Folder(path.into()))
+                Ok(Address::Directory(path.into()))
             }
             ("s3", rest) if !rest.is_empty() => {
                 let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
@@ -126,10 +129,13 @@ impl Address {
         }
     }
 
-    /// Makes no request yet. A folder leaves room on the disks that contain the folders `spared`.
-    pub fn open(&self, spared: &[&Path]) -> Result<Arc<dyn Destination>> {
+    /// Opens the destination without making a request. A directory destination leaves free space on
+    /// the disks that contain the `protected` directories.
+    pub fn open(&self, protected: &[&Path]) -> Result<Arc<dyn Destination>> {
         match self {
-            Address::Folder(root) => Ok(Arc::new(folder::Folder::new(root, spared))),
+            Address::Directory(root) => {
+                Ok(Arc::new(directory::DirectoryDestination::new(root, protected)))
+            }
             #[cfg(feature = "s3")]
             Address::S3 { bucket, prefix } => Ok(Arc::new(s3::S3::new(bucket, prefix)?)),
             #[cfg(not(feature = "s3"))]
@@ -140,8 +146,8 @@ impl Address {
     }
 }
 
-/// The bytes that a backup may still write to `disk`. It leaves a member a tenth of the disk, or
-/// 2 GB if that is less.
+/// The bytes that a backup may still write to `disk`. A tenth of the disk, but at most 2 GB, is
+/// reserved for the member.
 pub(crate) fn spare_bytes(disk: rustix::fs::StatVfs) -> u64 {
     let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(2_000_000_000);
     disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(reserve)

@@ -1,4 +1,4 @@
-//! Takes the place of `codecs` in a binary without the libraries, and refuses everything.
+//! Stub for `codecs` in a binary built without zstd and age. Every operation fails.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Passes the pieces of a file through the libraries for zstd and age.
+//! Streams a file's chunks through zstd and age.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -14,14 +14,14 @@ use bytes::Bytes;
 use super::Stream;
 use crate::destination::Reader;
 
-/// The limit for a file of private keys.
-const IDENTITY_BYTES: u64 = 1 << 20;
+/// Maximum size of a file of private keys.
+const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 
-/// Collects what a library writes, until it is taken as the next piece.
+/// Buffers a codec's output until it is taken as the next chunk.
 #[derive(Clone, Default)]
-struct Output(Rc<RefCell<Vec<u8>>>);
+struct SharedBuffer(Rc<RefCell<Vec<u8>>>);
 
-impl Write for Output {
+impl Write for SharedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.borrow_mut().write(bytes)
     }
@@ -31,19 +31,20 @@ impl Write for Output {
     }
 }
 
-/// Writes each piece to `filter`, and yields what that has written to `output` meanwhile.
+/// Writes each chunk to `filter`, and yields whatever `filter` has written to `output` in the
+/// meantime.
 fn filtered<'a, W: Write + 'a>(
-    mut pieces: Stream<'a>,
+    mut chunks: Stream<'a>,
     filter: W,
-    finish: fn(W) -> io::Result<Output>,
-    output: Output,
+    finish: fn(W) -> io::Result<SharedBuffer>,
+    output: SharedBuffer,
 ) -> Stream<'a> {
     let mut filter = Some(filter);
     let mut next = move || {
         let Some(mut open) = filter.take() else { return Ok(None) };
-        match pieces.next() {
-            Some(piece) => {
-                open.write_all(&piece?)?;
+        match chunks.next() {
+            Some(chunk) => {
+                open.write_all(&chunk?)?;
                 filter = Some(open);
             }
             None => drop(finish(open)?),
@@ -53,23 +54,23 @@ fn filtered<'a, W: Write + 'a>(
     Box::new(from_fn(move || next().transpose()))
 }
 
-pub(super) fn compress(pieces: Stream<'_>) -> Result<Stream<'_>> {
-    let output = Output::default();
+pub(super) fn compress(chunks: Stream<'_>) -> Result<Stream<'_>> {
+    let output = SharedBuffer::default();
     let mut encoder = zstd::Encoder::new(output.clone(), zstd::DEFAULT_COMPRESSION_LEVEL)?;
     encoder.include_checksum(true)?;
-    Ok(filtered(pieces, encoder, zstd::Encoder::finish, output))
+    Ok(filtered(chunks, encoder, zstd::Encoder::finish, output))
 }
 
 pub(super) fn decompress(file: Reader) -> Result<Reader> {
     Ok(Box::new(zstd::Decoder::new(file)?))
 }
 
-pub(super) fn encrypt<'a>(pieces: Stream<'a>, public_keys: &[String]) -> Result<Stream<'a>> {
+pub(super) fn encrypt<'a>(chunks: Stream<'a>, public_keys: &[String]) -> Result<Stream<'a>> {
     let recipients = public_keys.iter().map(|key| recipient(key)).collect::<Result<Vec<_>>>()?;
     let encryptor = Encryptor::with_recipients(recipients.iter().map(|it| &**it))?;
-    let output = Output::default();
+    let output = SharedBuffer::default();
     let writer = encryptor.wrap_output(output.clone())?;
-    Ok(filtered(pieces, writer, age::stream::StreamWriter::finish, output))
+    Ok(filtered(chunks, writer, age::stream::StreamWriter::finish, output))
 }
 
 #[expect(deprecated, reason = "X25519 is the kind of key that `age-keygen` makes by default")]
@@ -94,7 +95,7 @@ pub(super) struct PrivateKeys {
 impl PrivateKeys {
     pub(super) fn read(path: &Path) -> Result<PrivateKeys> {
         let mut bytes = Vec::new();
-        File::open(path)?.take(IDENTITY_BYTES).read_to_end(&mut bytes)?;
+        File::open(path)?.take(IDENTITY_BYTES_MAX).read_to_end(&mut bytes)?;
         let text = coracle_api::text::decode(&bytes);
         let file = IdentityFile::from_buffer(text.trim_ascii())
             .map_err(|error| anyhow!("{error}; specify the file written by `age-keygen -o`"))?;
@@ -122,7 +123,8 @@ mod tests {
     use super::super::{Encoding, Identity};
     use super::*;
 
-    /// A new private key in a file as Windows saves it, and its public key.
+    /// Generates a key pair. The private key is read from a file with a BOM and CRLF, as Windows
+    /// saves it.
     fn key() -> (Identity, String) {
         let key = age::x25519::Identity::generate();
         let mut file = tempfile::NamedTempFile::new().unwrap();
@@ -131,13 +133,13 @@ mod tests {
     }
 
     #[test]
-    fn each_of_the_keys_reads_a_file_and_notices_a_cut() {
+    fn each_key_decrypts_a_file_and_detects_truncation() {
         let keys = [key(), key()];
         let plain = Bytes::from("a secret ".repeat(8_000));
         for is_compressed in [false, true] {
             let encoding = Encoding::new(is_compressed, keys.iter().map(|it| &*it.1)).unwrap();
-            let mut pieces = [plain.slice(..9), Bytes::new(), plain.slice(9..)].into_iter().map(Ok);
-            let stored = encoding.encode(&mut pieces).unwrap().map(Result::unwrap);
+            let mut chunks = [plain.slice(..9), Bytes::new(), plain.slice(9..)].into_iter().map(Ok);
+            let stored = encoding.encode(&mut chunks).unwrap().map(Result::unwrap);
             let stored = Vec::from_iter(stored).concat();
             assert!(!String::from_utf8_lossy(&stored).contains("secret"));
             assert_eq!(stored.len() < 1_000, is_compressed);
@@ -154,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_key_is_refused_without_being_repeated() {
+    fn an_invalid_key_is_rejected_without_being_quoted() {
         let private = age::x25519::Identity::generate().to_string();
         let public = key().1;
         for text in [private.expose_secret(), &public[..40], "key.txt"] {

@@ -1,4 +1,4 @@
-//! Reads the values of `--backup-encrypt-to`: public keys, and files of them.
+//! Parses the values of `--backup-encrypt-to`: public keys, or files that list them.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,34 +10,35 @@ use coracle_api::text;
 
 use super::Encoding;
 
-/// The limit for a file of recipients. A post-quantum key has 2 kB.
-const FILE_BYTES: u64 = 1 << 20;
+/// Maximum size of a recipients file. A post-quantum key takes 2 kB.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 /// `age-keygen -o` prints this before the key.
-const LABEL: &str = "Public key:";
+const PUBLIC_KEY_LABEL: &str = "Public key:";
 
-/// What a member's `--backup-encrypt-to` and `--backup-compress` ask for.
+/// The encoding that a member's `--backup-encrypt-to` and `--backup-compress` specify.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncodingFlags {
-    /// With every key that is given.
-    pub wanted: Encoding,
-    /// With only the keys that 0.4.0 took from the same settings. A member continues a history that
-    /// has these, because an upgrade must not stop the backup.
-    pub former: Encoding,
+    /// The encoding with all keys that are configured.
+    pub configured: Encoding,
+    /// The encoding with only the keys that release 0.4.0 read from the same settings. A member
+    /// continues a generation with this encoding, because an upgrade must not stop the backup.
+    pub legacy: Encoding,
     /// Whether `--backup-encrypt-to` is given, and names no key.
     pub names_no_key: bool,
-    /// How many entries of overridden values cannot be used. 0.4.0 has started with them.
-    pub unusable: usize,
+    /// The number of unusable entries in overridden values. They are tolerated because release
+    /// 0.4.0 started despite them.
+    pub unusable_entries: usize,
 }
 
 impl From<Encoding> for EncodingFlags {
-    fn from(wanted: Encoding) -> EncodingFlags {
-        EncodingFlags { former: wanted.clone(), wanted, ..EncodingFlags::default() }
+    fn from(configured: Encoding) -> EncodingFlags {
+        EncodingFlags { legacy: configured.clone(), configured, ..EncodingFlags::default() }
     }
 }
 
 impl EncodingFlags {
-    /// `given` has each value from any source, and `last` the one that overrides the others in
-    /// etcd's rules.
+    /// Parses the flags. `given` has the values from all sources; `last` is the one that takes
+    /// precedence under etcd's rules.
     pub fn read(is_compressed: bool, given: &[String], last: &str) -> Result<EncodingFlags> {
         let encoding = |keys: &[String]| Encoding::new(is_compressed, keys.iter().map(|it| &**it));
         // A file may be a pipe, which can be read only once.
@@ -47,36 +48,38 @@ impl EncodingFlags {
         }
         let of_last =
             words(last).map(|it| entries[it].as_deref().map_err(|error| anyhow!("{error:#}")));
-        let former = encoding(&of_last.collect::<Result<Vec<_>>>()?.concat())?;
-        let mut wanted = former.clone();
-        let mut unusable = entries.values().filter(|keys| keys.is_err()).count();
+        let legacy = encoding(&of_last.collect::<Result<Vec<_>>>()?.concat())?;
+        let mut configured = legacy.clone();
+        let mut unusable_entries = entries.values().filter(|keys| keys.is_err()).count();
         for key in entries.into_values().flatten().flatten() {
-            match encoding(&[wanted.public_keys.clone(), vec![key]].concat()) {
-                Ok(more) => wanted = more,
-                Err(_) => unusable += 1,
+            match encoding(&[configured.public_keys.clone(), vec![key]].concat()) {
+                Ok(more) => configured = more,
+                Err(_) => unusable_entries += 1,
             }
         }
-        let names_no_key = !given.is_empty() && wanted.public_keys.is_empty();
-        Ok(EncodingFlags { wanted, former, names_no_key, unusable })
+        let names_no_key = !given.is_empty() && configured.public_keys.is_empty();
+        Ok(EncodingFlags { configured, legacy, names_no_key, unusable_entries })
     }
 }
 
-/// `word` itself, or the words in the file of that name.
+/// Returns the keys in the file named `word`, or `word` itself if it is not a path.
 fn keys_in(word: &str) -> Result<Vec<String>> {
     if !word.contains('/') && !Path::new(word).is_file() {
         return Ok(vec![word.to_owned()]);
     }
     let mut bytes = Vec::new();
-    let read = |file: File| file.take(FILE_BYTES).read_to_end(&mut bytes);
+    let read = |file: File| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes);
     File::open(word).and_then(read).with_context(|| format!("cannot read {word}"))?;
     Ok(words(&String::from_utf8_lossy(&text::decode(&bytes))).map(str::to_owned).collect())
 }
 
-/// As in age's files, only a whole line is a comment. A `#` within a line is refused later, because
-/// a shell may have joined lines, and further keys may follow it.
+/// Splits `lines` into words. As in age's files, only a whole line can be a comment. A `#` within a
+/// line is rejected later, because a shell may have joined lines, and further keys may follow it.
 fn words(lines: &str) -> impl Iterator<Item = &str> {
     let lines = lines.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let words = lines.flat_map(|line| text::addresses(line.strip_prefix(LABEL).unwrap_or(line)));
+    let words = lines.flat_map(|line| {
+        text::split_addresses(line.strip_prefix(PUBLIC_KEY_LABEL).unwrap_or(line))
+    });
     // A list in brackets or quotes may have several lines.
     words.map(|word| word.trim_matches(['[', ']', '"', '\''])).filter(|word| !word.is_empty())
 }
@@ -95,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn every_spelling_of_two_keys_gives_both() {
+    fn every_way_of_listing_two_keys_yields_both() {
         let [one, other] = [new_key(), new_key()];
         let both = Encoding::new(false, [&*one, &*other].into_iter()).unwrap();
         let recipients = format!("# Ann\r\n{one}\r\n\r\n# Bob, not {}\r\n{other}\r\n", new_key());
@@ -112,28 +115,28 @@ mod tests {
             &[&one, "", &other, ""],
         ] {
             let flags = read(given).unwrap();
-            assert!(flags.wanted == both && !flags.names_no_key, "{}", given.len());
+            assert!(flags.configured == both && !flags.names_no_key, "{}", given.len());
         }
-        let beside_a_wrong_one = read(&[&format!("{one},/no/such/file"), &other]).unwrap();
-        assert!(beside_a_wrong_one.wanted == both && beside_a_wrong_one.unusable == 1);
+        let with_invalid_entry = read(&[&format!("{one},/no/such/file"), &other]).unwrap();
+        assert!(with_invalid_entry.configured == both && with_invalid_entry.unusable_entries == 1);
         let classic = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87";
         let mixed = read(&[classic, &one]).unwrap();
-        assert!(mixed.wanted == mixed.former && mixed.unusable == 1);
-        assert_eq!(read(&[&one, &other]).unwrap().former.public_keys, [&*other]);
-        for refused in [format!("{one} # Bob {other}"), "/no/such/file".to_owned()] {
-            read(&[&refused]).unwrap_err();
+        assert!(mixed.configured == mixed.legacy && mixed.unusable_entries == 1);
+        assert_eq!(read(&[&one, &other]).unwrap().legacy.public_keys, [&*other]);
+        for rejected in [format!("{one} # Bob {other}"), "/no/such/file".to_owned()] {
+            read(&[&rejected]).unwrap_err();
         }
     }
 
     #[test]
-    fn a_pipe_gives_its_key() {
+    fn a_key_is_read_from_a_pipe() {
         use std::io::Write;
         use std::os::fd::AsRawFd;
         let (reader, mut writer) = std::io::pipe().unwrap();
         writer.write_all(new_key().as_bytes()).unwrap();
         drop(writer);
         let flags = read(&[&format!("/dev/fd/{}", reader.as_raw_fd())]).unwrap();
-        assert!(flags.wanted.layers().is_encrypted && flags.wanted == flags.former);
+        assert!(flags.configured.layers().is_encrypted && flags.configured == flags.legacy);
     }
 
     #[test]

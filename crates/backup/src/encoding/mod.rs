@@ -1,4 +1,4 @@
-//! How the snapshots and logs of a history are stored: plain in format 1, and compressed with
+//! How the snapshots and logs of a generation are stored: plain in format 1, and compressed with
 //! zstd, encrypted with age, or both in format 2. Names and end markers are always plain, because
 //! members have no private key and must read them.
 
@@ -18,27 +18,27 @@ use serde::{Deserialize, Serialize};
 
 use self::codecs::PrivateKeys;
 pub use self::flags::EncodingFlags;
-use crate::destination::{Pieces, Reader};
+use crate::destination::{Chunks, Reader};
 
-/// The content of a file while it is encoded.
+/// A stream of a file's chunks during encoding.
 type Stream<'a> = Box<dyn Iterator<Item = Result<Bytes>> + 'a>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Encoding {
     pub is_compressed: bool,
-    /// Public keys of age, sorted. The private key of each one decrypts all files.
+    /// The age public keys, sorted. Any one of the matching private keys decrypts all files.
     pub public_keys: Vec<String>,
 }
 
-/// What the name of a file says about its encoding. Each is safer or smaller than the one before.
+/// The encoding that a file name's suffix indicates. A greater value is safer or smaller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Layers {
+pub struct EncodingLayers {
     pub is_encrypted: bool,
     pub is_compressed: bool,
 }
 
 impl Encoding {
-    /// The errors do not repeat a key, which may be a private one.
+    /// Validates the keys. Errors do not quote a key, which may be a private one.
     pub fn new<'a>(is_compressed: bool, keys: impl Iterator<Item = &'a str>) -> Result<Encoding> {
         let mut public_keys = Vec::new();
         for key in keys {
@@ -52,27 +52,30 @@ impl Encoding {
         public_keys.sort();
         public_keys.dedup();
         let encoding = Encoding { is_compressed, public_keys };
-        // Encoding nothing checks the keys, and that this binary has the libraries.
+        // Encoding an empty file validates the keys, and that this binary includes the codecs.
         encoding.encode(&mut std::iter::empty()).map(drop)?;
         Ok(encoding)
     }
 
-    pub fn layers(&self) -> Layers {
-        Layers { is_encrypted: !self.public_keys.is_empty(), is_compressed: self.is_compressed }
+    pub fn layers(&self) -> EncodingLayers {
+        EncodingLayers {
+            is_encrypted: !self.public_keys.is_empty(),
+            is_compressed: self.is_compressed,
+        }
     }
 
     pub fn is_plain(&self) -> bool {
         *self == Encoding::default()
     }
 
-    /// The field `keys` of a mark.
+    /// The fingerprint of the public keys, for the backup mark's `keys` field.
     pub(crate) fn keys_checksum(&self) -> u64 {
         let count = self.public_keys.len() as u64;
         count << 32 | u64::from(crc32c::crc32c(self.public_keys.concat().as_bytes()))
     }
 
-    pub(crate) fn encode<'a>(&self, pieces: Pieces<'a>) -> Result<Stream<'a>> {
-        let mut stream: Stream<'a> = Box::new(pieces);
+    pub(crate) fn encode<'a>(&self, chunks: Chunks<'a>) -> Result<Stream<'a>> {
+        let mut stream: Stream<'a> = Box::new(chunks);
         if self.is_compressed {
             stream = codecs::compress(stream)?;
         }
@@ -83,8 +86,8 @@ impl Encoding {
     }
 }
 
-impl Layers {
-    /// What follows `.db` or `.log` in the name of a file.
+impl EncodingLayers {
+    /// The suffix that follows `.db` or `.log` in a file name.
     pub(crate) fn suffix(self) -> &'static str {
         match (self.is_compressed, self.is_encrypted) {
             (false, false) => "",
@@ -95,10 +98,11 @@ impl Layers {
     }
 
     /// Splits the suffix off the name of a file.
-    pub(crate) fn of_name(name: &str) -> (&str, Layers) {
+    pub(crate) fn split_file_name(name: &str) -> (&str, EncodingLayers) {
         let decrypted = name.strip_suffix(".age");
         let plain = decrypted.unwrap_or(name).strip_suffix(".zst");
-        let layers = Layers { is_encrypted: decrypted.is_some(), is_compressed: plain.is_some() };
+        let layers =
+            EncodingLayers { is_encrypted: decrypted.is_some(), is_compressed: plain.is_some() };
         (plain.or(decrypted).unwrap_or(name), layers)
     }
 
@@ -113,7 +117,7 @@ impl Layers {
     /// Fails unless this binary can decode the files with `identity`. `public_keys` are those of
     /// the end marker, or none if that is lost.
     pub fn check(self, identity: Option<&Identity>, public_keys: &[String]) -> Result<()> {
-        Encoding::new(self != Layers::default(), std::iter::empty())?;
+        Encoding::new(self != EncodingLayers::default(), std::iter::empty())?;
         let named = match public_keys {
             [] => String::new(),
             keys => format!(" to {}", keys.join(", ")),
@@ -130,7 +134,7 @@ impl Layers {
     }
 }
 
-impl fmt::Display for Layers {
+impl fmt::Display for EncodingLayers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match (self.is_compressed, self.is_encrypted) {
             (false, false) => "plain",

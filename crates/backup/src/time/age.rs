@@ -1,10 +1,10 @@
-//! Reads lengths of time, such as `10m`, `1d12h` and `2 hours 5 minutes ago`.
+//! Parses durations and relative times, such as `10m`, `1d12h` and `2 hours 5 minutes ago`.
 
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-/// The names of each unit, and its seconds.
+/// The names of each unit, and its length in seconds.
 const UNITS: [(&str, f64); 8] = [
     ("ns", 1e-9),
     ("us µs μs", 1e-6),
@@ -16,9 +16,9 @@ const UNITS: [(&str, f64); 8] = [
     ("w wk week weeks", 604_800.0),
 ];
 /// Units without a fixed length. Some programs read `M` as months, and others as minutes.
-const UNCLEAR: &str = "M mo month months y yr year years";
+const AMBIGUOUS_UNITS: &str = "M mo month months y yr year years";
 
-/// Reads how long before now a time is. `None` if `text` is no age.
+/// Parses a relative time into its age. Returns `None` if `text` is not a relative time.
 pub(super) fn parse(text: &str) -> Result<Option<Duration>> {
     let lower = text.to_ascii_lowercase();
     if ["now", "just now", "0", "-0"].contains(&&*lower) {
@@ -26,20 +26,20 @@ pub(super) fn parse(text: &str) -> Result<Option<Duration>> {
     }
     // ISO 8601 writes minutes as `M` after a `T`.
     if let Some(clock) = lower.trim_start_matches('-').strip_prefix("pt") {
-        return sum(clock);
+        return sum_units(clock);
     }
     let start = if lower.starts_with("now") { "now".len() } else { 0 };
     let end = lower.strip_suffix("ago").unwrap_or(&lower).len();
-    sum(text.get(start..end).unwrap_or_default().trim_matches(['-', ' ']))
+    sum_units(text.get(start..end).unwrap_or_default().trim_matches(['-', ' ']))
 }
 
-/// Reads a length of time that may have days and weeks, which Go's durations lack.
+/// Parses a duration. Unlike Go's syntax, this accepts days and weeks.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    sum(text).ok().flatten()
+    sum_units(text).ok().flatten()
 }
 
-/// Adds up numbers with their units.
-fn sum(text: &str) -> Result<Option<Duration>> {
+/// Parses a sequence of numbers with units, and returns their sum.
+fn sum_units(text: &str) -> Result<Option<Duration>> {
     let is_separator = |letter: char| letter == ' ' || letter == ',';
     let mut rest = text.trim_start_matches('+');
     let mut total = None;
@@ -52,7 +52,7 @@ fn sum(text: &str) -> Result<Option<Duration>> {
         let after = after.trim_start();
         let (unit, after) =
             after.split_at(after.find(|it: char| !it.is_alphabetic()).unwrap_or(after.len()));
-        if UNCLEAR.split(' ').any(|it| it == unit) {
+        if AMBIGUOUS_UNITS.split(' ').any(|it| it == unit) {
             bail!("write minutes as m, and months or years in days, such as 30d");
         }
         let is_named = |names: &str| names.split(' ').any(|it| it.eq_ignore_ascii_case(unit));

@@ -1,18 +1,18 @@
-//! Reads a date with its time word by word, in whichever order a program has printed them.
+//! Parses a date and time word by word, in whichever order a program printed them.
 
 use anyhow::{Context, Result, bail, ensure};
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
-use super::zone::{self, Zone};
+use super::zone::{self, ZoneHints};
 
 const MONTHS: &str =
     "january february march april may june july august september october november december";
 const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday";
 
 #[derive(Default)]
-pub(super) struct Fields {
+pub(super) struct DateTimeFields {
     year: Option<i16>,
     month: Option<i8>,
     day: Option<i8>,
@@ -20,13 +20,13 @@ pub(super) struct Fields {
     weekday: Option<i8>,
     /// From `today` or `yesterday`.
     days_ago: Option<i8>,
-    clock: Option<Time>,
+    time_of_day: Option<Time>,
     is_afternoon: Option<bool>,
-    zone: Zone,
+    zone: ZoneHints,
 }
 
-/// Sets a field, unless an earlier word has.
-fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
+/// Sets a field. Returns `None` if an earlier word has already set it.
+fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
@@ -34,16 +34,17 @@ fn number<T: std::str::FromStr>(text: &str) -> Option<T> {
     text.bytes().all(|it| it.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
-/// The number, from 1, of the name in `names` that `word` abbreviates.
-fn named(names: &str, word: &str) -> Option<i8> {
+/// The 1-based position of the name in `names` that `word` abbreviates.
+fn position_of_name(names: &str, word: &str) -> Option<i8> {
     let word = word.trim_end_matches('.').to_ascii_lowercase();
-    let place = names.split(' ').position(|name| word.len() >= 3 && name.starts_with(&word))?;
-    Some(place as i8 + 1)
+    let position = names.split(' ').position(|name| word.len() >= 3 && name.starts_with(&word))?;
+    Some(position as i8 + 1)
 }
 
-/// Separates the date, the time and the zone, where a format joins them.
-fn spaced(text: &str) -> String {
-    // JavaScript ends with the zone's long name, and Go with a reading of the monotonic clock.
+/// Inserts spaces between the date, the time and the zone in formats that join them.
+fn split_with_spaces(text: &str) -> String {
+    // Strip the zone's long name that JavaScript appends, and the monotonic clock reading that Go
+    // appends.
     let text = text.split_once(" m=").map_or(text, |(time, _)| time);
     let text = text.split_once(" (").filter(|(_, name)| name.contains(' ')).map_or(text, |it| it.0);
     let letters = Vec::from_iter(text.chars());
@@ -66,16 +67,18 @@ fn spaced(text: &str) -> String {
     spaced
 }
 
-impl Fields {
-    /// `None` if `text` is no time. Fails if it has several meanings.
-    pub(super) fn parse(text: &str) -> Result<Option<Fields>> {
-        let mut fields = Fields::default();
-        let spaced = spaced(text);
+impl DateTimeFields {
+    /// Returns `None` if `text` is not a time. Fails if it is ambiguous.
+    pub(super) fn parse(text: &str) -> Result<Option<DateTimeFields>> {
+        let mut fields = DateTimeFields::default();
+        let spaced = split_with_spaces(text);
         let mut words = spaced.split_whitespace().peekable();
         while let Some(word) = words.next() {
-            let half_follows = words.peek().is_some_and(|next| half_of_day(next).is_some());
+            let half_follows = words.peek().is_some_and(|next| parse_is_pm(next).is_some());
             let read = match word.starts_with(|it: char| it.is_ascii_digit()) {
-                true if half_follows || fields.is_clock(word) => fields.read_clock(word),
+                true if half_follows || fields.is_time_of_day(word) => {
+                    fields.read_time_of_day(word)
+                }
                 true => fields.read_date(word)?,
                 false => fields.read_name(word),
             };
@@ -84,22 +87,22 @@ impl Fields {
             }
         }
         ensure!(
-            fields.days_ago.is_none() || fields.clock.is_some(),
+            fields.days_ago.is_none() || fields.time_of_day.is_some(),
             "add a time, as in `yesterday 14:05`, or give an age such as 10m or 1d"
         );
         let has_date = fields.month.is_some() && fields.day.is_some() && fields.days_ago.is_none();
         let has_part = fields.year.is_some() || fields.month.is_some() || fields.day.is_some();
-        Ok((has_date || (!has_part && fields.clock.is_some())).then_some(fields))
+        Ok((has_date || (!has_part && fields.time_of_day.is_some())).then_some(fields))
     }
 
-    fn is_clock(&self, word: &str) -> bool {
+    fn is_time_of_day(&self, word: &str) -> bool {
         let rest = word.trim_start_matches(|it: char| it.is_ascii_digit());
         let is_joined = matches!(word.len() - rest.len(), 4 | 6) && self.year.is_some();
-        rest.starts_with(':') || half_of_day(rest).is_some() || is_joined
+        rest.starts_with(':') || parse_is_pm(rest).is_some() || is_joined
     }
 
     /// Reads a time of day, and the zone that may follow it without a space.
-    fn read_clock(&mut self, word: &str) -> Option<()> {
+    fn read_time_of_day(&mut self, word: &str) -> Option<()> {
         let rest = word.trim_start_matches(|it: char| it.is_ascii_digit() || ":.".contains(it));
         let clock = &word[..word.len() - rest.len()];
         let (whole, fraction) = clock.split_once('.').unwrap_or((clock, ""));
@@ -110,14 +113,14 @@ impl Fields {
                 Vec::from_iter((0..whole.len()).step_by(2).filter_map(|at| whole.get(at..at + 2)))
             }
         };
-        let part = |place: usize| parts.get(place).map_or(Some(0), |it| number(it));
+        let part = |position: usize| parts.get(position).map_or(Some(0), |it| number(it));
         let nanos = number(&format!("{fraction:0<9.9}"))?;
         if parts.len() > 3 || (parts.len() < 3 && !fraction.is_empty()) {
             return None;
         }
         // A leap second counts as the one before it.
         let second = part(2).filter(|it| *it <= 60)?.min(59);
-        set(&mut self.clock, Time::new(part(0)?, part(1)?, second, nanos).ok()?)?;
+        set_once(&mut self.time_of_day, Time::new(part(0)?, part(1)?, second, nanos).ok()?)?;
         if rest.is_empty() { Some(()) } else { self.read_name(rest) }
     }
 
@@ -127,13 +130,15 @@ impl Fields {
         let word = ordinal.unwrap_or(word);
         let parts = Vec::from_iter(word.split(['-', '/', '.']));
         Ok(match parts[..] {
-            [day] if day.len() <= 2 => number(day).and_then(|day| set(&mut self.day, day)),
-            [year] if year.len() == 4 => number(year).and_then(|year| set(&mut self.year, year)),
+            [day] if day.len() <= 2 => number(day).and_then(|day| set_once(&mut self.day, day)),
+            [year] if year.len() == 4 => {
+                number(year).and_then(|year| set_once(&mut self.year, year))
+            }
             [joined] if joined.len() >= 8 && joined.is_ascii() => {
                 let date = self.set_date(&joined[..4], &joined[4..6], &joined[6..8]);
-                date.and_then(
-                    |()| if joined.len() > 8 { self.read_clock(&joined[8..]) } else { date },
-                )
+                date.and_then(|()| {
+                    if joined.len() > 8 { self.read_time_of_day(&joined[8..]) } else { date }
+                })
             }
             [year, month, day] if year.len() == 4 => self.set_date(year, month, day),
             [first, second, year] if year.len() == 4 => {
@@ -149,7 +154,7 @@ impl Fields {
                     false => self.set_date(year, second, first),
                 }
             }
-            // As in the name of a file.
+            // A date and time joined as in a file name.
             [year, month, day, _, _, ..] if year.len() == 4 => bail!(
                 "write the time of day with colons, as in {year}-{month}-{day} {}",
                 parts[3..].join(":")
@@ -163,37 +168,37 @@ impl Fields {
     }
 
     fn set_date(&mut self, year: &str, month: &str, day: &str) -> Option<()> {
-        set(&mut self.year, number(year)?)?;
-        set(&mut self.month, number(month).or_else(|| named(MONTHS, month))?)?;
-        set(&mut self.day, number(day)?)
+        set_once(&mut self.year, number(year)?)?;
+        set_once(&mut self.month, number(month).or_else(|| position_of_name(MONTHS, month))?)?;
+        set_once(&mut self.day, number(day)?)
     }
 
     /// Reads a word that does not begin with a digit.
     fn read_name(&mut self, word: &str) -> Option<()> {
         let upper = word.to_ascii_uppercase();
-        let offset = zone::offset(upper.trim_start_matches("UTC").trim_start_matches("GMT"));
+        let offset = zone::parse_offset(upper.trim_start_matches("UTC").trim_start_matches("GMT"));
         // Kubernetes' logs begin with the level, the month and the day.
         let logged = word.strip_prefix(['I', 'W', 'E', 'F']).filter(|it| it.len() == 4);
         if let Some(month_and_day) = logged.and_then(number::<u16>) {
-            set(&mut self.month, (month_and_day / 100) as i8)?;
-            set(&mut self.day, (month_and_day % 100) as i8)
+            set_once(&mut self.month, (month_and_day / 100) as i8)?;
+            set_once(&mut self.day, (month_and_day % 100) as i8)
         } else if let Some(offset) = offset {
             // Go prints the offset twice for a zone without a name.
             self.zone.offset.replace(offset).is_none_or(|former| former == offset).then_some(())
-        } else if let Some(is_afternoon) = half_of_day(word) {
-            set(&mut self.is_afternoon, is_afternoon)
-        } else if let Some(month) = named(MONTHS, word) {
-            set(&mut self.month, month)
-        } else if let Some(weekday) = named(WEEKDAYS, word) {
-            set(&mut self.weekday, weekday)
+        } else if let Some(is_afternoon) = parse_is_pm(word) {
+            set_once(&mut self.is_afternoon, is_afternoon)
+        } else if let Some(month) = position_of_name(MONTHS, word) {
+            set_once(&mut self.month, month)
+        } else if let Some(weekday) = position_of_name(WEEKDAYS, word) {
+            set_once(&mut self.weekday, weekday)
         } else if let Some(days) = ["TODAY", "YESTERDAY"].iter().position(|it| *it == upper) {
-            set(&mut self.days_ago, days as i8)
+            set_once(&mut self.days_ago, days as i8)
         } else if word.contains('/') {
-            set(&mut self.zone.place, TimeZone::get(word).ok()?)
+            set_once(&mut self.zone.iana_zone, TimeZone::get(word).ok()?)
         } else if upper == "AT" || upper == "@" {
             Some(())
         } else if word.len() <= 5 && word.bytes().all(|it| it.is_ascii_alphabetic()) {
-            set(&mut self.zone.abbreviation, upper)
+            set_once(&mut self.zone.abbreviation, upper)
         } else {
             None
         }
@@ -204,10 +209,10 @@ impl Fields {
         now: Timestamp,
         local: &Result<TimeZone, String>,
     ) -> Result<Timestamp> {
-        let today = || anyhow::Ok(self.zone.calendar(local)?.to_datetime(now).date());
+        let today = || anyhow::Ok(self.zone.time_zone(local)?.to_datetime(now).date());
         let date = match (self.year, self.month.zip(self.day)) {
             (Some(year), Some((month, day))) => Date::new(year, month, day).ok(),
-            // Logs leave the year out, and are from the past.
+            // Logs omit the year, so assume the most recent such date.
             (None, Some((month, day))) => {
                 let today = today()?;
                 let dates = (0..2).flat_map(|ago| Date::new(today.year() - ago, month, day));
@@ -226,17 +231,17 @@ impl Fields {
             "{date} is a {}",
             date.strftime("%A")
         );
-        let mut clock = self.clock.unwrap_or(Time::midnight());
+        let mut clock = self.time_of_day.unwrap_or(Time::midnight());
         if let Some(is_afternoon) = self.is_afternoon {
             ensure!((1..=12).contains(&clock.hour()), "with AM or PM, the hour is 1 to 12");
             clock = clock.with().hour(clock.hour() % 12 + 12 * i8::from(is_afternoon)).build()?;
         }
-        self.zone.moment(date.to_datetime(clock), local)
+        self.zone.to_timestamp(date.to_datetime(clock), local)
     }
 }
 
-/// Whether `word` is PM, if it is that or AM.
-fn half_of_day(word: &str) -> Option<bool> {
+/// Returns `true` for PM, `false` for AM, and `None` for any other word.
+fn parse_is_pm(word: &str) -> Option<bool> {
     match &*word.replace('.', "").to_ascii_lowercase() {
         "am" => Some(false),
         "pm" => Some(true),

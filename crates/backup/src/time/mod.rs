@@ -1,7 +1,7 @@
-//! Times as operators type and read them. They are milliseconds since 1970 everywhere else.
+//! Parses and formats times for operators. Everywhere else, times are Unix milliseconds.
 //!
-//! People paste times from many programs. A text is read if it has one meaning; otherwise the error
-//! says how to write the intended one.
+//! Operators paste times from many programs. Any unambiguous format is accepted; otherwise the
+//! error says how to write the intended time.
 
 mod age;
 mod fields;
@@ -16,33 +16,38 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 pub use self::age::parse_duration;
-use self::fields::Fields;
+use self::fields::DateTimeFields;
 
 const EXAMPLES: &str =
     "use 2027-01-31T14:05:00Z, a local time such as 14:05, or an age such as 10m";
 
 /// A time that a user has typed.
-pub struct Understood {
+pub struct ParsedTime {
     pub unix_millis: u64,
-    /// A sentence that shows the user how it was read.
-    pub sentence: String,
+    /// A sentence that tells the user how the time was interpreted.
+    pub explanation: String,
 }
 
 pub fn now() -> u64 {
     Timestamp::now().as_millisecond() as u64
 }
 
-pub fn parse(text: &str) -> Result<Understood, String> {
+pub fn parse(text: &str) -> Result<ParsedTime, String> {
     let local = zone::local();
-    let time = read(text, Timestamp::now(), &local).map_err(|error| format!("{error:#}"))?;
+    let time =
+        parse_relative_to(text, Timestamp::now(), &local).map_err(|error| format!("{error:#}"))?;
     let unix_millis = time.as_millisecond().try_into().unwrap_or(0);
     let shown = time.to_zoned_datetime(local.unwrap_or(TimeZone::UTC));
     let shown = shown.strftime("%a %F %T%.3f %Z (%:z)");
-    Ok(Understood { unix_millis, sentence: format!("The time {text:?} is read as {shown}.") })
+    Ok(ParsedTime { unix_millis, explanation: format!("The time {text:?} is read as {shown}.") })
 }
 
-/// `local` is needed only for a time without a zone.
-fn read(text: &str, now: Timestamp, local: &Result<TimeZone, String>) -> Result<Timestamp> {
+/// Parses `text` relative to `now`. `local` is needed only for a time without a zone.
+fn parse_relative_to(
+    text: &str,
+    now: Timestamp,
+    local: &Result<TimeZone, String>,
+) -> Result<Timestamp> {
     let is_wrapping = |letter: char| letter.is_whitespace() || "\"'`“”‘’".contains(letter);
     let bare = text.trim_matches(is_wrapping);
     let no_time = || format!("{text:?} is not a valid time; {EXAMPLES}");
@@ -50,17 +55,17 @@ fn read(text: &str, now: Timestamp, local: &Result<TimeZone, String>) -> Result<
         let oldest = Duration::from_millis(now.as_millisecond() as u64);
         return Ok(now.checked_sub(age.min(oldest))?);
     }
-    if let Some(time) = unix_time(bare)? {
+    if let Some(time) = parse_unix_time(bare)? {
         return Ok(time);
     }
-    let fields = Fields::parse(bare).with_context(|| format!("{text:?} is ambiguous"))?;
+    let fields = DateTimeFields::parse(bare).with_context(|| format!("{text:?} is ambiguous"))?;
     let time = fields.with_context(no_time)?.resolve(now, local);
     time.with_context(|| format!("cannot use the time {text:?}"))
 }
 
-/// Reads seconds, milliseconds, microseconds or nanoseconds since 1970. From 2001 to 2286, the
-/// number of digits tells them apart.
-fn unix_time(text: &str) -> Result<Option<Timestamp>> {
+/// Parses a Unix time in seconds, milliseconds, microseconds or nanoseconds. From 2001 to 2286, the
+/// number of digits determines the unit.
+fn parse_unix_time(text: &str) -> Result<Option<Timestamp>> {
     let marked = text.strip_prefix('@');
     let number = marked.unwrap_or(text);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
@@ -81,8 +86,8 @@ fn unix_time(text: &str) -> Result<Option<Timestamp>> {
     Ok(Some(Timestamp::from_nanosecond(nanos.parse()?)?))
 }
 
-/// The time in UTC, as [`parse`] reads it.
-pub fn show(unix_millis: u64) -> String {
+/// Formats the time in UTC, in a form that [`parse`] accepts.
+pub fn format_millis(unix_millis: u64) -> String {
     let millis = i64::try_from(unix_millis).ok().filter(|millis| *millis != 0);
     match millis.and_then(|millis| Timestamp::from_millisecond(millis).ok()) {
         Some(time) => format!("{time:.3}"),
@@ -90,7 +95,7 @@ pub fn show(unix_millis: u64) -> String {
     }
 }
 
-/// RFC 3339 in UTC with microseconds, as in the log.
-pub fn show_micros(time: std::time::SystemTime) -> String {
+/// Formats the time as RFC 3339 in UTC with microseconds, as in the server's log.
+pub fn format_micros(time: std::time::SystemTime) -> String {
     format!("{:.6}", Timestamp::try_from(time).unwrap_or_default())
 }

@@ -1,13 +1,14 @@
-//! Reads times as many programs print them, at a fixed moment in Berlin.
+//! Tests parsing of the time formats of many programs, with a fixed current time in Berlin.
 
 use super::*;
 
-/// A Thursday.
+/// The current time in these tests, a Thursday.
 const NOW: &str = "2026-12-31T09:06:00Z";
 
 fn read_in(zone: Result<TimeZone, String>, text: &str) -> Result<String, String> {
-    let time = read(text, NOW.parse().unwrap(), &zone).map_err(|error| format!("{error:#}"))?;
-    Ok(show(time.as_millisecond() as u64))
+    let time = parse_relative_to(text, NOW.parse().unwrap(), &zone)
+        .map_err(|error| format!("{error:#}"))?;
+    Ok(format_millis(time.as_millisecond() as u64))
 }
 
 fn read_in_berlin(text: &str) -> Result<String, String> {
@@ -15,7 +16,7 @@ fn read_in_berlin(text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn each_spelling_of_one_moment_is_read() {
+fn each_format_of_the_same_instant_is_parsed() {
     let spellings = "\
         2026-12-31T07:06:00Z | 2026-12-31T07:06Z | 2026-12-31t07:06:00z | 2026-12-31T08:06+01:00
         2026-12-31 07:06:00+00 | 2026-12-31T02:06:00-0500 | 2026-12-31 12:36:00 +05:30
@@ -41,7 +42,7 @@ fn each_spelling_of_one_moment_is_read() {
 }
 
 #[test]
-fn fractions_days_and_changes_of_the_clocks_are_read() {
+fn fractions_days_and_dst_transitions_are_parsed() {
     for (text, time) in [
         ("2026-12-31 16:05:00,25+02:00", "2026-12-31T14:05:00.250Z"),
         ("1798700760.25", "2026-12-31T07:06:00.250Z"),
@@ -59,12 +60,12 @@ fn fractions_days_and_changes_of_the_clocks_are_read() {
         assert_eq!(read_in_berlin(text).as_deref(), Ok(time), "{text}");
     }
     let january = "2027-01-01T00:10:00Z".parse().unwrap();
-    let last_year = read("Dec 31 23:50:00", january, &Ok(TimeZone::UTC)).unwrap();
+    let last_year = parse_relative_to("Dec 31 23:50:00", january, &Ok(TimeZone::UTC)).unwrap();
     assert_eq!(last_year.to_string(), "2026-12-31T23:50:00Z");
 }
 
 #[test]
-fn what_has_no_meaning_or_two_is_explained() {
+fn invalid_and_ambiguous_times_are_explained() {
     for (text, advice) in [
         (
             "2025-10-26 02:30",

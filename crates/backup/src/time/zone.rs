@@ -1,12 +1,12 @@
-//! Finds the zone of a time, and the moment that a clock in that zone has shown.
+//! Resolves time zones, and converts wall-clock times to timestamps.
 
 use anyhow::{Result, anyhow, bail, ensure};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-/// Abbreviations that have one meaning in practice, by their minutes ahead of UTC. Others, such as
-/// CST, IST and BST, are read only where the local zone uses them.
+/// Abbreviations that are unambiguous in practice, with their UTC offsets in minutes. Others, such
+/// as CST, IST and BST, are accepted only if the local zone uses them.
 const ABBREVIATIONS: [(&str, i32); 16] = [
     ("Z UT UTC GMT WET", 0),
     ("CET MEZ WEST", 60),
@@ -26,12 +26,12 @@ const ABBREVIATIONS: [(&str, i32); 16] = [
     ("HST", -600),
 ];
 
-/// What a text says about its zone. It may have several of these.
+/// The zone information found in the input. Several fields may be set.
 #[derive(Default)]
-pub(super) struct Zone {
+pub(super) struct ZoneHints {
     pub(super) offset: Option<Offset>,
     /// A name such as `Europe/Berlin`.
-    pub(super) place: Option<TimeZone>,
+    pub(super) iana_zone: Option<TimeZone>,
     pub(super) abbreviation: Option<String>,
 }
 
@@ -47,7 +47,7 @@ pub(super) fn local() -> Result<TimeZone, String> {
 }
 
 /// Reads `+02`, `+2`, `+0200` and `+02:00`.
-pub(super) fn offset(text: &str) -> Option<Offset> {
+pub(super) fn parse_offset(text: &str) -> Option<Offset> {
     let digits = text.strip_prefix(['+', '-'])?;
     let joined = || digits.split_at_checked(2).filter(|_| digits.len() == 4);
     let (hours, minutes) = digits.split_once(':').or_else(joined).unwrap_or((digits, "0"));
@@ -57,38 +57,40 @@ pub(super) fn offset(text: &str) -> Option<Offset> {
     Offset::from_seconds(if text.starts_with('-') { -seconds } else { seconds }).ok()
 }
 
-fn abbreviated(name: &str) -> Option<TimeZone> {
+fn zone_from_abbreviation(name: &str) -> Option<TimeZone> {
     let (_, minutes) =
         ABBREVIATIONS.iter().find(|(names, _)| names.split(' ').any(|it| it == name))?;
     Offset::from_seconds(minutes * 60).ok().map(TimeZone::fixed)
 }
 
-impl Zone {
-    /// The zone whose calendar completes a time without its day or year.
-    pub(super) fn calendar(&self, local: &Result<TimeZone, String>) -> Result<TimeZone> {
-        let named = || self.abbreviation.as_deref().and_then(abbreviated);
-        match self.offset.map(TimeZone::fixed).or_else(|| self.place.clone()).or_else(named) {
+impl ZoneHints {
+    /// The time zone used to fill in a missing day or year.
+    pub(super) fn time_zone(&self, local: &Result<TimeZone, String>) -> Result<TimeZone> {
+        let named = || self.abbreviation.as_deref().and_then(zone_from_abbreviation);
+        match self.offset.map(TimeZone::fixed).or_else(|| self.iana_zone.clone()).or_else(named) {
             Some(zone) => Ok(zone),
             None => local.clone().map_err(|error| anyhow!(error)),
         }
     }
 
-    pub(super) fn moment(
+    pub(super) fn to_timestamp(
         &self,
         clock: DateTime,
         local: &Result<TimeZone, String>,
     ) -> Result<Timestamp> {
-        if let (None, None, Some(name)) = (self.offset, &self.place, &self.abbreviation) {
-            if let Some(time) = local.as_ref().ok().and_then(|it| named_in(it, clock, name)) {
+        if let (None, None, Some(name)) = (self.offset, &self.iana_zone, &self.abbreviation) {
+            if let Some(time) =
+                local.as_ref().ok().and_then(|it| timestamp_with_abbreviation(it, clock, name))
+            {
                 return Ok(time);
             }
             ensure!(
-                abbreviated(name).is_some(),
+                zone_from_abbreviation(name).is_some(),
                 "{name} is an unknown or ambiguous time zone; write an offset such as +02:00, or a \
                  name such as Europe/Berlin"
             );
         }
-        let found = self.calendar(local)?.to_ambiguous_timestamp(clock);
+        let found = self.time_zone(local)?.to_ambiguous_timestamp(clock);
         let with = |offset: Offset| {
             let minutes = offset.seconds().abs() / 60;
             let sign = if offset.is_negative() { '-' } else { '+' };
@@ -111,8 +113,9 @@ impl Zone {
     }
 }
 
-/// The moment at which the clocks of `zone` showed `clock`, if the zone was then called `name`.
-fn named_in(zone: &TimeZone, clock: DateTime, name: &str) -> Option<Timestamp> {
+/// The timestamp of the wall-clock time `clock` in `zone`, if the zone's abbreviation was `name` at
+/// that time.
+fn timestamp_with_abbreviation(zone: &TimeZone, clock: DateTime, name: &str) -> Option<Timestamp> {
     let found = || zone.to_ambiguous_timestamp(clock);
     [found().earlier(), found().later()].into_iter().flatten().find(|time| {
         zone.to_datetime(*time) == clock && zone.to_offset_info(*time).abbreviation() == name

@@ -1,4 +1,5 @@
-//! Makes this member the writer, of the cluster's history or of a new one.
+//! Claims the backup: makes this member the writer of the cluster's current generation or of a new
+//! one.
 
 use std::iter::once;
 use std::sync::Arc;
@@ -6,160 +7,175 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail, ensure};
 use coracle_core::api::coraclepb::BackupMark;
 
-use super::place::Place;
-use super::schedule::{Accord, accord, continued_encoding, layers_of};
-use super::turn::Turn;
+use super::mount_guard::MountGuard;
+use super::schedule::{Compatibility, compatibility, continued_encoding, layers_of};
+use super::session::WriterSession;
 use super::{Writer, retention};
-use crate::catalog::{Catalog, Ends, histories};
-use crate::encoding::{Encoding, Layers};
-use crate::format::{End, FORKED, History, Position};
-use crate::succession::{Earlier, Relation, relate};
+use crate::catalog::{Catalog, EndMarkers, generations};
+use crate::encoding::{Encoding, EncodingLayers};
+use crate::format::{EndMarker, FORK_MARKER, Generation, Position};
+use crate::succession::{EarlierGeneration, Relation, link_to_earlier};
 
-const OTHER_FLAGS: &str = "give all members the same --backup-encrypt-to and --backup-compress; \
+const FLAG_MISMATCH_ADVICE: &str = "give all members the same --backup-encrypt-to and --backup-compress; \
                            to change them, run `coracle ctl backup end` afterwards";
 
-const NO_KEY: &str = "--backup-encrypt-to is given but names no key, so no backup is started; set \
+const NO_KEY_MESSAGE: &str = "--backup-encrypt-to is given but names no key, so no backup is started; set \
                       it to the output of `age-keygen -y`, or remove it for an unencrypted backup";
 
 pub(super) struct Claimant {
     writer: Arc<Writer>,
-    /// The ID of the next history that this member begins. Failed attempts use the same one.
-    next_history: History,
-    place: Place,
-    /// The mark before the history that this member has begun.
-    replaced: BackupMark,
+    /// The ID of the next generation that this member starts. Retries use the same ID.
+    next_generation: Generation,
+    mount_guard: MountGuard,
+    /// The backup mark that was replaced when this member started its generation.
+    replaced_mark: BackupMark,
 }
 
 impl Claimant {
     pub(super) fn new(writer: Arc<Writer>) -> Claimant {
         Claimant {
-            place: Place::load(writer.folder.clone()),
+            mount_guard: MountGuard::load(writer.dir.clone()),
             writer,
-            replaced: BackupMark::default(),
-            next_history: History(rand::random()),
+            replaced_mark: BackupMark::default(),
+            next_generation: Generation(rand::random()),
         }
     }
 
-    /// Whether this member has seen the files of `history`, and would notice an absent mount.
-    pub(super) fn knows(&self, history: History) -> bool {
-        self.place.knows(&*self.writer.destination, history)
+    /// Whether this member has seen the files of `generation`, and would therefore detect a missing
+    /// mount.
+    pub(super) fn has_seen(&self, generation: Generation) -> bool {
+        self.mount_guard.has_seen(&*self.writer.destination, generation)
     }
 
-    /// Fails if the destination does not answer, or is not the one that had `history`.
-    pub(super) fn look(&mut self, history: History) -> Result<()> {
+    /// Fails if the destination does not respond, or is not the one that held `generation`.
+    pub(super) fn probe(&mut self, generation: Generation) -> Result<()> {
         let destination = &*self.writer.destination;
-        let find = || Ok(!Ends::names(destination, history)?.is_empty());
-        self.place.check(destination, history, find)
+        let find = || Ok(!EndMarkers::list_names(destination, generation)?.is_empty());
+        self.mount_guard.check(destination, generation, find)
     }
 
-    /// `None` if another member was faster, or there is no leader.
-    pub(super) fn claim(&mut self) -> Result<Option<Turn>> {
+    /// Tries to become the writer. Returns `None` if another member won the race, or there is no
+    /// leader.
+    pub(super) fn claim(&mut self) -> Result<Option<WriterSession>> {
         let seen = self.writer.source.mark();
         let mark = seen.unwrap_or_default();
-        let history = History(mark.history);
-        match accord(seen, &self.writer.encoding) {
-            Accord::First if seen.is_none() => {
+        let history = Generation(mark.history);
+        match compatibility(seen, &self.writer.encoding) {
+            Compatibility::NoGeneration if seen.is_none() => {
                 self.require_key(mark)?;
-                self.refuse_plain_text().and_then(|()| self.begin(mark))
+                self.reject_plaintext().and_then(|()| self.start_generation(mark))
             }
-            Accord::First => self.require_key(mark).and_then(|()| self.begin(mark)),
-            Accord::Continue => self.resume(mark),
-            Accord::Replace => {
-                self.look(history)?;
-                let turn = self.begin(mark)?;
-                if turn.is_some() {
+            Compatibility::NoGeneration => {
+                self.require_key(mark).and_then(|()| self.start_generation(mark))
+            }
+            Compatibility::Continue => self.resume(mark),
+            Compatibility::Replace => {
+                self.probe(history)?;
+                let session = self.start_generation(mark)?;
+                if session.is_some() {
                     tracing::warn!(%history, files = %layers_of(mark),
                         "the backup is starting a new generation for its new flags; the earlier \
                          one never expires, so delete it when you no longer need it");
                 }
-                Ok(turn)
+                Ok(session)
             }
-            Accord::Refuse => Err(self.refusal(history, layers_of(mark))),
+            Compatibility::Reject => Err(self.encoding_mismatch(history, layers_of(mark))),
         }
     }
 
-    pub(super) fn refusal(&self, history: History, layers: Layers) -> anyhow::Error {
-        match self.writer.encoding.wanted.layers() {
+    pub(super) fn encoding_mismatch(
+        &self,
+        generation: Generation,
+        layers: EncodingLayers,
+    ) -> anyhow::Error {
+        match self.writer.encoding.configured.layers() {
             own if own == layers => {
-                anyhow!("the generation {history} has different keys; {OTHER_FLAGS}")
+                anyhow!("the generation {generation} has different keys; {FLAG_MISMATCH_ADVICE}")
             }
             own => anyhow!(
-                "the generation {history} is {layers}, but this member's files would be {own}; \
-                 {OTHER_FLAGS}"
+                "the generation {generation} is {layers}, but this member's files would be {own}; \
+                 {FLAG_MISMATCH_ADVICE}"
             ),
         }
     }
 
-    /// Notes in the first marker of `turn` how this cluster relates to the other histories.
-    pub(super) fn note_earlier(&self, turn: &mut Turn) -> Result<()> {
-        let others = self.others(turn.history)?;
-        turn.end.earlier = self.relate(&others, self.replaced);
-        // The member with the longest retention may be down.
-        let former = predecessor(&others, &turn.end.earlier).and_then(|it| it.end.as_ref());
+    /// Records in the first marker of `session` how this cluster relates to the other generations.
+    pub(super) fn link_earlier_generations(&self, session: &mut WriterSession) -> Result<()> {
+        let others = self.other_generations(session.generation)?;
+        session.end_marker.earlier = self.links_to(&others, self.replaced_mark);
+        // Inherit the retention, because the member with the longest one may be down.
+        let former =
+            predecessor(&others, &session.end_marker.earlier).and_then(|it| it.end_marker.as_ref());
         if let Some(former) = former {
-            turn.end.retention_millis = former.retention_millis;
+            session.end_marker.retention_millis = former.retention_millis;
         }
         Ok(())
     }
 
-    /// The histories that have data, except this cluster's `own`.
-    fn others(&self, own: History) -> Result<Vec<Catalog>> {
-        let mut others = Catalog::every(&*self.writer.destination)?;
-        others.retain(|other| other.history != own && other.has_data());
+    /// Reads the generations that have data, except this cluster's `own`.
+    fn other_generations(&self, own: Generation) -> Result<Vec<Catalog>> {
+        let mut others = Catalog::read_all(&*self.writer.destination)?;
+        others.retain(|other| other.generation != own && other.has_data());
         Ok(others)
     }
 
-    fn relate(&self, others: &[Catalog], former: BackupMark) -> Vec<Earlier> {
+    fn links_to(&self, others: &[Catalog], former: BackupMark) -> Vec<EarlierGeneration> {
         let source = &self.writer.source;
-        let mut end = End { position: source.position().unwrap_or_default(), ..End::default() };
-        source.describe(&mut end);
-        // If the log no longer tells, only a cluster that had a backup can have written a history.
+        let mut end =
+            EndMarker { position: source.position().unwrap_or_default(), ..EndMarker::default() };
+        source.fill_end_marker(&mut end);
+        // If the entry is purged, assume that only a cluster that had a backup can have written a
+        // generation.
         let is_foreign = |position: Position| {
             let is_purged =
                 source.commands(position.index..position.index.saturating_add(1)).is_empty();
             self.writer.is_foreign(position) || (is_purged && former.sequence == 0)
         };
-        relate(&end, Some(History(former.last_history())), others, is_foreign)
+        link_to_earlier(&end, Some(Generation(former.last_generation())), others, is_foreign)
     }
 
-    /// With a setting that names no key, only the successor of a plain history may begin. Templates
-    /// leave variables empty on purpose, and such a cluster's backup must go on.
+    /// If `--backup-encrypt-to` names no key, allows only the successor of an unencrypted
+    /// generation to start. Templates leave variables empty on purpose, and such a cluster's backup
+    /// must continue.
     fn require_key(&self, mark: BackupMark) -> Result<()> {
         if !self.writer.encoding.names_no_key {
             return Ok(());
         }
-        ensure!(mark.keys == 0, NO_KEY);
-        // A restored cluster has no mark, and an older release ends a history without naming it.
-        if mark.last_history() == 0 {
-            let others = self.others(self.next_history)?;
-            let former = predecessor(&others, &self.relate(&others, mark));
-            let is_plain = |it: &Catalog| it.unreadable.is_none() && !it.layers.is_encrypted;
-            ensure!(former.is_some_and(is_plain), NO_KEY);
+        ensure!(mark.keys == 0, NO_KEY_MESSAGE);
+        // A restored cluster has no mark, and an older release ends a generation without naming it.
+        if mark.last_generation() == 0 {
+            let others = self.other_generations(self.next_generation)?;
+            let former = predecessor(&others, &self.links_to(&others, mark));
+            let is_plain = |it: &Catalog| it.read_error.is_none() && !it.layers.is_encrypted;
+            ensure!(former.is_some_and(is_plain), NO_KEY_MESSAGE);
         }
         Ok(())
     }
 
-    /// A restored cluster has no mark that would tell it of the encryption.
-    fn refuse_plain_text(&self) -> Result<()> {
+    /// Fails if this member would write unencrypted files alongside an encrypted generation. A
+    /// restored cluster has no backup mark that records the encryption.
+    fn reject_plaintext(&self) -> Result<()> {
         let destination = &*self.writer.destination;
-        if self.writer.encoding.wanted.layers().is_encrypted {
+        if self.writer.encoding.configured.layers().is_encrypted {
             return Ok(());
         }
-        for history in histories(destination)? {
-            // The folder of another cluster may belong to another user.
-            let ends = Ends::read(destination, history).unwrap_or_default();
-            let mut layers: Vec<Layers> =
-                ends.intact.iter().map(|end| end.encoding.layers()).collect();
+        for generation in generations(destination)? {
+            // The directory of another cluster may belong to another user.
+            let markers = EndMarkers::read(destination, generation).unwrap_or_default();
+            let mut layers: Vec<EncodingLayers> =
+                markers.intact.iter().map(|end| end.encoding.layers()).collect();
             if layers.is_empty() {
-                let snapshots = match destination.list(&format!("{history}/snapshot")) {
+                let snapshots = match destination.list(&format!("{generation}/snapshot")) {
                     Err(error) if is_denied(&error) => continue,
                     listed => listed?,
                 };
-                layers.extend(snapshots.iter().map(|(name, _)| Layers::of_name(name).1));
+                layers.extend(
+                    snapshots.iter().map(|(name, _)| EncodingLayers::split_file_name(name).1),
+                );
             }
             ensure!(
                 !layers.iter().any(|layers| layers.is_encrypted),
-                "{destination} has the encrypted generation {history}, but this member has no \
+                "{destination} has the encrypted generation {generation}, but this member has no \
                  --backup-encrypt-to; add it, or permit unencrypted files with `coracle ctl backup \
                  end`"
             );
@@ -167,64 +183,71 @@ impl Claimant {
         Ok(())
     }
 
-    /// Begins a new history in place of that of the mark `former`.
-    fn begin(&mut self, former: BackupMark) -> Result<Option<Turn>> {
+    /// Starts a new generation that replaces the one in the mark `former`.
+    fn start_generation(&mut self, former: BackupMark) -> Result<Option<WriterSession>> {
         let writer = &*self.writer;
-        let history = self.next_history;
-        // Later histories inherit the retention, or ask all members for it.
+        let generation = self.next_generation;
+        // Later generations inherit the retention, or query all members for it.
         let retention_millis = (former.sequence == 0).then(|| writer.options.retention_millis());
-        let end =
-            End { encoding: writer.encoding.wanted.clone(), retention_millis, ..End::default() };
-        let markers = Vec::from_iter((!end.encoding.is_plain()).then(|| history.to_string()));
+        let end = EndMarker {
+            encoding: writer.encoding.configured.clone(),
+            retention_millis,
+            ..EndMarker::default()
+        };
+        let markers = Vec::from_iter((!end.encoding.is_plain()).then(|| generation.to_string()));
         for name in &markers {
             // A member of 0.3.0 ignores the encoding in the mark, but stops at this marker.
-            writer.destination.create(&history.to_string())?;
-            writer.put(&history.end(name), &mut once(end.encode()))?;
+            writer.destination.create(&generation.to_string())?;
+            writer.put(&generation.marker_path(name), &mut once(end.encode()))?;
         }
         let begun = |mark: BackupMark| BackupMark {
             sequence: mark.sequence,
-            history: history.0,
+            history: generation.0,
             is_compressed: end.encoding.is_compressed,
             keys: end.encoding.keys_checksum(),
             ..BackupMark::default()
         };
-        if !writer.propose(|mark| (mark.history == former.history).then(|| begun(mark))) {
+        if !writer.propose_mark(|mark| (mark.history == former.history).then(|| begun(mark))) {
             return Ok(None);
         }
-        self.next_history = History(rand::random());
-        self.replaced = former;
-        Ok(Some(Turn::new(history, end, markers)))
+        self.next_generation = Generation(rand::random());
+        self.replaced_mark = former;
+        Ok(Some(WriterSession::new(generation, end, markers)))
     }
 
-    /// The markers of `history`, which this member is to continue with `encoding`.
-    pub(super) fn read_ends(&mut self, history: History, encoding: &Encoding) -> Result<Ends> {
-        let (destination, mut ends) = (&*self.writer.destination, Ends::default());
-        self.place.check(destination, history, || {
-            ends = Ends::read(destination, history)?;
-            Ok(!ends.names.is_empty())
+    /// Reads the end markers of `generation`, and checks that they match `encoding`.
+    pub(super) fn read_markers(
+        &mut self,
+        generation: Generation,
+        encoding: &Encoding,
+    ) -> Result<EndMarkers> {
+        let (destination, mut markers) = (&*self.writer.destination, EndMarkers::default());
+        self.mount_guard.check(destination, generation, || {
+            markers = EndMarkers::read(destination, generation)?;
+            Ok(!markers.list_names.is_empty())
         })?;
-        if let Some(other) = ends.intact.iter().find(|end| end.encoding != *encoding) {
-            bail!(self.refusal(history, other.encoding.layers()));
+        if let Some(other) = markers.intact.iter().find(|end| end.encoding != *encoding) {
+            bail!(self.encoding_mismatch(generation, other.encoding.layers()));
         }
-        Ok(ends)
+        Ok(markers)
     }
 
-    /// Continues the history of the mark `seen` where its files end.
-    fn resume(&mut self, seen: BackupMark) -> Result<Option<Turn>> {
+    /// Resumes the generation of the mark `seen` from the end of its files.
+    fn resume(&mut self, seen: BackupMark) -> Result<Option<WriterSession>> {
         let writer = self.writer.clone();
-        let history = History(seen.history);
+        let history = Generation(seen.history);
         // A proposal that seemed to have failed may have taken effect.
-        if self.next_history == history {
-            self.next_history = History(rand::random());
+        if self.next_generation == history {
+            self.next_generation = Generation(rand::random());
         }
         // The markers are read before the claim, so that afterwards this member has applied every
         // entry that a marker of its own cluster names.
         let encoding = continued_encoding(seen, &writer.encoding).expect("the flags accord");
-        let ends = self.read_ends(history, encoding)?;
-        let mut end = End { encoding: encoding.clone(), ..merge(&ends.intact) };
-        // A server that listed no files for a while has them again.
+        let markers = self.read_markers(history, encoding)?;
+        let mut end = EndMarker { encoding: encoding.clone(), ..merge_markers(&markers.intact) };
+        // The files are back if the server's listing was only temporarily empty.
         let is_back = |last: &mut Position| {
-            ends.intact.iter().any(|it| {
+            markers.intact.iter().any(|it| {
                 it.oldest_index().is_some_and(|first| first <= last.index)
                     && it.emptied_at.is_none()
             })
@@ -237,46 +260,49 @@ impl Claimant {
             let saved = mark.saved.map(Position::from).min(reach).map(Into::into);
             (is_own || mark == seen).then_some(BackupMark { saved, ..mark })
         };
-        if !writer.propose(claim) {
+        if !writer.propose_mark(claim) {
             return Ok(None);
         }
-        if ends.is_forked || ends.intact.iter().any(|end| writer.is_foreign(end.position)) {
+        if markers.is_forked || markers.intact.iter().any(|end| writer.is_foreign(end.position)) {
             let text = "Two clusters have continued this history. Each now has a new one.\n";
-            writer.put(&history.end(FORKED), &mut once(Ok(text.into())))?;
+            writer.put(&history.marker_path(FORK_MARKER), &mut once(Ok(text.into())))?;
             tracing::warn!(%history,
                 "a copy of this cluster has written to its backup; starting a new generation");
-            let mut turn = self.begin(seen)?;
-            turn.iter_mut().for_each(|turn| turn.end.forked_from = Some(history.0));
-            return Ok(turn);
+            let mut session = self.start_generation(seen)?;
+            session.iter_mut().for_each(|session| session.end_marker.forked_from = Some(history.0));
+            return Ok(session);
         }
         if reach.is_none() && seen.saved.is_some() {
             writer.state().counts.failures += 1;
             tracing::warn!(%history,
                 "this member sees no files of the backup; beginning with a new snapshot");
-            // With a local folder on each machine, a member may never have had the files.
-            end.emptied_at = seen.saved.filter(|_| self.knows(history)).map(Position::from);
+            // With a local directory on each machine, a member may never have had the files.
+            end.emptied_at = seen.saved.filter(|_| self.has_seen(history)).map(Position::from);
         }
-        let mut turn = Turn::new(history, end, ends.names);
+        let mut session = WriterSession::new(history, end, markers.list_names);
         // The former writer may have found that files are lost.
-        turn.is_broken = reach.is_some() && seen.saved.is_none();
-        Ok(Some(turn))
+        session.is_broken = reach.is_some() && seen.saved.is_none();
+        Ok(Some(session))
     }
 }
 
-/// The newest of the histories that a cluster with these `notes` continues, or was restored from.
-fn predecessor<'a>(others: &'a [Catalog], notes: &[Earlier]) -> Option<&'a Catalog> {
+/// The newest of the generations that a cluster with these `links` continues, or was restored from.
+fn predecessor<'a>(others: &'a [Catalog], links: &[EarlierGeneration]) -> Option<&'a Catalog> {
     let is_related = |other: &&Catalog| {
-        notes.iter().any(|it| it.history == other.history.0 && it.relation != Relation::Unrelated)
+        links
+            .iter()
+            .any(|it| it.history == other.generation.0 && it.relation != Relation::Unrelated)
     };
-    let progress = |other: &&Catalog| other.newest().map(|newest| (newest.revision, newest.index));
+    let progress =
+        |other: &&Catalog| other.newest_position().map(|newest| (newest.revision, newest.index));
     others.iter().filter(is_related).max_by_key(progress)
 }
 
-/// The last of the sorted `markers`, with the later snapshots of the others. Those may follow a
-/// gap that only their own marker knows.
-pub(super) fn merge(markers: &[End]) -> End {
+/// Returns the last of the sorted `markers`, extended with the later snapshots of the other
+/// markers. Such a snapshot may follow a gap that only its own marker records.
+pub(super) fn merge_markers(markers: &[EndMarker]) -> EndMarker {
     assert!(markers.is_sorted_by_key(|end| end.position), "the markers must be sorted");
-    let Some((last, others)) = markers.split_last() else { return End::default() };
+    let Some((last, others)) = markers.split_last() else { return EndMarker::default() };
     let mut end = last.clone();
     let first = end.snapshots.first().map_or(0, |snapshot| snapshot.position.index);
     let others = others.iter().flat_map(|other| &other.snapshots);

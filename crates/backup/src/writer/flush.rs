@@ -1,56 +1,64 @@
 //! Uploads a stopping member's last commands without claiming the backup.
 //!
-//! The others keep committing after the writer has stopped, and then lose the quorum that a claim
-//! needs. So every member continues the generation where its end markers end. It uploads only
+//! The other members keep committing after the writer has stopped, and then lose the quorum that a
+//! claim needs. So every member continues the generation where its end markers end. It uploads only
 //! applied commands, so overlapping files agree. It deletes nothing, and starts neither a snapshot
 //! nor a generation.
 //!
-//! The new marker makes a running writer claim again, and so notice if this member was a copy.
+//! The new marker makes a running writer claim again, and so detect whether this member belonged to
+//! a copy of the cluster.
 
 use std::iter::once;
 
 use anyhow::{Context, Result, ensure};
 
 use super::Writer;
-use super::claim::{Claimant, merge};
+use super::claim::{Claimant, merge_markers};
 use super::schedule::{continued_encoding, layers_of};
-use crate::catalog::{Catalog, Ends, histories};
-use crate::format::{History, Position, Span};
+use crate::catalog::{Catalog, EndMarkers, generations};
+use crate::format::{Generation, Position, Span};
 use crate::succession::Relation;
 
-/// `marker` is the name of this process's end marker.
+/// Uploads the commands that are not backed up yet. `marker` is the name of this process's end
+/// marker.
 pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> Result<()> {
     let source = &writer.source;
     let Some(own) = source.position().filter(|own| !is_saved(writer, *own)) else { return Ok(()) };
     let mark = source.mark().filter(|mark| !mark.is_ended).context("no generation has started")?;
-    let history = History(mark.history);
+    let generation = Generation(mark.history);
     let encoding = continued_encoding(mark, &writer.encoding)
-        .ok_or_else(|| claimant.refusal(history, layers_of(mark)))?;
-    let ends = claimant.read_ends(history, encoding)?;
+        .ok_or_else(|| claimant.encoding_mismatch(generation, layers_of(mark)))?;
+    let markers = claimant.read_markers(generation, encoding)?;
     let is_foreign =
         |position: Position| position.index <= own.index && writer.is_foreign(position);
     ensure!(
-        !ends.is_forked && !ends.intact.iter().any(|end| is_foreign(end.position)),
-        "a copy of this cluster has written to the generation {history}"
+        !markers.is_forked && !markers.intact.iter().any(|end| is_foreign(end.position)),
+        "a copy of this cluster has written to the generation {generation}"
     );
-    let mut end = merge(&ends.intact);
-    ensure!(!end.snapshots.is_empty(), "the destination has no snapshot of {history}");
+    let mut end = merge_markers(&markers.intact);
+    ensure!(!end.snapshots.is_empty(), "the destination has no snapshot of {generation}");
     let from = end.position;
     if from.index < own.index {
         writer.state().flushed_revision = from.revision;
         ensure!(!source.may_have_diverged(), "this member's data may have diverged");
         ensure!(!writer.lacks_log_after(from.index), "this member's log no longer has them");
-        ensure!(!has_successor(writer, history)?, "a later generation has replaced {history}");
-        writer.put_log(history, encoding, Span { from, to: own })?;
+        ensure!(
+            !has_successor(writer, generation)?,
+            "a later generation has replaced {generation}"
+        );
+        writer.put_log(generation, encoding, Span { from, to: own })?;
         end.position = own;
-        source.describe(&mut end);
-        writer.put(&history.end(marker), &mut once(end.encode()))?;
+        source.fill_end_marker(&mut end);
+        writer.put(&generation.marker_path(marker), &mut once(end.encode()))?;
     }
     // The writer may have found that files are lost.
     if mark.saved.is_none() {
-        let periods = Catalog::read(&*writer.destination, history)?.periods();
+        let periods = Catalog::read(&*writer.destination, generation)?.restorable_spans();
         let is_restorable = periods.last().is_some_and(|period| period.to.index >= own.index);
-        ensure!(is_restorable, "the generation {history} has lost files, and needs a new snapshot");
+        ensure!(
+            is_restorable,
+            "the generation {generation} has lost files, and needs a new snapshot"
+        );
     }
     Ok(())
 }
@@ -78,11 +86,11 @@ fn is_saved(writer: &Writer, position: Position) -> bool {
 
 /// Whether the cluster was restored or has run `backup end` without this member. If its generation
 /// grew now, the later one would no longer count as continuing it.
-fn has_successor(writer: &Writer, own: History) -> Result<bool> {
-    let others = histories(&*writer.destination)?.into_iter().filter(|other| *other != own);
+fn has_successor(writer: &Writer, own: Generation) -> Result<bool> {
+    let others = generations(&*writer.destination)?.into_iter().filter(|other| *other != own);
     // The directory of another cluster may belong to another user.
-    let ends =
-        others.flat_map(|it| Ends::read(&*writer.destination, it).unwrap_or_default().intact);
-    let mut notes = ends.flat_map(|end| end.earlier);
-    Ok(notes.any(|note| note.history == own.0 && note.relation != Relation::Unrelated))
+    let markers =
+        others.flat_map(|it| EndMarkers::read(&*writer.destination, it).unwrap_or_default().intact);
+    let mut links = markers.flat_map(|end| end.earlier);
+    Ok(links.any(|link| link.history == own.0 && link.relation != Relation::Unrelated))
 }

@@ -1,4 +1,4 @@
-//! Writes a member's continuous backup, on threads of its own.
+//! Writes a member's continuous backup, on dedicated threads.
 //!
 //! A replicated [`BackupMark`] names the one member that writes; it need not be the leader. With
 //! *L* as `--backup-max-lag`, and counted from the oldest write that is not backed up:
@@ -19,15 +19,15 @@ mod claim;
 mod files;
 mod flush;
 mod lag;
-mod onlooker;
-mod others;
-mod place;
+mod maintenance;
+mod monitor;
+mod mount_guard;
+mod other_generations;
 mod retention;
 mod schedule;
+mod session;
 #[cfg(test)]
 mod tests;
-mod turn;
-mod upkeep;
 mod uploader;
 
 use std::ops::Range;
@@ -41,67 +41,68 @@ use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::BackupMark;
 use coracle_core::apply::decode;
-use coracle_core::snapshot::Piece;
+use coracle_core::snapshot::ExportStep;
 use coracle_core::sync::Mutex;
 use coracle_native::directory::Directory;
 
-use self::lag::{Lag, Meter};
-pub use self::onlooker::Onlooker;
-use self::others::Reported;
-pub use self::retention::OtherRetention;
+use self::lag::{Lag, LagMeter};
+pub use self::monitor::BackupMonitor;
+use self::other_generations::ReportedGenerations;
+pub use self::retention::PeerRetention;
 use self::uploader::Uploader;
 use crate::destination::Destination;
 use crate::encoding::EncodingFlags;
-use crate::format::{End, Hash, Position};
+use crate::format::{EndMarker, KvHash, Position};
 
-/// How often the threads look for work.
+/// The polling interval of the backup threads.
 const TICK: Duration = Duration::from_millis(100);
-/// The pause between two equal warnings.
-const WARNING_PAUSE: Duration = Duration::from_secs(60);
-/// The ticks before a warning. A member that starts or resumes must first receive the newest mark.
+/// Minimum interval between identical warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Ticks to wait before warning about the lag. A member that starts or resumes must first receive
+/// the newest backup mark.
 const WARNING_TICKS: u32 = 20;
 
-/// Returns the next piece of a snapshot.
-pub type Export = Box<dyn FnMut() -> Result<Piece>>;
+/// A snapshot export in progress. Each call returns the next chunk.
+pub type Export = Box<dyn FnMut() -> Result<ExportStep>>;
 
-/// The member that is backed up. The methods are those of its node, and block.
-pub trait Source: Send + Sync {
+/// The member that is backed up. The methods are blocking calls to its node.
+pub trait BackupSource: Send + Sync {
     fn member_id(&self) -> u64;
     fn is_leader(&self) -> bool;
     fn has_peers(&self) -> bool;
-    /// Whether it rejects clients, because no majority agrees with its data.
+    /// Whether the member rejects clients because no majority agrees with its data.
     fn may_have_diverged(&self) -> bool;
     fn monotonic(&self) -> Duration;
-    /// Milliseconds since 1970; `None` for some minutes after the clock has jumped.
+    /// The Unix time in milliseconds, or `None` for some minutes after a clock jump.
     fn trusted_time(&self) -> Option<u64>;
-    /// The lag of the backup, judged by the times of revisions.
-    fn lag_by_times(&self) -> Duration;
+    /// The backup's lag, estimated from the timestamps of revisions.
+    fn lag_from_revision_times(&self) -> Duration;
     fn position(&self) -> Option<Position>;
     fn mark(&self) -> Option<BackupMark>;
     fn propose(&self, mark: BackupMark) -> Result<()>;
     fn commands(&self, range: Range<u64>) -> Vec<Bytes>;
     fn snapshot(&self) -> Result<(Position, Export)>;
-    fn hash(&self, revision: i64) -> Result<Hash>;
-    /// Asks each other member for its retention.
-    fn retentions(&self) -> Vec<OtherRetention>;
+    fn hash(&self, revision: i64) -> Result<KvHash>;
+    /// Queries each peer for its retention.
+    fn peer_retentions(&self) -> Vec<PeerRetention>;
     /// Sets the fields of `end` that describe the member and its cluster.
-    fn describe(&self, end: &mut End);
-    /// Adds a sentence without its subject to the member's journal.
-    fn record(&self, text: String);
+    fn fill_end_marker(&self, end: &mut EndMarker);
+    /// Adds an entry to the member's journal. `text` is a sentence without its subject.
+    fn record_in_journal(&self, text: String);
 }
 
-/// The flags `--backup-…`.
+/// The values of the `--backup-…` flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub max_lag: Duration,
     pub snapshot_interval: Duration,
-    /// Zero keeps everything.
+    /// How long files are kept. Zero keeps everything.
     pub retention: Duration,
 }
 
 impl Options {
-    /// For how long commands are collected for one file.
-    fn period(self) -> Duration {
+    /// How long commands are batched into one log file.
+    fn upload_interval(self) -> Duration {
         self.max_lag * 2 / 5
     }
 
@@ -110,9 +111,9 @@ impl Options {
     }
 }
 
-/// What this process has done.
+/// Counters of this process's backup activity.
 #[derive(Clone, Copy, Default)]
-pub struct Counts {
+pub struct BackupCounters {
     pub failures: u64,
     pub gaps: u64,
     pub snapshots: u64,
@@ -120,71 +121,73 @@ pub struct Counts {
 }
 
 pub struct Writer {
-    source: Box<dyn Source>,
+    source: Box<dyn BackupSource>,
     destination: Arc<dyn Destination>,
     options: Options,
     encoding: EncodingFlags,
-    /// A folder of the member, in which a snapshot waits for its upload.
-    folder: Arc<Directory>,
-    state: Mutex<State>,
-    /// Locked while a mark is proposed, because two would get the same number.
+    /// The member's local directory in which a snapshot is spooled before its upload.
+    dir: Arc<Directory>,
+    state: Mutex<WriterState>,
+    /// Held while a mark is proposed, because concurrent proposals would get the same sequence
+    /// number.
     proposing: Mutex<()>,
     is_stopping: AtomicBool,
 }
 
 #[derive(Default)]
-struct State {
-    meter: Meter,
-    counts: Counts,
-    errors: Errors,
-    others: Reported,
-    /// What the last audit has found missing, although the retention needs it.
-    losses: Vec<String>,
-    /// When an upload last began or advanced. `None` until then, and while the member gives way.
-    progressed: Option<Duration>,
-    warned: Option<Duration>,
-    /// Where the final flush has found the end of the backup.
+struct WriterState {
+    meter: LagMeter,
+    counts: BackupCounters,
+    errors: LastErrors,
+    others: ReportedGenerations,
+    /// Files within the retention that the last audit found missing.
+    lost_files: Vec<String>,
+    /// When an upload last started or made progress. `None` before the first upload, and while the
+    /// member yields to its peers.
+    progressed_at: Option<Duration>,
+    warned_at: Option<Duration>,
+    /// The last backed-up revision that the final flush found in the destination.
     flushed_revision: i64,
     /// Whether the outcome of the final flush is settled, and logged if it has failed.
     is_flush_over: bool,
 }
 
-/// Why the last attempt of each kind has failed. The success of another kind does not clear it.
+/// The last error of each operation. Only a success of the same operation clears it.
 #[derive(Default)]
-struct Errors {
+struct LastErrors {
     upload: Option<String>,
     snapshot: Option<String>,
     audit: Option<String>,
 }
 
-/// The state of the thread that [watches](Writer::watch) the lag.
+/// The state of the thread that [watches](Writer::check_lag) the lag.
 #[derive(Default)]
-struct Watch {
-    warned: Option<Duration>,
+struct LagWatchState {
+    warned_at: Option<Duration>,
     late_ticks: u32,
-    /// The last warning about the keys.
+    /// The last warning logged about unused encryption keys.
     unused_keys: Option<String>,
 }
 
-/// The threads of a [`Writer`]. They end after this is dropped or stopped.
-pub struct Threads {
+/// The threads of a [`Writer`]. They exit after this is dropped or stopped.
+pub struct WriterThreads {
     writer: Arc<Writer>,
     handles: Vec<JoinHandle<()>>,
 }
 
-impl Threads {
-    pub fn start(writer: Writer) -> Result<Threads> {
+impl WriterThreads {
+    pub fn start(writer: Writer) -> Result<WriterThreads> {
         let writer = Arc::new(writer);
         let watched = writer.clone();
         let uploader = Uploader::new(writer.clone());
         let watch = move || {
-            let mut watch = Watch::default();
+            let mut watch = LagWatchState::default();
             while !watched.is_stopping() {
-                watched.watch(&mut watch);
+                watched.check_lag(&mut watch);
                 thread::sleep(TICK);
             }
         };
-        let mut threads = Threads { writer, handles: Vec::new() };
+        let mut threads = WriterThreads { writer, handles: Vec::new() };
         let named = |name: &str| thread::Builder::new().name(name.to_owned());
         threads.handles.push(named("backup-lag").spawn(watch)?);
         threads.handles.push(named("backup").spawn(move || uploader.run())?);
@@ -195,19 +198,20 @@ impl Threads {
         &self.writer
     }
 
-    /// Has the last commands uploaded. Returns whether the threads have ended, without waiting.
+    /// Signals the threads to upload the last commands and exit. Returns whether they have exited,
+    /// without blocking.
     pub fn stop(&self) -> bool {
         self.writer.is_stopping.store(true, Ordering::Relaxed);
         self.handles.iter().all(JoinHandle::is_finished)
     }
 
-    /// Leaves the threads behind, and logs what they have not uploaded.
+    /// Detaches the threads, and logs what they have not uploaded.
     pub fn abandon(self) {
-        self.writer.end_flush(Err(anyhow!("the destination did not respond in time")));
+        self.writer.finish_flush(Err(anyhow!("the destination did not respond in time")));
     }
 }
 
-impl Drop for Threads {
+impl Drop for WriterThreads {
     fn drop(&mut self) {
         self.stop();
     }
@@ -215,32 +219,32 @@ impl Drop for Threads {
 
 impl Writer {
     pub fn new(
-        source: Box<dyn Source>,
+        source: Box<dyn BackupSource>,
         destination: Arc<dyn Destination>,
         options: Options,
         encoding: EncodingFlags,
-        folder: Arc<Directory>,
+        dir: Arc<Directory>,
     ) -> Writer {
         Writer {
             source,
             destination,
             options,
             encoding,
-            folder,
+            dir,
             state: Mutex::default(),
             proposing: Mutex::default(),
             is_stopping: AtomicBool::new(false),
         }
     }
 
-    pub fn status(&self) -> (Backup, Counts) {
+    pub fn status(&self) -> (Backup, BackupCounters) {
         let saved = self.source.mark().and_then(|mark| mark.saved);
         let is_writer = self.is_writer();
-        let lag = self.observe();
+        let lag = self.observe_lag();
         let unused_keys = self.unused_keys();
         let state = self.state();
-        let Reported { orphans, rivals, sharers, forked } = state.others.clone();
-        let Errors { upload, snapshot, audit } = &state.errors;
+        let ReportedGenerations { orphans, rivals, sharers, forked } = state.others.clone();
+        let LastErrors { upload, snapshot, audit } = &state.errors;
         let backup = Backup {
             lag_ms: lag.millis(),
             max_lag_ms: self.options.max_lag.as_millis() as u64,
@@ -251,8 +255,8 @@ impl Writer {
             rivals,
             sharers,
             forked,
-            lost_files: state.losses.len() as u64,
-            loss: state.losses.first().cloned(),
+            lost_files: state.lost_files.len() as u64,
+            loss: state.lost_files.first().cloned(),
             retention_ms: Some(self.options.retention_millis()),
             unused_keys,
             error: [upload, snapshot, audit].into_iter().find_map(Option::clone),
@@ -268,8 +272,8 @@ impl Writer {
                         unencrypted; set it to the output of `age-keygen -y`, or remove it";
             return Some(text.to_owned());
         }
-        let (used, wanted) = (used.public_keys.len(), self.encoding.wanted.public_keys.len());
-        let unusable = self.encoding.unusable;
+        let (used, wanted) = (used.public_keys.len(), self.encoding.configured.public_keys.len());
+        let unusable = self.encoding.unusable_entries;
         if used < wanted {
             return Some(format!(
                 "the backup's generation started with {used} of the {wanted} keys that the \
@@ -285,16 +289,16 @@ impl Writer {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WriterState> {
         self.state.lock()
     }
 
-    fn observe(&self) -> Lag {
+    fn observe_lag(&self) -> Lag {
         self.state().meter.observe(&*self.source)
     }
 
-    fn note_progress(&self) {
-        if let Some(progressed) = &mut self.state().progressed {
+    fn record_progress(&self) {
+        if let Some(progressed) = &mut self.state().progressed_at {
             *progressed = self.source.monotonic();
         }
     }
@@ -303,22 +307,23 @@ impl Writer {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Only the first call counts.
-    fn end_flush(&self, result: Result<()>) {
+    /// Records the result of the final flush. Calls after the first are ignored.
+    fn finish_flush(&self, result: Result<()>) {
         let was_over = std::mem::replace(&mut self.state().is_flush_over, true);
         if let (Err(error), false) = (result, was_over) {
             flush::warn_of_missing(self, &format!("{error:#}"));
         }
     }
 
-    /// Whether this member has applied commands after `index`, but no longer has the first one.
+    /// Whether this member has applied commands after `index`, but its log no longer has the first
+    /// of them.
     fn lacks_log_after(&self, index: u64) -> bool {
         self.source.position().is_some_and(|own| own.index > index)
             && self.source.commands(index + 1..index + 2).is_empty()
     }
 
-    /// Whether this cluster's log certainly never had `position`. Of two clusters that continue one
-    /// history, the one that is behind always finds that.
+    /// Whether this cluster's log certainly never had `position`. If two clusters continue the same
+    /// generation, the one that is behind always detects it this way.
     fn is_foreign(&self, position: Position) -> bool {
         let source = &self.source;
         match source.commands(position.index..position.index.saturating_add(1)).pop() {
@@ -332,9 +337,10 @@ impl Writer {
         self.source.mark().is_some_and(|mark| mark.member == self.source.member_id())
     }
 
-    /// Replicates a mark of this member, if `change` makes one of the current mark. Returns whether
-    /// it has taken effect; this member has then applied all that was committed before the call.
-    fn propose(&self, change: impl FnOnce(BackupMark) -> Option<BackupMark>) -> bool {
+    /// Proposes the backup mark that `change` derives from the current one, if any, with this
+    /// member as the writer. Returns whether it took effect, in which case this member has applied
+    /// everything committed before the call.
+    fn propose_mark(&self, change: impl FnOnce(BackupMark) -> Option<BackupMark>) -> bool {
         let _proposing = self.proposing.lock();
         let Some(mark) = change(self.source.mark().unwrap_or_default()) else { return false };
         let mark =
@@ -342,19 +348,19 @@ impl Writer {
         self.source.propose(mark).is_ok() && self.source.mark() == Some(mark)
     }
 
-    /// As [`Writer::propose`], if this member is the writer.
-    fn renew(&self, change: impl FnOnce(BackupMark) -> BackupMark) -> bool {
-        self.propose(|mark| (mark.member == self.source.member_id()).then(|| change(mark)))
+    /// Like [`Writer::propose_mark`], but only if this member is already the writer.
+    fn renew_mark(&self, change: impl FnOnce(BackupMark) -> BackupMark) -> bool {
+        self.propose_mark(|mark| (mark.member == self.source.member_id()).then(|| change(mark)))
     }
 
     /// Counts and logs a failure, and returns its text.
-    fn failed(&self, error: &anyhow::Error) -> String {
+    fn record_failure(&self, error: &anyhow::Error) -> String {
         let error = format!("{error:#}");
         let mut state = self.state();
         let now = self.source.monotonic();
         state.counts.failures += 1;
-        if state.warned.is_none_or(|at| now - at >= WARNING_PAUSE) && !self.is_stopping() {
-            state.warned = Some(now);
+        if state.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) && !self.is_stopping() {
+            state.warned_at = Some(now);
             tracing::warn!(error, "the backup has failed; trying again");
         }
         error
@@ -362,31 +368,33 @@ impl Writer {
 
     /// Measures the lag, warns about it, and renews the mark. Unlike the uploader, this never
     /// waits for the destination.
-    fn watch(&self, watch: &mut Watch) {
+    fn check_lag(&self, watch: &mut LagWatchState) {
         let unused_keys = self.unused_keys();
         if unused_keys != watch.unused_keys {
             unused_keys.iter().for_each(|text| tracing::warn!("{text}"));
             watch.unused_keys = unused_keys;
         }
-        let lag = self.observe();
+        let lag = self.observe_lag();
         let state = self.state();
-        let progressed = state.progressed.filter(|_| state.errors.upload.is_none());
+        let progressed = state.progressed_at.filter(|_| state.errors.upload.is_none());
         drop(state);
         let now = self.source.monotonic();
         if lag.age <= self.options.max_lag {
             watch.late_ticks = 0;
-            if watch.warned.take().is_some() {
+            if watch.warned_at.take().is_some() {
                 tracing::info!("the backup has caught up");
             }
         } else if watch.late_ticks < WARNING_TICKS {
             watch.late_ticks += 1;
-        } else if watch.warned.is_none_or(|at| now - at >= WARNING_PAUSE) {
-            watch.warned = Some(now);
+        } else if watch.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) {
+            watch.warned_at = Some(now);
             let destination = self.destination.to_string();
             tracing::warn!(lag_seconds = lag.age.as_secs(), destination, "the backup is behind");
         }
-        if progressed.is_some_and(|at| schedule::renews(self.options, lag.silence, now - at)) {
-            self.renew(|mark| mark);
+        if progressed.is_some_and(|at| {
+            schedule::should_renew_mark(self.options, lag.since_last_mark, now - at)
+        }) {
+            self.renew_mark(|mark| mark);
         }
     }
 }

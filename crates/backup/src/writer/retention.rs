@@ -1,8 +1,8 @@
-//! Decides which files of a history have expired, and deletes them.
+//! Decides which files of a generation have expired, and deletes them.
 //!
-//! The retention is the longest one of all members with a destination, also if their addresses
-//! differ, because two paths can name one folder. The end marker keeps it for members that are
-//! down.
+//! The effective retention is the longest among all members with a destination, even if their
+//! addresses differ, because two paths can name the same directory. The end marker records it on
+//! behalf of members that are down.
 
 use std::time::Duration;
 
@@ -14,35 +14,40 @@ use crate::catalog::{Catalog, is_before};
 use crate::destination::Destination;
 use crate::format::Snapshot;
 
-/// At least so many snapshots are kept, with all commands after them.
-pub(super) const KEPT_SNAPSHOTS: usize = 3;
+/// The minimum number of snapshots to keep, with all commands after them.
+pub(super) const KEPT_SNAPSHOTS_MIN: usize = 3;
 
-/// What another member says about its `--backup-retention`.
+/// A peer's response to a query for its `--backup-retention`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OtherRetention {
+pub enum PeerRetention {
     Millis(u64),
     NoDestination,
-    /// It has a destination, and runs a release that does not tell.
-    Untold,
-    Silent,
+    /// The peer has a destination, but runs a release that does not report its retention.
+    Unreported,
+    Unreachable,
 }
 
-/// Zero keeps everything.
+/// The longer of two retentions, where zero means unlimited.
 pub(super) fn longest(one: u64, other: u64) -> u64 {
     if one == 0 || other == 0 { 0 } else { one.max(other) }
 }
 
-/// The cluster's retention, after it was `noted` in the marker. Nothing expires while it is `None`.
-pub(super) fn agree(noted: Option<u64>, own: u64, others: &[OtherRetention]) -> Option<u64> {
+/// Computes the cluster's retention. `recorded` is the marker's value, which is used for
+/// unreachable peers. Nothing expires while the result is `None`.
+pub(super) fn cluster_retention(
+    recorded: Option<u64>,
+    own: u64,
+    others: &[PeerRetention],
+) -> Option<u64> {
     others.iter().try_fold(own, |so_far, other| match other {
-        OtherRetention::Millis(millis) => Some(longest(so_far, *millis)),
-        OtherRetention::NoDestination => Some(so_far),
-        OtherRetention::Untold => None,
-        OtherRetention::Silent => noted.map(|noted| longest(so_far, noted)),
+        PeerRetention::Millis(millis) => Some(longest(so_far, *millis)),
+        PeerRetention::NoDestination => Some(so_far),
+        PeerRetention::Unreported => None,
+        PeerRetention::Unreachable => recorded.map(|recorded| longest(so_far, recorded)),
     })
 }
 
-pub(super) fn describe(millis: u64) -> String {
+pub(super) fn format_retention(millis: u64) -> String {
     if millis == 0 {
         "unlimited".to_owned()
     } else {
@@ -50,13 +55,13 @@ pub(super) fn describe(millis: u64) -> String {
     }
 }
 
-/// How many snapshots stay whatever their age; `None` if all do.
+/// How many snapshots are kept regardless of their age, or `None` if all are.
 ///
-/// A clock that is far ahead makes all snapshots look expired. So as many stay as a busy cluster
+/// A clock that is far ahead makes all snapshots look expired. So keep as many as a busy cluster
 /// takes within the retention.
 fn kept_snapshots(Options { retention, snapshot_interval, .. }: Options) -> Option<usize> {
     let intervals = retention.as_millis().div_ceil(snapshot_interval.as_millis().max(1));
-    let kept = usize::try_from(intervals + 1).ok()?.max(KEPT_SNAPSHOTS);
+    let kept = usize::try_from(intervals + 1).ok()?.max(KEPT_SNAPSHOTS_MIN);
     (!retention.is_zero()).then_some(kept)
 }
 
@@ -65,25 +70,26 @@ fn kept_snapshots(Options { retention, snapshot_interval, .. }: Options) -> Opti
 /// retention keeps. Earlier snapshots have expired then, even if an end marker still lists them.
 pub(super) fn expired_before(catalog: &Catalog, now: u64, options: Options) -> Option<u64> {
     let oldest = catalog.snapshots.first()?;
-    let oldest_moment = now.checked_sub(options.retention.as_millis() as u64)?;
+    let cutoff_millis = now.checked_sub(options.retention.as_millis() as u64)?;
     let has_older_log = catalog.logs.iter().any(|log| log.to.index <= oldest.index);
     let has_enough = catalog.snapshots.len() >= kept_snapshots(options)?;
-    (oldest.unix_millis <= oldest_moment && !has_older_log && has_enough).then_some(oldest.index)
+    (oldest.unix_millis <= cutoff_millis && !has_older_log && has_enough).then_some(oldest.index)
 }
 
-/// The place of the oldest snapshot that is needed; `None` if nothing before any has expired.
+/// The position in `snapshots` of the oldest one that is still needed, or `None` if nothing has
+/// expired.
 pub(super) fn oldest_needed(snapshots: &[Snapshot], now: u64, options: Options) -> Option<usize> {
     let retention = options.retention;
-    let oldest_moment =
+    let cutoff_millis =
         now.checked_sub(retention.as_millis() as u64).filter(|_| !retention.is_zero())?;
     let candidates = &snapshots[..=snapshots.len().checked_sub(kept_snapshots(options)?)?];
-    // If the clocks were once behind, an old time may follow one that has not expired.
-    let first_kept = |it: &Snapshot| (oldest_moment + 1..=now).contains(&it.taken_millis);
+    // If the clocks were once behind, an expired timestamp may follow an unexpired one.
+    let first_kept = |it: &Snapshot| (cutoff_millis + 1..=now).contains(&it.taken_millis);
     let before = &candidates[..candidates.iter().position(first_kept).unwrap_or(candidates.len())];
-    before.iter().rposition(|snapshot| snapshot.taken_millis <= oldest_moment)
+    before.iter().rposition(|snapshot| snapshot.taken_millis <= cutoff_millis)
 }
 
-/// Deletes the files that only moments before the entry `index` need.
+/// Deletes the files that are needed only for restore points before log index `index`.
 pub(super) fn delete_before(
     destination: &dyn Destination,
     catalog: &Catalog,
@@ -102,8 +108,8 @@ pub(super) fn delete_before(
         destination.remove(&name).map(|()| files += 1)
     });
     if files > 0 {
-        tracing::info!(history = %catalog.history, files, before = %kept,
-            retention = describe(retention_millis), "deleted expired files of the backup");
+        tracing::info!(history = %catalog.generation, files, before = %kept,
+            retention = format_retention(retention_millis), "deleted expired files of the backup");
     }
     deleted
 }
@@ -113,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_retention_keeps_what_its_moments_need_whatever_the_clocks_do() {
+    fn retention_keeps_its_restore_points_despite_clock_jumps() {
         for (times, now, retention, interval, needed) in [
             (&[10, 20, 30, 40, 50, 60][..], 65, 40, 10, Some(1)),
             (&[10, 20, 30, 40, 50, 60], 65, 60, 10, None),

@@ -1,155 +1,172 @@
-//! Decides when a member claims the backup, uploads, and renews its mark. These are functions of a
-//! state and the monotonic time, without input or output.
+//! Decides when a member claims the backup, uploads, and renews its mark. These are pure functions
+//! of the state and the monotonic time, without I/O.
 
 use std::time::Duration;
 
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::Options;
-use crate::encoding::{Encoding, EncodingFlags, Layers};
+use crate::encoding::{Encoding, EncodingFlags, EncodingLayers};
 
 /// The least time that a writer has to replicate a mark before other members claim the backup.
-const GRACE: Duration = Duration::from_millis(1_500);
-/// With `--backup-max-lag`, the time that a member whose log would leave a gap gives the others.
-const COURTESY: Duration = Duration::from_secs(5);
-/// A writer that has made no progress for so long lets another member try.
-const STALL: Duration = Duration::from_secs(60);
-/// An idle member looks at the end markers once in so many [periods](Options::period).
-pub(super) const IDLE_PERIODS: u32 = 8;
+const MARK_GRACE_PERIOD: Duration = Duration::from_millis(1_500);
+/// How long, in addition to `--backup-max-lag`, a member whose log would leave a gap yields to its
+/// peers.
+const YIELD_MARGIN: Duration = Duration::from_secs(5);
+/// A writer that has made no progress for this long lets another member try.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// An idle member checks the end markers once per this many [upload
+/// intervals](Options::upload_interval).
+pub(super) const IDLE_INTERVALS: u32 = 8;
 
-/// What a member with its flags may do with the history that the mark names.
+/// How a member's encoding flags compare with the generation in the backup mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Accord {
-    /// The cluster has no history, or its operator has ended it.
-    First,
+pub(super) enum Compatibility {
+    /// The cluster has no generation, or its operator has ended it.
+    NoGeneration,
     Continue,
-    /// The member has a flag that the history lacks, so it begins another one.
+    /// The member has a flag that the generation lacks, so it starts a new generation.
     Replace,
-    /// The history is better protected than this member's files would be, or has other keys.
-    Refuse,
+    /// The generation is better protected than this member's files would be, or has different keys.
+    Reject,
 }
 
-pub(super) fn layers_of(mark: BackupMark) -> Layers {
-    Layers { is_encrypted: mark.keys != 0, is_compressed: mark.is_compressed }
+pub(super) fn layers_of(mark: BackupMark) -> EncodingLayers {
+    EncodingLayers { is_encrypted: mark.keys != 0, is_compressed: mark.is_compressed }
 }
 
-/// Only one of two members with different flags replaces the other's history, so they do not take
-/// turns while the members are restarted one at a time.
-pub(super) fn accord(mark: Option<BackupMark>, flags: &EncodingFlags) -> Accord {
-    let Some(mark) = mark.filter(|mark| !mark.is_ended) else { return Accord::First };
-    match (accord_of(mark, &flags.wanted), accord_of(mark, &flags.former)) {
-        (_, Accord::Continue) => Accord::Continue,
-        (Accord::Refuse, former) => former,
+/// Compares `flags` with the generation of `mark`. Of two members with different flags, only one
+/// replaces the other's generation, so generations do not flap during a rolling restart.
+pub(super) fn compatibility(mark: Option<BackupMark>, flags: &EncodingFlags) -> Compatibility {
+    let Some(mark) = mark.filter(|mark| !mark.is_ended) else { return Compatibility::NoGeneration };
+    match (compatibility_with(mark, &flags.configured), compatibility_with(mark, &flags.legacy)) {
+        (_, Compatibility::Continue) => Compatibility::Continue,
+        (Compatibility::Reject, former) => former,
         (wanted, _) => wanted,
     }
 }
 
-/// The encoding with which this member continues the history of `mark`, if it does.
+/// The encoding with which this member can continue the generation of `mark`, if any.
 pub(super) fn continued_encoding(mark: BackupMark, flags: &EncodingFlags) -> Option<&Encoding> {
-    let fits = |own: &&Encoding| !mark.is_ended && accord_of(mark, own) == Accord::Continue;
-    [&flags.wanted, &flags.former].into_iter().find(fits)
+    let fits = |own: &&Encoding| {
+        !mark.is_ended && compatibility_with(mark, own) == Compatibility::Continue
+    };
+    [&flags.configured, &flags.legacy].into_iter().find(fits)
 }
 
-fn accord_of(mark: BackupMark, own: &Encoding) -> Accord {
+fn compatibility_with(mark: BackupMark, own: &Encoding) -> Compatibility {
     let keeps_keys = mark.keys == 0 || mark.keys == own.keys_checksum();
     if own.layers() > layers_of(mark) && keeps_keys {
-        Accord::Replace
+        Compatibility::Replace
     } else if own.layers() == layers_of(mark) && own.keys_checksum() == mark.keys {
-        Accord::Continue
+        Compatibility::Continue
     } else {
-        Accord::Refuse
+        Compatibility::Reject
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// The member writes the backup, and knows where its files end.
-    Writer { has_news: bool },
+    Writer { has_pending_changes: bool },
     /// The member is to write, but has not read the end markers yet.
-    Starter,
-    /// Another member writes.
-    Reserve,
+    StartingWriter,
+    /// Another member is the writer.
+    Standby,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct State {
+pub(super) struct ScheduleInput {
     pub(super) role: Role,
     /// The age of the oldest write that is not backed up.
     pub(super) lag: Duration,
-    /// For how long writes have waited without a new mark.
-    pub(super) silence: Duration,
+    /// How long writes have waited without a new backup mark.
+    pub(super) since_last_mark: Duration,
     pub(super) attempts: Attempts,
 }
 
-/// What the member remembers of its requests to the destination.
+/// The timing of the member's recent requests to the destination.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Attempts {
-    /// Nothing is tried before this, after a failure.
+    /// The earliest time for a retry after a failure.
     pub(super) not_before: Duration,
-    pub(super) last: Option<Duration>,
-    /// Since when the destination has answered each [`Step::GiveWay`].
-    pub(super) gives_way_since: Option<Duration>,
+    pub(super) last_attempt_at: Option<Duration>,
+    /// Since when the destination has responded to every [`Step::YieldToPeers`] probe.
+    pub(super) yielding_since: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Wait,
-    /// Looks whether this member sees the history's files.
-    Look,
+    /// Checks whether this member can see the generation's files.
+    Probe,
     /// Claims the backup if necessary, and uploads.
     Upload,
-    /// Checks that the destination answers, so that other members can continue without a gap.
-    GiveWay,
-    /// Goes on waiting for them.
-    KeepGivingWay,
+    /// Only checks that the destination responds, leaving the upload to a peer that can continue
+    /// without a gap.
+    YieldToPeers,
+    /// Keeps waiting for a peer to claim the backup.
+    KeepYielding,
 }
 
-/// `would_leave_gap` tells whether only another member may still have the entries that the backup
-/// needs next. It reads the log, so it is asked only if an upload is due.
-pub(super) fn next(
+/// Decides what the member does next. `would_leave_gap` reports whether only a peer may still have
+/// the entries that the backup needs next. It reads the log, so it is called only if an upload is
+/// due.
+pub(super) fn next_step(
     options: Options,
-    state: State,
+    state: ScheduleInput,
     now: Duration,
     would_leave_gap: impl FnOnce() -> bool,
 ) -> Step {
-    let State { role, lag, silence, attempts } = state;
+    let ScheduleInput { role, lag, since_last_mark, attempts } = state;
     if now < attempts.not_before {
         return Step::Wait;
     }
     let has_paused = |periods: u32| {
-        attempts.last.is_none_or(|last| now.saturating_sub(last) >= options.period() * periods)
+        attempts
+            .last_attempt_at
+            .is_none_or(|last| now.saturating_sub(last) >= options.upload_interval() * periods)
     };
     let is_due = match role {
-        Role::Writer { has_news } => {
-            has_news || lag >= options.period() || has_paused(IDLE_PERIODS)
+        Role::Writer { has_pending_changes } => {
+            has_pending_changes || lag >= options.upload_interval() || has_paused(IDLE_INTERVALS)
         }
-        Role::Starter => true,
-        Role::Reserve => silence >= patience(options),
+        Role::StartingWriter => true,
+        Role::Standby => since_last_mark >= failover_timeout(options),
     };
     if !is_due {
-        return if has_paused(IDLE_PERIODS) { Step::Look } else { Step::Wait };
+        return if has_paused(IDLE_INTERVALS) { Step::Probe } else { Step::Wait };
     }
-    let has_given_way = |since: Duration| now - since >= options.max_lag + COURTESY;
-    match attempts.gives_way_since {
+    let has_yielded = |since: Duration| now - since >= options.max_lag + YIELD_MARGIN;
+    match attempts.yielding_since {
         _ if !would_leave_gap() => Step::Upload,
-        Some(since) if has_given_way(since) => Step::Upload,
-        Some(_) if !has_paused(1) => Step::KeepGivingWay,
-        _ => Step::GiveWay,
+        Some(since) if has_yielded(since) => Step::Upload,
+        Some(_) if !has_paused(1) => Step::KeepYielding,
+        _ => Step::YieldToPeers,
     }
 }
 
-/// For how long the members in reserve wait for a new mark.
-fn patience(options: Options) -> Duration {
-    options.max_lag / 2 + GRACE.max(options.max_lag * 3 / 20)
+/// How long standby members wait for a new mark before they claim the backup.
+fn failover_timeout(options: Options) -> Duration {
+    options.max_lag / 2 + MARK_GRACE_PERIOD.max(options.max_lag * 3 / 20)
 }
 
-/// If each failing attempt replicated a mark in time, no other member would ever try.
-pub(super) fn pause_after_failure(options: Options, delays_others: bool) -> Duration {
-    if delays_others { patience(options) + GRACE } else { options.period() }
+/// The delay after a failed attempt. If each failed attempt replicated a mark in time, no other
+/// member would ever take over.
+pub(super) fn retry_delay(options: Options, delays_others: bool) -> Duration {
+    if delays_others {
+        failover_timeout(options) + MARK_GRACE_PERIOD
+    } else {
+        options.upload_interval()
+    }
 }
 
-/// Whether a writer whose upload takes long tells the others to wait for it. `idle` is the time
-/// since its last progress.
-pub(super) fn renews(options: Options, silence: Duration, idle: Duration) -> bool {
-    idle < STALL && silence >= options.max_lag / 2
+/// Whether a writer renews its mark during a slow upload, so that its peers keep waiting. `idle` is
+/// the time since its last progress.
+pub(super) fn should_renew_mark(
+    options: Options,
+    since_last_mark: Duration,
+    idle: Duration,
+) -> bool {
+    idle < STALL_TIMEOUT && since_last_mark >= options.max_lag / 2
 }

@@ -1,4 +1,4 @@
-//! Carries out the steps of the [`schedule`], on the one thread that waits for uploads of logs.
+//! Executes the steps of the [`schedule`], on the one thread that blocks on log uploads.
 
 use std::sync::Arc;
 use std::thread;
@@ -9,39 +9,39 @@ use coracle_core::api::coraclepb::BackupMark;
 
 use super::claim::Claimant;
 use super::flush::flush;
-use super::others::{Others, Reported};
-use super::schedule::{self, Accord, Attempts, Role, Step, accord, layers_of};
-use super::turn::{MarkerName, Turn};
-use super::upkeep::{Upkeep, backoff};
+use super::maintenance::{Maintenance, backoff_deadline};
+use super::other_generations::{OtherGenerations, ReportedGenerations};
+use super::schedule::{self, Attempts, Compatibility, Role, Step, compatibility, layers_of};
+use super::session::{MarkerName, WriterSession};
 use super::{TICK, Writer};
-use crate::format::History;
+use crate::format::Generation;
 
 pub(super) struct Uploader {
     writer: Arc<Writer>,
     claimant: Claimant,
-    turn: Option<Turn>,
-    pub(super) upkeep: Upkeep,
+    session: Option<WriterSession>,
+    pub(super) maintenance: Maintenance,
     attempts: Attempts,
     marker_name: MarkerName,
-    others: Others,
-    /// The history beside which `others` has watched.
-    watched: Option<History>,
-    /// The history of the last mark that had a saved position.
-    saved_history: Option<History>,
+    other_generations: OtherGenerations,
+    /// This cluster's generation at the time when `other_generations` was last reset.
+    monitored_generation: Option<Generation>,
+    /// The generation of the last mark that had a saved position.
+    saved_generation: Option<Generation>,
 }
 
 impl Uploader {
     pub(super) fn new(writer: Arc<Writer>) -> Uploader {
         Uploader {
             claimant: Claimant::new(writer.clone()),
-            upkeep: Upkeep::new(writer.clone()),
+            maintenance: Maintenance::new(writer.clone()),
             writer,
-            turn: None,
+            session: None,
             attempts: Attempts::default(),
             marker_name: MarkerName::new(),
-            others: Others::default(),
-            watched: None,
-            saved_history: None,
+            other_generations: OtherGenerations::default(),
+            monitored_generation: None,
+            saved_generation: None,
         }
     }
 
@@ -51,8 +51,8 @@ impl Uploader {
             thread::sleep(TICK);
         }
         let flushed = self.flush();
-        self.writer.end_flush(flushed);
-        self.upkeep.join();
+        self.writer.finish_flush(flushed);
+        self.maintenance.join();
     }
 
     pub(super) fn flush(&mut self) -> Result<()> {
@@ -62,119 +62,139 @@ impl Uploader {
     pub(super) fn tick(&mut self) {
         let writer = self.writer.clone();
         let mark = writer.source.mark().unwrap_or_default();
-        let history = History(mark.history);
-        if !writer.is_writer() || self.turn.as_ref().is_some_and(|it| it.history != history) {
-            self.turn = None;
-            self.upkeep.abandon();
+        let generation = Generation(mark.history);
+        if !writer.is_writer()
+            || self.session.as_ref().is_some_and(|it| it.generation != generation)
+        {
+            self.session = None;
+            self.maintenance.abandon();
         }
-        let own = writer.is_writer().then_some(history);
-        if std::mem::replace(&mut self.watched, own) != own {
-            self.others = Others::default();
-            writer.state().others = Reported::default();
+        let own = writer.is_writer().then_some(generation);
+        if std::mem::replace(&mut self.monitored_generation, own) != own {
+            self.other_generations = OtherGenerations::default();
+            writer.state().others = ReportedGenerations::default();
         }
-        if let Some(turn) = &mut self.turn {
-            self.upkeep.update(turn);
+        if let Some(session) = &mut self.session {
+            self.maintenance.update(session);
         }
-        // A member looks at a history as soon as that has files.
-        if mark.saved.is_some() && self.saved_history.replace(history) != Some(history) {
-            self.attempts.last = self.attempts.last.filter(|_| self.turn.is_some());
+        // Probe a new generation as soon as it has files.
+        if mark.saved.is_some() && self.saved_generation.replace(generation) != Some(generation) {
+            self.attempts.last_attempt_at =
+                self.attempts.last_attempt_at.filter(|_| self.session.is_some());
         }
         let now = writer.source.monotonic();
-        let state = self.state();
-        let step = schedule::next(writer.options, state, now, || self.would_leave_gap());
-        self.take(step, history);
-        if state.role == Role::Reserve && state.lag < writer.options.period() {
-            let is_refused = accord(writer.source.mark(), &writer.encoding) == Accord::Refuse;
-            writer.state().errors.upload.take_if(|_| !is_refused);
+        let state = self.schedule_input();
+        let step = schedule::next_step(writer.options, state, now, || self.would_leave_gap());
+        self.execute(step, generation);
+        if state.role == Role::Standby && state.lag < writer.options.upload_interval() {
+            let is_rejected =
+                compatibility(writer.source.mark(), &writer.encoding) == Compatibility::Reject;
+            writer.state().errors.upload.take_if(|_| !is_rejected);
         }
-        // Also after a failure, because a full destination needs the deletions.
-        if let Some(turn) = self.turn.as_ref().filter(|turn| !turn.end.snapshots.is_empty()) {
-            self.upkeep.start(turn);
-            if self.watched == Some(turn.history) {
-                self.others.check(&writer, turn.history, &turn.end);
+        // Run maintenance even after a failure, because a full destination needs the deletions.
+        if let Some(session) =
+            self.session.as_ref().filter(|session| !session.end_marker.snapshots.is_empty())
+        {
+            self.maintenance.start(session);
+            if self.monitored_generation == Some(session.generation) {
+                self.other_generations.check(&writer, session.generation, &session.end_marker);
             }
         }
     }
 
-    fn state(&self) -> schedule::State {
+    fn schedule_input(&self) -> schedule::ScheduleInput {
         let writer = &self.writer;
         let mark = writer.source.mark();
-        let lag = writer.observe();
-        let role = match (&self.turn, accord(mark, &writer.encoding)) {
-            (Some(turn), _) => Role::Writer { has_news: turn.has_news(mark.unwrap_or_default()) },
-            (None, Accord::Replace) => Role::Starter,
-            (None, Accord::First) if writer.source.is_leader() => Role::Starter,
-            (None, _) if writer.is_writer() => Role::Starter,
-            (None, _) => Role::Reserve,
+        let lag = writer.observe_lag();
+        let role = match (&self.session, compatibility(mark, &writer.encoding)) {
+            (Some(session), _) => Role::Writer {
+                has_pending_changes: session.has_pending_changes(mark.unwrap_or_default()),
+            },
+            (None, Compatibility::Replace) => Role::StartingWriter,
+            (None, Compatibility::NoGeneration) if writer.source.is_leader() => {
+                Role::StartingWriter
+            }
+            (None, _) if writer.is_writer() => Role::StartingWriter,
+            (None, _) => Role::Standby,
         };
         // Until a broken backup has its snapshot, nothing is saved and the lag only grows.
-        let age = match &self.turn {
-            Some(turn) if turn.is_broken => self.since_last_attempt(),
+        let age = match &self.session {
+            Some(session) if session.is_broken => self.since_last_attempt(),
             _ => lag.age,
         };
-        schedule::State { role, lag: age, silence: lag.silence, attempts: self.attempts }
+        schedule::ScheduleInput {
+            role,
+            lag: age,
+            since_last_mark: lag.since_last_mark,
+            attempts: self.attempts,
+        }
     }
 
     fn since_last_attempt(&self) -> Duration {
-        self.writer.source.monotonic().saturating_sub(self.attempts.last.unwrap_or_default())
+        self.writer
+            .source
+            .monotonic()
+            .saturating_sub(self.attempts.last_attempt_at.unwrap_or_default())
     }
 
     fn would_leave_gap(&self) -> bool {
         let writer = &self.writer;
         let mark = writer.source.mark();
-        let end = match &self.turn {
-            Some(turn) => turn.end.snapshots.first().map(|_| turn.end.position.index),
+        let end = match &self.session {
+            Some(session) => {
+                session.end_marker.snapshots.first().map(|_| session.end_marker.position.index)
+            }
             None => mark.and_then(|mark| mark.saved).map(|saved| saved.index),
         };
-        accord(mark, &writer.encoding) == Accord::Continue
+        compatibility(mark, &writer.encoding) == Compatibility::Continue
             && writer.source.has_peers()
             && end.is_some_and(|index| writer.lacks_log_after(index))
     }
 
-    fn take(&mut self, step: Step, history: History) {
+    fn execute(&mut self, step: Step, generation: Generation) {
         let writer = self.writer.clone();
         let now = writer.source.monotonic();
         let former = writer.source.mark();
-        let since = self.attempts.gives_way_since.take();
+        let since = self.attempts.yielding_since.take();
         let result = match step {
             Step::Wait => return,
-            Step::KeepGivingWay => {
-                self.attempts.gives_way_since = since;
+            Step::KeepYielding => {
+                self.attempts.yielding_since = since;
                 return;
             }
-            Step::Look => self.look(history),
-            Step::GiveWay => {
-                // The mark is no longer renewed.
-                writer.state().progressed = None;
-                let looked = self.claimant.look(history);
-                self.attempts.gives_way_since = since.or(Some(now)).filter(|_| looked.is_ok());
-                looked
+            Step::Probe => self.probe(generation),
+            Step::YieldToPeers => {
+                // Stop renewing the mark, so that a peer can claim the backup.
+                writer.state().progressed_at = None;
+                let probed = self.claimant.probe(generation);
+                self.attempts.yielding_since = since.or(Some(now)).filter(|_| probed.is_ok());
+                probed
             }
             Step::Upload => {
-                writer.state().progressed = Some(now);
+                writer.state().progressed_at = Some(now);
                 self.upload()
             }
         };
         let now = writer.source.monotonic();
-        self.attempts.last = Some(now);
-        let error = result.err().map(|error| writer.failed(&error));
+        self.attempts.last_attempt_at = Some(now);
+        let error = result.err().map(|error| writer.record_failure(&error));
         if error.is_some() {
             let delays_others =
                 writer.source.has_peers() && writer.is_writer() && writer.source.mark() != former;
-            let pause = schedule::pause_after_failure(writer.options, delays_others);
+            let pause = schedule::retry_delay(writer.options, delays_others);
             self.attempts.not_before = self.attempts.not_before.max(now + pause);
         }
         writer.state().errors.upload = error;
     }
 
-    /// What a member in reserve does now and then.
-    fn look(&mut self, history: History) -> Result<()> {
+    /// A standby member's periodic check of its encoding flags and the destination.
+    fn probe(&mut self, generation: Generation) -> Result<()> {
         let Some(mark) = self.writer.source.mark() else { return Ok(()) };
-        if accord(Some(mark), &self.writer.encoding) == Accord::Refuse {
-            return Err(self.claimant.refusal(history, layers_of(mark)));
+        if compatibility(Some(mark), &self.writer.encoding) == Compatibility::Reject {
+            return Err(self.claimant.encoding_mismatch(generation, layers_of(mark)));
         }
-        if mark.saved.is_some() && !self.claimant.knows(history) {
-            return self.claimant.look(history);
+        if mark.saved.is_some() && !self.claimant.has_seen(generation) {
+            return self.claimant.probe(generation);
         }
         Ok(())
     }
@@ -186,41 +206,43 @@ impl Uploader {
         if writer.source.position().is_none() {
             drop(writer.source.snapshot()?);
         }
-        // This precedes all requests, because the lag must show the loss even if they fail.
+        // Report the loss before any request, because the lag must show it even if the requests
+        // fail.
         let is_saved = writer.source.mark().is_some_and(|mark| mark.saved.is_some());
-        if is_saved && self.turn.as_ref().is_some_and(|turn| turn.is_broken) {
-            writer.renew(|mark| BackupMark { saved: None, ..mark });
+        if is_saved && self.session.as_ref().is_some_and(|session| session.is_broken) {
+            writer.renew_mark(|mark| BackupMark { saved: None, ..mark });
         }
-        if let Some(turn) = &self.turn
-            && !turn.is_undisturbed(&writer)?
+        if let Some(session) = &self.session
+            && !session.is_destination_unchanged(&writer)?
         {
-            if turn.has_stored() {
-                self.upkeep.abandon();
+            if session.has_stored() {
+                self.maintenance.abandon();
             }
-            self.turn = None;
+            self.session = None;
         }
-        if self.turn.is_none() {
-            self.turn = self.claimant.claim()?;
+        if self.session.is_none() {
+            self.session = self.claimant.claim()?;
         }
-        let Some(turn) = &mut self.turn else { return Ok(()) };
-        if turn.end.snapshots.is_empty() {
-            self.claimant.look(turn.history)?;
-            writer.destination.create(&turn.history.to_string())?;
-            self.claimant.note_earlier(turn)?;
+        let Some(session) = &mut self.session else { return Ok(()) };
+        if session.end_marker.snapshots.is_empty() {
+            self.claimant.probe(session.generation)?;
+            writer.destination.create(&session.generation.to_string())?;
+            self.claimant.link_earlier_generations(session)?;
         }
-        if turn.needs_snapshot(&writer) {
+        if session.needs_snapshot(&writer) {
             let began = writer.source.monotonic();
-            turn.put_snapshot(&writer).inspect_err(|_| {
-                self.attempts.not_before = backoff(&writer, writer.source.monotonic() - began);
+            session.put_snapshot(&writer).inspect_err(|_| {
+                self.attempts.not_before =
+                    backoff_deadline(&writer, writer.source.monotonic() - began);
             })?;
         } else {
-            turn.put_log(&writer)?;
+            session.put_log(&writer)?;
         }
-        let history = turn.history;
-        let is_first = !turn.has_stored();
-        turn.store(&writer, &mut self.marker_name)?;
+        let generation = session.generation;
+        let is_first = !session.has_stored();
+        session.store(&writer, &mut self.marker_name)?;
         if is_first {
-            self.claimant.look(history)?;
+            self.claimant.probe(generation)?;
         }
         Ok(())
     }

@@ -1,20 +1,24 @@
-//! Decides whether requests name the bucket in the host name or in the path.
+//! Chooses between virtual-hosted-style requests (bucket in the host name) and path-style requests.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
-const VARIABLE: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true";
-/// Parts of the errors of providers that refuse a bucket in the path, in lower case.
-const REFUSALS: [&str; 6] =
+const HOSTED_STYLE_SETTING: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true";
+/// Lowercase substrings of the errors from providers that reject path-style requests.
+const PATH_STYLE_REJECTIONS: [&str; 6] =
     ["virtual", "pathstyle", "path style", "path-style", "domainforbidden", "invalidpathaccess"];
 
 /// The endpoint for a profile with `addressing_style = virtual`; `None` if the bucket must stay in
-/// the path. That also keeps a server reachable whose users had the setting when Coracle ignored
-/// it.
-pub(super) fn with_bucket(endpoint: &str, bucket: &str) -> Option<String> {
-    with_bucket_if(endpoint, bucket, |name| (name, 0).to_socket_addrs().is_ok())
+/// the path. The fallback also keeps servers reachable for users who had this setting while Coracle
+/// still ignored it.
+pub(super) fn virtual_hosted_endpoint(endpoint: &str, bucket: &str) -> Option<String> {
+    virtual_hosted_endpoint_with(endpoint, bucket, |name| (name, 0).to_socket_addrs().is_ok())
 }
 
-fn with_bucket_if(endpoint: &str, bucket: &str, resolves: impl Fn(&str) -> bool) -> Option<String> {
+fn virtual_hosted_endpoint_with(
+    endpoint: &str,
+    bucket: &str,
+    resolves: impl Fn(&str) -> bool,
+) -> Option<String> {
     let (scheme, rest) = endpoint.trim_end_matches('/').split_once("://")?;
     let host = rest.split([':', '/']).next()?;
     let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
@@ -27,7 +31,7 @@ fn with_bucket_if(endpoint: &str, bucket: &str, resolves: impl Fn(&str) -> bool)
     (!is_address && fits && is_reachable()).then(|| format!("{scheme}://{bucket}.{rest}"))
 }
 
-/// What to change after the server at `endpoint` has answered with `error`.
+/// Returns advice on the addressing style after the server at `endpoint` responded with `error`.
 pub(super) fn advice(error: &str, endpoint: &str, bucket: &str, is_hosted: bool) -> Option<String> {
     let (scheme, rest) = endpoint.split_once("://")?;
     let has_bucket = rest.starts_with(&format!("{bucket}."));
@@ -35,11 +39,11 @@ pub(super) fn advice(error: &str, endpoint: &str, bucket: &str, is_hosted: bool)
     let wanted = if has_bucket { rest.to_owned() } else { format!("{bucket}.{rest}") };
     let is_needed = match is_hosted {
         true => !has_bucket,
-        false => has_bucket || REFUSALS.iter().any(|words| error.contains(words)),
+        false => has_bucket || PATH_STYLE_REJECTIONS.iter().any(|words| error.contains(words)),
     };
     is_needed.then(|| {
         format!(
-            "to name the bucket in the host, set both {VARIABLE} and \
+            "to name the bucket in the host, set both {HOSTED_STYLE_SETTING} and \
              AWS_ENDPOINT_URL={scheme}://{wanted}"
         )
     })
@@ -60,12 +64,15 @@ mod tests {
             ("http://[::1]:9", "b", None),
             ("http://minio:9", "b", None),
         ] {
-            assert_eq!(with_bucket_if(endpoint, bucket, resolves).as_deref(), expected);
+            assert_eq!(
+                virtual_hosted_endpoint_with(endpoint, bucket, resolves).as_deref(),
+                expected
+            );
         }
     }
 
     #[test]
-    fn each_half_of_the_setting_leads_to_the_other() {
+    fn incomplete_virtual_hosted_settings_get_advice() {
         for (error, endpoint, is_hosted, is_advised) in [
             ("SecondLevelDomainForbidden: no", "https://s3.test", false, true),
             ("NoSuchBucket", "https://s3.test", true, true),

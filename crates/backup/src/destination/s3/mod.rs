@@ -24,20 +24,21 @@ use object_store::{
 use tokio::runtime::{Builder, Runtime};
 
 use self::settings::Settings;
-use super::{Destination, Outage, Pieces, Reader};
+use super::{Chunks, Destination, Outage, Reader};
 
 /// The size of the parts of a large file. S3 allows 10,000 parts, so a file may have 167 GB.
 const PART_BYTES: usize = 16 << 20;
-/// The limit for a request. An upload gets one more second for each `SLOWEST_BYTES`.
-const PATIENCE: Duration = Duration::from_secs(30);
-const SLOWEST_BYTES: usize = 50_000;
-/// The files with credentials and certificates are read again after so long.
-const SETTINGS_LIFE: Duration = Duration::from_secs(1);
-/// The library asks here for the role of the instance if it has found no other credentials.
+/// The timeout of a request. An upload gets one more second per `MIN_BYTES_PER_SECOND` bytes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_BYTES_PER_SECOND: usize = 50_000;
+/// The credential and certificate files are reloaded after this long.
+const SETTINGS_TTL: Duration = Duration::from_secs(1);
+/// The instance metadata path at which `object_store` requests the instance role if it finds no
+/// other credentials.
 const METADATA_PATH: &str = "/latest/api/token";
 
-/// It runs on the threads that wait for a request. It is never dropped, because that is not allowed
-/// within another runtime.
+/// The runtime for S3 requests, driven by the threads that block on them. It is never dropped,
+/// because that is not allowed within another runtime.
 static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build());
 
@@ -46,8 +47,9 @@ pub(super) struct S3 {
     prefix: String,
     /// The client, and when its settings were last read.
     client: Mutex<Option<(Arc<Client>, Instant)>>,
-    /// A bucket with Object Lock refuses uploads without a checksum, and some other servers refuse
-    /// those with one. So it is sent only after a server has asked for it.
+    /// Whether uploads carry a checksum. A bucket with Object Lock rejects uploads without one, and
+    /// some other servers reject uploads with one, so it is sent only after a server has required
+    /// it.
     needs_checksums: AtomicBool,
 }
 
@@ -63,7 +65,8 @@ struct Client {
 }
 
 impl S3 {
-    /// Reads no settings yet: a mistake in them fails the requests, not the start of a member.
+    /// Creates the destination without reading settings, so that a misconfiguration fails requests
+    /// rather than the member's startup.
     pub(super) fn new(bucket: &str, prefix: &str) -> Result<S3> {
         Path::parse(prefix)?;
         Ok(S3 {
@@ -84,18 +87,18 @@ impl S3 {
         let sends_checksums = self.needs_checksums.load(Ordering::Relaxed);
         let had_keys = cached.as_ref().is_some_and(|(client, _)| client.settings.has_keys());
         let former = cached.clone().filter(|(it, _)| it.sends_checksums == sends_checksums);
-        if let Some((client, _)) = former.as_ref().filter(|(_, at)| at.elapsed() < SETTINGS_LIFE) {
+        if let Some((client, _)) = former.as_ref().filter(|(_, at)| at.elapsed() < SETTINGS_TTL) {
             return Ok(client.clone());
         }
-        let settings = Settings::read(settings::variables()).with_context(|| self.to_string())?;
-        // The library would go on with the role of the instance.
+        let settings = Settings::read(settings::env_vars()).with_context(|| self.to_string())?;
+        // Otherwise `object_store` would fall back to the instance role.
         ensure!(settings.has_keys() || !had_keys, "{self}: the profile no longer has keys");
         let former = former.map(|(client, _)| client).filter(|client| client.settings == settings);
         // A name that did not resolve is looked up again.
         let hosted_endpoint =
             former.as_ref().and_then(|it| it.hosted_endpoint.clone()).or_else(|| {
-                let endpoint = settings.endpoint().filter(|_| settings.adds_bucket())?;
-                addressing::with_bucket(&endpoint, &self.bucket)
+                let endpoint = settings.endpoint().filter(|_| settings.adds_bucket_to_host())?;
+                addressing::virtual_hosted_endpoint(&endpoint, &self.bucket)
             });
         let client = match former.filter(|client| client.hosted_endpoint == hosted_endpoint) {
             Some(client) => client,
@@ -125,11 +128,15 @@ impl S3 {
     ) -> Result<AmazonS3> {
         let mut builder = (settings.builder()?)
             .with_bucket_name(&self.bucket)
-            // Not every server has the request for several files, and files are deleted singly.
+            // Not every server supports bulk deletes, and files are deleted one at a time anyway.
             .with_disable_bulk_delete(true)
-            // This limit covers a whole download; `run` limits each piece instead.
+            // This timeout covers a whole download; `run` applies one to each chunk instead.
             .with_config(Key::Client(ClientConfigKey::Timeout), "24h")
-            .with_retry(RetryConfig { max_retries: 3, retry_timeout: PATIENCE, ..<_>::default() });
+            .with_retry(RetryConfig {
+                max_retries: 3,
+                retry_timeout: REQUEST_TIMEOUT,
+                ..<_>::default()
+            });
         if sends_checksums {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
@@ -140,8 +147,8 @@ impl S3 {
         Ok(builder.build()?)
     }
 
-    /// Uploads `first`, and all further parts if it is a full one.
-    fn upload(&self, key: &Path, first: PutPayload, parts: &mut Parts<'_>) -> Result<()> {
+    /// Uploads `first`, followed by the remaining parts if `first` is a full part.
+    fn upload(&self, key: &Path, first: PutPayload, parts: &mut PartSplitter<'_>) -> Result<()> {
         let client = self.client()?;
         if first.content_length() < PART_BYTES {
             return client.run(first.content_length(), client.store.put(key, first)).map(drop);
@@ -151,7 +158,7 @@ impl S3 {
             let mut sent = Vec::new();
             let mut part = first;
             while part.content_length() > 0 {
-                // An upload may last longer than its first credentials.
+                // An upload may outlast the credentials that it started with.
                 let client = self.client()?;
                 let request = client.store.put_part(key, &id, sent.len(), part);
                 sent.push(client.run(PART_BYTES, request)?);
@@ -166,15 +173,15 @@ impl S3 {
 }
 
 impl Client {
-    /// Waits for a request that sends `bytes`.
+    /// Blocks on a request, with a timeout that allows for sending `bytes`.
     fn run<T>(
         &self,
         bytes: usize,
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
-        let limit = PATIENCE + Duration::from_secs((bytes / SLOWEST_BYTES) as u64);
+        let limit = REQUEST_TIMEOUT + Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64);
         match RUNTIME.as_ref()?.block_on(async { tokio::time::timeout(limit, request).await }) {
-            Ok(result) => result.map_err(|error| self.explain(&error.into())),
+            Ok(result) => result.map_err(|error| self.classify_error(&error.into())),
             Err(_) => {
                 let text = format!("{} did not respond within {limit:?}", self.address);
                 Err(Outage { text, has_connected: true }.into())
@@ -182,20 +189,20 @@ impl Client {
         }
     }
 
-    /// Makes an [`Outage`] of an error that may pass.
-    fn explain(&self, error: &anyhow::Error) -> anyhow::Error {
+    /// Redacts `error` and adds advice. A transient error becomes an [`Outage`].
+    fn classify_error(&self, error: &anyhow::Error) -> anyhow::Error {
         let text = format!("{}: {}", self.address, describe(error, &self.settings.secrets()));
         if text.contains("invalid peer certificate") {
             return anyhow!("{text}; set AWS_CA_BUNDLE to a file with the server's CA certificate");
         }
-        // The library shows the status of a response only in its text.
+        // `object_store` exposes the HTTP status only in the error message.
         let shown = error.to_string();
-        let passing = ["status code: 5", "status code: 408", "status code: 429"];
+        let transient = ["status code: 5", "status code: 408", "status code: 429"];
         let codes = ["<Code>RequestTimeout<", "<Code>ExpiredToken<"];
         let has_connected = match error.chain().find_map(|it| it.downcast_ref::<HttpError>()) {
             Some(http) if http.kind() == HttpErrorKind::InvalidRequest => return anyhow!(text),
             Some(http) => http.kind() != HttpErrorKind::Connect,
-            None if passing.iter().chain(&codes).any(|it| shown.contains(it)) => true,
+            None if transient.iter().chain(&codes).any(|it| shown.contains(it)) => true,
             None => return anyhow!(self.with_addressing_advice(text)),
         };
         let has_connected = has_connected && !shown.contains(METADATA_PATH);
@@ -205,16 +212,16 @@ impl Client {
     fn with_addressing_advice(&self, text: String) -> String {
         let endpoint = self.settings.endpoint().filter(|_| self.hosted_endpoint.is_none());
         let is_hosted = self.settings.endpoint_has_bucket();
-        let answer = text.strip_prefix(&self.address).unwrap_or(&text);
-        match endpoint.and_then(|it| addressing::advice(answer, &it, &self.bucket, is_hosted)) {
+        let response = text.strip_prefix(&self.address).unwrap_or(&text);
+        match endpoint.and_then(|it| addressing::advice(response, &it, &self.bucket, is_hosted)) {
             Some(advice) => format!("{text}; {advice}"),
             None => text,
         }
     }
 }
 
-/// The error without credentials. A server may repeat the whole signed request in its response, and
-/// the query of a request for temporary credentials contains a token.
+/// Formats the error without credentials. A server may echo the whole signed request in its
+/// response, and the query string of a request for temporary credentials contains a token.
 fn describe(error: &anyhow::Error, secrets: &[String]) -> String {
     let (text, cause) = (error.to_string(), error.root_cause().to_string());
     let element = |name| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
@@ -237,15 +244,15 @@ impl fmt::Display for S3 {
 }
 
 impl Destination for S3 {
-    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
+    fn list(&self, dir: &str) -> Result<Vec<(String, u64)>> {
         let client = self.client()?;
-        let key = self.key(folder)?;
+        let key = self.key(dir)?;
         let name = |path: &Path| path.filename().unwrap_or_default().to_owned();
-        if folder.is_empty() {
+        if dir.is_empty() {
             let listed = client.run(0, client.store.list_with_delimiter(Some(&key)))?;
             return Ok(listed.common_prefixes.iter().map(|path| (name(path), 0)).collect());
         }
-        // These folders have only files, but so many that each page needs its own time limit.
+        // These directories contain only files, but so many that each page needs its own timeout.
         let mut listed = client.store.list(Some(&key));
         let mut files = Vec::new();
         while let Some(file) = client.run(0, listed.try_next())? {
@@ -254,17 +261,17 @@ impl Destination for S3 {
         Ok(files)
     }
 
-    fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
+    fn put(&self, name: &str, chunks: Chunks<'_>) -> Result<()> {
         let key = self.key(name)?;
-        let mut parts = Parts { pieces, rest: Bytes::new(), taken: 0 };
+        let mut parts = PartSplitter { chunks, rest: Bytes::new(), taken: 0 };
         let first = parts.next()?;
         let had_checksum = self.needs_checksums.load(Ordering::Relaxed);
-        let asks_for_checksum = |error: &anyhow::Error| {
+        let requires_checksum = |error: &anyhow::Error| {
             let text = error.to_string().replace(&self.to_string(), "").to_ascii_lowercase();
             ["checksum", "md5", "object lock"].iter().any(|word| text.contains(word))
         };
         match self.upload(&key, first.clone(), &mut parts) {
-            Err(error) if !had_checksum && parts.taken == 1 && asks_for_checksum(&error) => {
+            Err(error) if !had_checksum && parts.taken == 1 && requires_checksum(&error) => {
                 self.needs_checksums.store(true, Ordering::Relaxed);
                 self.upload(&key, first, &mut parts)
             }
@@ -276,19 +283,20 @@ impl Destination for S3 {
         let client = self.client()?;
         let options =
             GetOptions::new().with_range((offset > 0).then_some(GetRange::Offset(offset)));
-        let file = client.run(0, found(client.store.get_opts(&self.key(name)?, options)))?;
-        let download = |pieces| Download { client, pieces, piece: Bytes::new() };
+        let file =
+            client.run(0, ignore_not_found(client.store.get_opts(&self.key(name)?, options)))?;
+        let download = |chunks| Download { client, chunks, chunk: Bytes::new() };
         Ok(file.map(|file| Box::new(download(file.into_stream().fuse().boxed())) as _))
     }
 
     fn remove(&self, name: &str) -> Result<()> {
         let client = self.client()?;
-        let removed = client.run(0, found(client.store.delete(&self.key(name)?)));
+        let removed = client.run(0, ignore_not_found(client.store.delete(&self.key(name)?)));
         removed.map(drop).with_context(|| format!("cannot delete {name}"))
     }
 }
 
-async fn found<T>(
+async fn ignore_not_found<T>(
     request: impl Future<Output = object_store::Result<T>>,
 ) -> object_store::Result<Option<T>> {
     match request.await {
@@ -297,23 +305,24 @@ async fn found<T>(
     }
 }
 
-/// Cuts a file into parts.
-struct Parts<'a> {
-    pieces: Pieces<'a>,
+/// Splits a file into parts for a multipart upload.
+struct PartSplitter<'a> {
+    chunks: Chunks<'a>,
     rest: Bytes,
     taken: usize,
 }
 
-impl Parts<'_> {
-    /// All parts but the last have exactly [`PART_BYTES`], which some servers require.
+impl PartSplitter<'_> {
+    /// Returns the next part. All but the last have exactly [`PART_BYTES`], which some servers
+    /// require.
     fn next(&mut self) -> Result<PutPayload> {
         self.taken += 1;
         let mut part = Vec::new();
         let mut room = PART_BYTES;
         while room > 0 {
             if self.rest.is_empty() {
-                let Some(piece) = self.pieces.next() else { break };
-                self.rest = piece?;
+                let Some(chunk) = self.chunks.next() else { break };
+                self.rest = chunk?;
                 continue;
             }
             let taken = self.rest.split_to(room.min(self.rest.len()));
@@ -326,23 +335,24 @@ impl Parts<'_> {
 
 struct Download {
     client: Arc<Client>,
-    pieces: BoxStream<'static, object_store::Result<Bytes>>,
-    piece: Bytes,
+    chunks: BoxStream<'static, object_store::Result<Bytes>>,
+    chunk: Bytes,
 }
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            // The download has begun, so a new request for its rest tells whether the error lasts.
+        while self.chunk.is_empty() {
+            // Treat any error during a download as transient: the retry will show whether it
+            // persists.
             let broken = |error: anyhow::Error| {
                 io::Error::other(Outage { text: error.to_string(), has_connected: true })
             };
-            match self.client.run(0, self.pieces.try_next()).map_err(broken)? {
-                Some(piece) => self.piece = piece,
+            match self.client.run(0, self.chunks.try_next()).map_err(broken)? {
+                Some(chunk) => self.chunk = chunk,
                 None => return Ok(0),
             }
         }
-        (&mut self.piece).reader().read(buffer)
+        (&mut self.chunk).reader().read(buffer)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finds the address, the credentials and the certificate authorities for S3.
+//! Resolves the endpoint, credentials and CA certificates for S3.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,20 +8,20 @@ use anyhow::{Context, Result, bail, ensure};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::{Certificate, ClientOptions};
 
-/// The settings of a profile that are no part of its identity, and their variables.
-const GENERAL: [(&str, &str); 4] = [
+/// The profile settings other than credentials, each with its environment variable.
+const GENERAL_SETTINGS: [(&str, &str); 4] = [
     ("region", "AWS_REGION"),
     ("endpoint_url", "AWS_ENDPOINT_URL"),
     ("ca_bundle", CA_BUNDLE),
     ("addressing_style", ADDRESSING_STYLE),
 ];
-const KEYS: [(&str, &str); 3] = [
+const CREDENTIAL_SETTINGS: [(&str, &str); 3] = [
     ("aws_access_key_id", KEY_ID),
     ("aws_secret_access_key", "AWS_SECRET_ACCESS_KEY"),
     ("aws_session_token", "AWS_SESSION_TOKEN"),
 ];
-/// With one of these, a profile has an identity that the library cannot assume.
-const UNSUPPORTED: [&str; 6] = [
+/// Profile settings that select an identity which `object_store` cannot assume.
+const UNSUPPORTED_SETTINGS: [&str; 6] = [
     "role_arn",
     "sso_session",
     "sso_start_url",
@@ -33,26 +33,27 @@ const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const ADDRESSING_STYLE: &str = "AWS_S3_ADDRESSING_STYLE";
 const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
-/// With only the first of these variables, the library would use the role of the instance.
-const PAIRS: [(&str, &str); 2] = [
+/// Variables that must be set together. With only the first, `object_store` would use the instance
+/// role.
+const PAIRED_VARIABLES: [(&str, &str); 2] = [
     (WEB_IDENTITY, "AWS_ROLE_ARN"),
     ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
 ];
 
-/// Names and values, of variables or of a profile.
-pub(super) type Values = BTreeMap<String, String>;
+/// A map of environment variables or profile settings to their values.
+pub(super) type SettingMap = BTreeMap<String, String>;
 
-/// All that a client depends on. Other programs renew the files from which it is read.
+/// The configuration of an S3 client. Other programs may rotate the files that it is read from.
 #[derive(PartialEq, Eq)]
 pub(super) struct Settings {
-    /// The variables, and the profile's settings under the names of variables.
-    values: Values,
+    /// The environment variables, plus the profile's settings under their variable names.
+    values: SettingMap,
     /// The content of the file in `AWS_CA_BUNDLE`.
-    authorities: Option<Vec<u8>>,
+    ca_bundle: Option<Vec<u8>>,
 }
 
-/// The variables that are set, with `HOME`.
-pub(super) fn variables() -> Values {
+/// The non-empty `AWS_*` environment variables, plus `HOME`.
+pub(super) fn env_vars() -> SettingMap {
     let all = env::vars_os().filter_map(|(name, value)| {
         let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
         // A value that comes from a file often ends with a line break. A secret may end in a space.
@@ -65,13 +66,14 @@ pub(super) fn variables() -> Values {
 }
 
 impl Settings {
-    /// Adds the files of AWS's tools, which the library does not read. `values` take precedence.
-    pub(super) fn read(mut values: Values) -> Result<Settings> {
+    /// Merges `values` with the AWS config and credentials files, which `object_store` does not
+    /// read. `values` take precedence.
+    pub(super) fn read(mut values: SettingMap) -> Result<Settings> {
         let has_identity = values.contains_key(KEY_ID) || values.contains_key(WEB_IDENTITY);
         let profile = profile(&values, has_identity)?;
-        let keys = if has_identity { &[][..] } else { &KEYS };
-        for (name, variable) in GENERAL.iter().chain(keys) {
-            // The library knows several variables for some settings.
+        let keys = if has_identity { &[][..] } else { &CREDENTIAL_SETTINGS };
+        for (name, variable) in GENERAL_SETTINGS.iter().chain(keys) {
+            // `object_store` accepts several variables for some settings.
             let set = name.parse().ok().and_then(|key| builder(&values).get_config_value(&key));
             if let Some(value) = profile.get(*name).filter(|_| set.is_none()) {
                 values.entry((*variable).to_owned()).or_insert_with(|| value.clone());
@@ -79,14 +81,14 @@ impl Settings {
         }
         let has = |name: &str| values.contains_key(name);
         if !has(KEY_ID) && !has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
-            let first = PAIRS.iter().find(|(first, _)| has(first));
+            let first = PAIRED_VARIABLES.iter().find(|(first, _)| has(first));
             if let Some((first, second)) = first.filter(|(_, second)| !has(second)) {
                 bail!("{first} is set, but not {second}");
             }
         }
         let read = |path| fs::read(path).with_context(|| format!("cannot read {CA_BUNDLE} {path}"));
-        let authorities = values.get(CA_BUNDLE).map(read).transpose()?;
-        Ok(Settings { values, authorities })
+        let ca_bundle = values.get(CA_BUNDLE).map(read).transpose()?;
+        Ok(Settings { values, ca_bundle })
     }
 
     pub(super) fn has_keys(&self) -> bool {
@@ -99,13 +101,14 @@ impl Settings {
         keys.iter().filter_map(|key| builder.get_config_value(key)).collect()
     }
 
-    /// `None` for AWS itself.
+    /// The custom endpoint, or `None` for AWS itself.
     pub(super) fn endpoint(&self) -> Option<String> {
         let builder = builder(&self.values);
         [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key))
     }
 
-    /// Whether the library's own variable says that the endpoint has the bucket in its host name.
+    /// Whether `AWS_VIRTUAL_HOSTED_STYLE_REQUEST` says that the endpoint's host name already
+    /// includes the bucket.
     pub(super) fn endpoint_has_bucket(&self) -> bool {
         let value = builder(&self.values).get_config_value(&Key::VirtualHostedStyleRequest);
         let is_on = |value: String| {
@@ -115,15 +118,17 @@ impl Settings {
     }
 
     /// Whether the bucket is to be added to the endpoint's host name.
-    pub(super) fn adds_bucket(&self) -> bool {
+    pub(super) fn adds_bucket_to_host(&self) -> bool {
         let style = self.values.get(ADDRESSING_STYLE);
         style.is_some_and(|style| style.eq_ignore_ascii_case("virtual"))
             && !self.values.contains_key("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")
     }
 
     pub(super) fn builder(&self) -> Result<AmazonS3Builder> {
-        let mut builder =
-            configure(AmazonS3Builder::new().with_client_options(self.trust()?), &self.values);
+        let mut builder = configure(
+            AmazonS3Builder::new().with_client_options(self.tls_options()?),
+            &self.values,
+        );
         if let Some(endpoint) = self.endpoint() {
             let is_plain = endpoint.starts_with("http://");
             ensure!(
@@ -132,7 +137,7 @@ impl Settings {
             );
             builder = builder.with_allow_http(is_plain);
         }
-        // The library panics if it cannot put them into a header.
+        // `object_store` panics on values that are invalid in an HTTP header.
         let region = builder.get_config_value(&Key::Region);
         ensure!(
             !self.secrets().iter().chain(&region).any(|text| text.contains(char::is_control)),
@@ -141,9 +146,9 @@ impl Settings {
         Ok(builder)
     }
 
-    /// Trusts the authorities of `AWS_CA_BUNDLE`, or else the machine's, or else Mozilla's.
-    fn trust(&self) -> Result<ClientOptions> {
-        let authorities = match &self.authorities {
+    /// Trusts the CAs in `AWS_CA_BUNDLE`, falling back to the system's and then to Mozilla's.
+    fn tls_options(&self) -> Result<ClientOptions> {
+        let ca_bundle = match &self.ca_bundle {
             Some(pem) => Certificate::from_pem_bundle(&coracle_api::text::decode(pem))
                 .ok()
                 .filter(|all| !all.is_empty())
@@ -155,24 +160,25 @@ impl Settings {
             None => return Ok(ClientOptions::new()),
         };
         let options = ClientOptions::new().with_no_system_certificates(true);
-        Ok(authorities.into_iter().fold(options, ClientOptions::with_root_certificate))
+        Ok(ca_bundle.into_iter().fold(options, ClientOptions::with_root_certificate))
     }
 }
 
-fn builder(values: &Values) -> AmazonS3Builder {
+fn builder(values: &SettingMap) -> AmazonS3Builder {
     configure(AmazonS3Builder::new(), values)
 }
 
-fn configure(builder: AmazonS3Builder, values: &Values) -> AmazonS3Builder {
+fn configure(builder: AmazonS3Builder, values: &SettingMap) -> AmazonS3Builder {
     values.iter().fold(builder, |builder, (name, value)| match name.to_ascii_lowercase().parse() {
         Ok(key) => builder.with_config(key, value),
         Err(_) => builder,
     })
 }
 
-/// The settings of the chosen profile. Unless the variables name an identity, it fails if that of
-/// the profile cannot be used, because the library would then try the role of the instance.
-fn profile(values: &Values, has_identity: bool) -> Result<Values> {
+/// Reads the settings of the selected profile. Unless the environment supplies credentials, fails
+/// if the profile's credentials are unusable, because `object_store` would then fall back to the
+/// instance role.
+fn profile(values: &SettingMap, has_identity: bool) -> Result<SettingMap> {
     let name = values.get("AWS_PROFILE").map_or("default", String::as_str);
     let mut profile = None;
     for (variable, usual) in
@@ -186,7 +192,7 @@ fn profile(values: &Values, has_identity: bool) -> Result<Values> {
         };
         match fs::read(&path) {
             Ok(bytes) => read_section(&bytes, name, &mut profile),
-            // A service may have no access to its home folder.
+            // A service may have no access to its home directory.
             Err(_) if has_identity || (!needs_keys && !path.exists()) => {}
             Err(error) => bail!("cannot read {}: {error}", path.display()),
         }
@@ -195,8 +201,8 @@ fn profile(values: &Values, has_identity: bool) -> Result<Values> {
         return Ok(profile.unwrap_or_default());
     }
     let missing = || format!("the files in ~/.aws have no profile {name:?}; check AWS_PROFILE");
-    let profile = profile.or((name == "default").then(Values::new)).with_context(missing)?;
-    if let Some(setting) = UNSUPPORTED.iter().find(|it| profile.contains_key(**it)) {
+    let profile = profile.or((name == "default").then(SettingMap::new)).with_context(missing)?;
+    if let Some(setting) = UNSUPPORTED_SETTINGS.iter().find(|it| profile.contains_key(**it)) {
         bail!(
             "the profile {name:?} has {setting}, which Coracle does not support; use a profile \
              with keys, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
@@ -205,8 +211,9 @@ fn profile(values: &Values, has_identity: bool) -> Result<Values> {
     Ok(profile)
 }
 
-/// Adds the settings in the section `wanted` of an INI file to `profile`, which keeps its own.
-fn read_section(bytes: &[u8], wanted: &str, profile: &mut Option<Values>) {
+/// Adds the settings in section `wanted` of an INI file to `profile`, without overwriting existing
+/// ones.
+fn read_section(bytes: &[u8], wanted: &str, profile: &mut Option<SettingMap>) {
     let mut is_chosen = false;
     for line in String::from_utf8_lossy(&coracle_api::text::decode(bytes)).lines() {
         if let Some((section, _)) = line.trim().strip_prefix('[').and_then(|it| it.split_once(']'))

@@ -1,4 +1,5 @@
-//! Members whose real writers run in virtual time. Raft is a list of commands that all can append.
+//! A test cluster that runs real backup writers in virtual time. Raft is mocked by a list of
+//! commands that every member can append to.
 
 use std::ops::Range;
 use std::sync::{Arc, MutexGuard};
@@ -9,16 +10,18 @@ use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::coraclepb::{BackupMark, Command};
-use coracle_core::snapshot::Piece;
+use coracle_core::snapshot::ExportStep;
 use coracle_core::sync::Mutex;
 use prost::Message;
 use tempfile::TempDir;
 
 use crate::destination::Destination;
 use crate::encoding::EncodingFlags;
-use crate::format::{End, Hash, Position};
+use crate::format::{EndMarker, KvHash, Position};
 use crate::writer::uploader::Uploader;
-use crate::writer::{Counts, Export, Options, OtherRetention, Source, TICK, Watch, Writer};
+use crate::writer::{
+    BackupCounters, BackupSource, Export, LagWatchState, Options, PeerRetention, TICK, Writer,
+};
 
 pub(super) const OPTIONS: Options = Options {
     max_lag: Duration::from_secs(10),
@@ -28,75 +31,78 @@ pub(super) const OPTIONS: Options = Options {
 
 /// What a member has applied.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Applied {
+pub(super) struct AppliedState {
     pub(super) position: Position,
     pub(super) mark: Option<BackupMark>,
 }
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Machine {
-    /// The state of a member that is cut off from the others.
-    pub(super) stale: Option<Applied>,
-    /// The member's log lacks the entries up to this one.
+    /// The frozen state of an isolated member; `None` while it is connected.
+    pub(super) stale: Option<AppliedState>,
+    /// The member's log is purged up to this index.
     pub(super) purged: u64,
     pub(super) clock_ahead: Duration,
     pub(super) has_diverged: bool,
-    /// What the member tells the others; `None` while it is down.
-    pub(super) retention: Option<OtherRetention>,
+    /// The retention that the member reports to its peers; `None` while it is down.
+    pub(super) retention: Option<PeerRetention>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Shared {
+pub(super) struct SharedState {
     pub(super) now: Duration,
-    pub(super) applied: Applied,
-    /// The entry with the index 1 is the first.
+    pub(super) applied: AppliedState,
+    /// The encoded commands, starting at log index 1.
     log: Vec<Bytes>,
     pub(super) machines: Vec<Machine>,
-    /// Added to the IDs of commands, so that another cluster has other ones.
-    pub(super) salt: u64,
-    /// Added to the revisions, as by a restore.
-    pub(super) raised: i64,
-    /// As after an upgrade from a release without backups, until the next command.
+    /// Added to command IDs, so that different clusters have different IDs.
+    pub(super) command_id_offset: u64,
+    /// Added to revisions, to simulate the revision bump of a restore.
+    pub(super) revision_offset: i64,
+    /// Simulates an upgrade from a release without backups: there is no position until the next
+    /// command.
     pub(super) lacks_position: bool,
 }
 
-impl Shared {
+impl SharedState {
     pub(super) fn write(&mut self) {
         self.lacks_position = false;
         let index = self.log.len() as u64 + 1;
         let request = Some(Request::Put(Default::default()));
         self.log.push(
-            Command { id: index + self.salt, request, ..Command::default() }.encode_to_vec().into(),
+            Command { id: index + self.command_id_offset, request, ..Command::default() }
+                .encode_to_vec()
+                .into(),
         );
         let unix_millis = self.now.as_millis() as u64 + 1;
         self.applied.position = Position {
             index,
-            command: index + self.salt,
-            revision: index as i64 + self.raised,
+            command: index + self.command_id_offset,
+            revision: index as i64 + self.revision_offset,
             unix_millis,
         };
     }
 }
 
-struct Node {
-    shared: Arc<Mutex<Shared>>,
+struct MockNode {
+    shared: Arc<Mutex<SharedState>>,
     number: usize,
 }
 
-impl Node {
-    fn applied(&self) -> Applied {
+impl MockNode {
+    fn applied(&self) -> AppliedState {
         let shared = self.shared.lock();
         shared.machines[self.number].stale.unwrap_or(shared.applied)
     }
 
-    fn connected(&self) -> Result<MutexGuard<'_, Shared>> {
+    fn connected(&self) -> Result<MutexGuard<'_, SharedState>> {
         let shared = self.shared.lock();
         ensure!(shared.machines[self.number].stale.is_none(), "no leader");
         Ok(shared)
     }
 }
 
-impl Source for Node {
+impl BackupSource for MockNode {
     fn member_id(&self) -> u64 {
         self.number as u64 + 1
     }
@@ -117,13 +123,13 @@ impl Source for Node {
         self.shared.lock().now
     }
 
-    /// Unlike a real node, it trusts every jump at once.
+    /// Unlike a real node, the mock trusts every clock jump immediately.
     fn trusted_time(&self) -> Option<u64> {
         let shared = self.shared.lock();
         Some((shared.now + shared.machines[self.number].clock_ahead).as_millis() as u64)
     }
 
-    fn lag_by_times(&self) -> Duration {
+    fn lag_from_revision_times(&self) -> Duration {
         Duration::ZERO
     }
 
@@ -160,46 +166,47 @@ impl Source for Node {
             shared.write();
         }
         let position = shared.applied.position;
-        let content = Piece::Bytes { bytes: "a secret".into(), remaining: 0 };
-        let mut pieces = [content, Piece::Checksum("sum".into())].into_iter();
-        Ok((position, Box::new(move || Ok(pieces.next().unwrap()))))
+        let content = ExportStep::Bytes { bytes: "a secret".into(), remaining: 0 };
+        let mut chunks = [content, ExportStep::Checksum("sum".into())].into_iter();
+        Ok((position, Box::new(move || Ok(chunks.next().unwrap()))))
     }
 
-    fn hash(&self, revision: i64) -> Result<Hash> {
-        Ok(Hash { value: 0, revision, compact_revision: 0 })
+    fn hash(&self, revision: i64) -> Result<KvHash> {
+        Ok(KvHash { value: 0, revision, compact_revision: 0 })
     }
 
-    fn retentions(&self) -> Vec<OtherRetention> {
+    fn peer_retentions(&self) -> Vec<PeerRetention> {
         let machines = self.shared.lock().machines.clone();
-        let is_cut_off = machines[self.number].stale.is_some();
+        let is_isolated = machines[self.number].stale.is_some();
         let others = machines.iter().enumerate().filter(|(number, _)| *number != self.number);
-        let told = others.map(|(_, it)| it.retention.filter(|_| it.stale.is_none() && !is_cut_off));
-        told.map(|told| told.unwrap_or(OtherRetention::Silent)).collect()
+        let reported =
+            others.map(|(_, it)| it.retention.filter(|_| it.stale.is_none() && !is_isolated));
+        reported.map(|reported| reported.unwrap_or(PeerRetention::Unreachable)).collect()
     }
 
-    fn describe(&self, _: &mut End) {}
+    fn fill_end_marker(&self, _: &mut EndMarker) {}
 
-    fn record(&self, _: String) {}
+    fn record_in_journal(&self, _: String) {}
 }
 
 struct Process {
     writer: Arc<Writer>,
     uploader: Uploader,
-    watch: Watch,
+    watch: LagWatchState,
 }
 
 pub(super) struct Member {
-    /// These three take effect at the next start.
+    /// Changes to the destination, options and encoding take effect at the next start.
     pub(super) destination: Arc<dyn Destination>,
     pub(super) options: Options,
     pub(super) encoding: EncodingFlags,
     pub(super) is_paused: bool,
     process: Option<Process>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 pub(super) struct Cluster {
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<SharedState>>,
     pub(super) members: Vec<Member>,
 }
 
@@ -207,12 +214,12 @@ impl Cluster {
     /// Starts one member for each destination, and writes until the backup has begun.
     pub(super) fn new(destinations: Vec<Arc<dyn Destination>>, options: Options) -> Cluster {
         let machines = vec![Machine::default(); destinations.len()];
-        Cluster::from(Shared { machines, ..Shared::default() }, destinations, options)
+        Cluster::from(SharedState { machines, ..SharedState::default() }, destinations, options)
     }
 
     /// As [`Cluster::new`], with the state of a copied or restored cluster.
     pub(super) fn from(
-        mut shared: Shared,
+        mut shared: SharedState,
         destinations: Vec<Arc<dyn Destination>>,
         options: Options,
     ) -> Cluster {
@@ -223,7 +230,7 @@ impl Cluster {
             encoding: EncodingFlags::default(),
             is_paused: false,
             process: None,
-            folder: TempDir::new().unwrap(),
+            dir: TempDir::new().unwrap(),
         };
         let members = Vec::from_iter(destinations.into_iter().map(member));
         let mut cluster = Cluster { shared: Arc::new(Mutex::new(shared)), members };
@@ -232,22 +239,21 @@ impl Cluster {
         cluster
     }
 
-    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+    pub(super) fn shared(&self) -> MutexGuard<'_, SharedState> {
         self.shared.lock()
     }
 
     /// Starts a member, or kills it and starts it again.
     pub(super) fn start(&mut self, number: usize) {
-        let source = Box::new(Node { shared: self.shared.clone(), number });
-        let Member { destination, options, encoding, folder, process, .. } =
-            &mut self.members[number];
-        let retention = OtherRetention::Millis(options.retention_millis());
+        let source = Box::new(MockNode { shared: self.shared.clone(), number });
+        let Member { destination, options, encoding, dir, process, .. } = &mut self.members[number];
+        let retention = PeerRetention::Millis(options.retention_millis());
         self.shared.lock().machines[number].retention = Some(retention);
-        let folder = Arc::new(coracle_native::directory::Directory::open(folder.path()).unwrap());
+        let dir = Arc::new(coracle_native::directory::Directory::open(dir.path()).unwrap());
         let writer =
-            Arc::new(Writer::new(source, destination.clone(), *options, encoding.clone(), folder));
+            Arc::new(Writer::new(source, destination.clone(), *options, encoding.clone(), dir));
         let uploader = Uploader::new(writer.clone());
-        *process = Some(Process { writer, uploader, watch: Watch::default() });
+        *process = Some(Process { writer, uploader, watch: LagWatchState::default() });
     }
 
     pub(super) fn kill(&mut self, number: usize) {
@@ -255,7 +261,8 @@ impl Cluster {
         self.shared().machines[number].retention = None;
     }
 
-    /// Stops a member cleanly, which can no longer propose. Returns the result of its last upload.
+    /// Stops a member gracefully; it can no longer propose while stopping. Returns the result of
+    /// its final flush.
     pub(super) fn stop(&mut self, number: usize) -> Result<()> {
         let applied = self.shared().applied;
         self.shared().machines[number].stale.get_or_insert(applied);
@@ -274,11 +281,11 @@ impl Cluster {
         self.mark().member as usize - 1
     }
 
-    pub(super) fn status(&self, number: usize) -> (Backup, Counts) {
+    pub(super) fn status(&self, number: usize) -> (Backup, BackupCounters) {
         self.members[number].process.as_ref().unwrap().writer.status()
     }
 
-    /// Lets `seconds` pass, with one write in each.
+    /// Advances virtual time by `seconds`, with one write per second.
     pub(super) fn write_for(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.shared().write();
@@ -292,10 +299,10 @@ impl Cluster {
             let running = self.members.iter_mut().filter(|member| !member.is_paused);
             for process in running.filter_map(|member| member.process.as_mut()) {
                 process.uploader.tick();
-                while process.uploader.upkeep.is_working() {
+                while process.uploader.maintenance.is_working() {
                     std::thread::yield_now();
                 }
-                process.writer.watch(&mut process.watch);
+                process.writer.check_lag(&mut process.watch);
             }
         }
     }

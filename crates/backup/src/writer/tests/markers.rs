@@ -1,13 +1,13 @@
-//! The names of the end marker, in a bucket that keeps a version of each upload.
+//! Tests the rotation of end marker names in a versioned bucket.
 
 use super::*;
 
-fn markers(link: &Memory) -> usize {
+fn markers(link: &MemoryDestination) -> usize {
     link.files.lock().keys().filter(|name| name.contains("/end/")).count()
 }
 
-fn most_versions(link: &Memory) -> usize {
-    link.versions.lock().values().copied().max().unwrap()
+fn most_versions(link: &MemoryDestination) -> usize {
+    link.write_counts.lock().values().copied().max().unwrap()
 }
 
 #[test]
@@ -17,27 +17,27 @@ fn hours_of_uploads_give_no_object_more_than_100_versions() {
     let options = Options { snapshot_interval: hour, retention: hour, ..OPTIONS };
     let (mut cluster, links) = start(1, options);
     cluster.write_for(hours * 3_600);
-    assert_eq!(complete(&mut cluster, &links[0]), 0);
-    assert!(links[0].versions.lock().len() as u64 > hours * 700);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
+    assert!(links[0].write_counts.lock().len() as u64 > hours * 700);
     assert!(most_versions(&links[0]) <= 100);
     assert_eq!(markers(&links[0]), 1);
 }
 
 #[test]
-fn the_name_stays_while_deletions_fail_and_changes_again_afterwards() {
+fn marker_name_rotation_pauses_while_deletions_fail() {
     let (mut cluster, links) = start(1, OPTIONS);
     links[0].set_fault(Some(Fault::NoDeletions));
     cluster.write_for(1_000);
     assert_eq!((markers(&links[0]), error_of(&cluster, 0)), (2, String::new()));
     links[0].set_fault(None);
-    links[0].versions.lock().clear();
+    links[0].write_counts.lock().clear();
     cluster.write_for(1_000);
     assert!(most_versions(&links[0]) <= 100);
-    assert_eq!((markers(&links[0]), complete(&mut cluster, &links[0])), (1, 0));
+    assert_eq!((markers(&links[0]), settle_and_count_gaps(&mut cluster, &links[0])), (1, 0));
 }
 
 #[test]
-fn members_that_take_turns_change_their_names_too() {
+fn alternating_writers_also_rotate_their_marker_names() {
     let (mut cluster, links) = start(2, OPTIONS);
     for _ in 0..60 {
         let writer = cluster.writer();
@@ -46,5 +46,5 @@ fn members_that_take_turns_change_their_names_too() {
         cluster.members[writer].is_paused = false;
     }
     assert!(links.iter().all(|link| most_versions(link) <= 100));
-    assert_eq!(complete(&mut cluster, &links[0]), 0);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
 }

@@ -1,4 +1,5 @@
-//! Tests who writes the backup and what it reports, in virtual time and with faults.
+//! Tests which member writes the backup and what it reports, in virtual time and with injected
+//! faults.
 
 mod cluster;
 #[cfg(feature = "encodings")]
@@ -21,42 +22,44 @@ use rand::{RngExt, SeedableRng};
 use self::cluster::{Cluster, OPTIONS};
 use super::Options;
 use crate::catalog::{Catalog, is_before};
-use crate::destination::memory::{Fault, Memory};
+use crate::destination::memory::{Fault, MemoryDestination};
 use crate::destination::{Address, Destination};
-use crate::format::History;
+use crate::format::Generation;
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 const SHORT_RETENTION: Options = Options { retention: Duration::from_secs(300), ..OPTIONS };
 
-/// Members that share one destination. Each has a connection of its own, which can fail.
-fn start(size: usize, options: Options) -> (Cluster, Vec<Memory>) {
-    let shared = Memory::default();
-    let links = Vec::from_iter((0..size).map(|_| shared.working()));
+/// Starts members that share one destination. Each has its own connection, which can fail
+/// independently.
+fn start(size: usize, options: Options) -> (Cluster, Vec<MemoryDestination>) {
+    let shared = MemoryDestination::default();
+    let links = Vec::from_iter((0..size).map(|_| shared.without_faults()));
     let destinations = links.iter().map(|link| Arc::new(link.clone()) as _).collect();
     (Cluster::new(destinations, options), links)
 }
 
 fn catalog(cluster: &Cluster, destination: &dyn Destination) -> Catalog {
-    Catalog::read(destination, History(cluster.mark().history)).unwrap()
+    Catalog::read(destination, Generation(cluster.mark().history)).unwrap()
 }
 
 /// Checks that the files reach at least as far as the members report.
-fn assert_honest(cluster: &Cluster, destination: &dyn Destination) {
-    let reach = catalog(cluster, destination).periods().last().map(|period| period.to.index);
+fn assert_reported_is_restorable(cluster: &Cluster, destination: &dyn Destination) {
+    let reach =
+        catalog(cluster, destination).restorable_spans().last().map(|period| period.to.index);
     let saved = cluster.mark().saved.map(|saved| saved.index);
     assert!(saved <= reach, "{saved:?} is reported, {reach:?} can be restored");
 }
 
 /// Lets the writer finish, and checks that all writes are backed up. Returns the number of gaps.
-fn complete(cluster: &mut Cluster, destination: &dyn Destination) -> usize {
+fn settle_and_count_gaps(cluster: &mut Cluster, destination: &dyn Destination) -> usize {
     cluster.idle_for(45);
     let catalog = catalog(cluster, destination);
     let last = cluster.shared().applied.position;
-    assert_eq!(catalog.periods().last().map(|period| period.to), Some(last));
+    assert_eq!(catalog.restorable_spans().last().map(|period| period.to), Some(last));
     assert_eq!(catalog.problems(), []);
     let (status, _) = cluster.status(cluster.writer());
     assert_eq!((status.lag_ms, status.error), (0, None));
-    catalog.periods().len() - 1
+    catalog.restorable_spans().len() - 1
 }
 
 fn error_of(cluster: &Cluster, member: usize) -> String {
@@ -66,24 +69,24 @@ fn error_of(cluster: &Cluster, member: usize) -> String {
 #[test]
 fn an_idle_cluster_without_a_position_is_backed_up() {
     let (mut cluster, _) = start(1, OPTIONS);
-    let destination = Memory::default();
+    let destination = MemoryDestination::default();
     cluster.members[0].destination = Arc::new(destination.clone());
     cluster.shared().applied.mark = None;
     cluster.shared().lacks_position = true;
     cluster.start(0);
-    assert_eq!(complete(&mut cluster, &destination), 0);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &destination), 0);
 }
 
 #[test]
 fn random_faults_leave_no_gap_and_no_false_report() {
     const FAULTS: [Fault; 5] =
-        [Fault::Down, Fault::Full, Fault::LosesAnswers, Fault::WriteOnce, Fault::NoDeletions];
+        [Fault::Down, Fault::Full, Fault::LosesResponses, Fault::WriteOnce, Fault::NoDeletions];
     let seeds = if std::env::var_os("CORACLE_LONG").is_some() { 400 } else { 12 };
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let (mut cluster, links) = start(3, SHORT_RETENTION);
-        let files = links[0].working();
+        let files = links[0].without_faults();
         for _ in 0..25 {
             let member = if random.random() { cluster.writer() } else { random.random_range(0..3) };
             let fault = Some(FAULTS[random.random_range(0..FAULTS.len())]);
@@ -103,7 +106,7 @@ fn random_faults_leave_no_gap_and_no_false_report() {
             }
             for _ in 0..random.random_range(1..6) {
                 cluster.write_for(random.random_range(0..8));
-                assert_honest(&cluster, &files);
+                assert_reported_is_restorable(&cluster, &files);
             }
         }
         for (member, link) in links.iter().enumerate() {
@@ -115,17 +118,17 @@ fn random_faults_leave_no_gap_and_no_false_report() {
         }
         cluster.write_for(45);
         assert!(cluster.status(cluster.writer()).0.lag_ms <= 10_000);
-        assert_eq!(catalog(&cluster, &files).periods().len(), 1);
+        assert_eq!(catalog(&cluster, &files).restorable_spans().len(), 1);
         assert_eq!(catalog(&cluster, &files).problems(), []);
-        assert_eq!(complete(&mut cluster, &files), 0);
-        assert_eq!(Catalog::all(&files).unwrap().len(), 1);
+        assert_eq!(settle_and_count_gaps(&mut cluster, &files), 0);
+        assert_eq!(Catalog::read_all_with_data(&files).unwrap().len(), 1);
         assert_eq!(cluster.status(cluster.writer()).0.loss, None);
     }
 }
 
 #[test]
 fn the_lag_stays_within_its_limit_whatever_stops_the_writer() {
-    let stops: [fn(&mut Cluster, &Memory); 5] = [
+    let stops: [fn(&mut Cluster, &MemoryDestination); 5] = [
         |cluster, _| cluster.kill(0),
         |cluster, _| cluster.members[0].is_paused = true,
         |cluster, _| {
@@ -142,17 +145,17 @@ fn the_lag_stays_within_its_limit_whatever_stops_the_writer() {
             cluster.write_for(1);
             assert!(cluster.status(2).0.lag_ms <= 10_000);
         }
-        assert_eq!(complete(&mut cluster, &links[1]), 0);
+        assert_eq!(settle_and_count_gaps(&mut cluster, &links[1]), 0);
     }
 }
 
 #[test]
-fn a_member_that_cannot_upload_its_first_snapshot_does_not_keep_the_backup() {
-    let full = Memory::default();
+fn a_member_that_cannot_upload_its_first_snapshot_loses_its_claim() {
+    let full = MemoryDestination::default();
     full.set_fault(Some(Fault::Full));
-    let working = full.working();
+    let working = full.without_faults();
     let mut cluster = Cluster::new(vec![Arc::new(full), Arc::new(working.clone())], OPTIONS);
-    complete(&mut cluster, &working);
+    settle_and_count_gaps(&mut cluster, &working);
 }
 
 #[test]
@@ -166,7 +169,7 @@ fn a_repaired_writer_lets_a_member_with_the_entries_continue() {
         cluster.start(0);
         cluster.write_for(outage);
         links.iter().for_each(|link| link.set_fault(None));
-        assert_eq!(complete(&mut cluster, &links[0]), 0);
+        assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
         assert_ne!(cluster.writer(), 0);
     }
 }
@@ -179,7 +182,7 @@ fn if_no_member_has_the_entries_the_backup_continues_after_a_gap() {
     let last = cluster.shared().applied.position.index;
     cluster.shared().machines.iter_mut().for_each(|machine| machine.purged = last);
     links.iter().for_each(|link| link.set_fault(None));
-    assert_eq!(complete(&mut cluster, &links[0]), 1);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 1);
 }
 
 #[test]
@@ -194,8 +197,9 @@ fn a_clock_that_is_a_year_ahead_deletes_no_snapshot_of_the_retention() {
     assert!(before[before.len() - 5..].iter().all(|it| after.contains(it)), "{after:?}");
 }
 
-/// One member with as many snapshots as the retention keeps, and one more that will soon expire.
-fn before_an_expiry() -> (Cluster, Memory) {
+/// Creates a single-member cluster with as many snapshots as the retention keeps, plus one that
+/// will soon expire.
+fn before_an_expiry() -> (Cluster, MemoryDestination) {
     let (mut cluster, mut links) = start(1, OPTIONS);
     let link = links.remove(0);
     while catalog(&cluster, &link).snapshots.len() < 7 {
@@ -210,7 +214,7 @@ fn before_an_expiry() -> (Cluster, Memory) {
 }
 
 #[test]
-fn no_file_is_deleted_while_only_the_marker_that_lists_it_is_refused() {
+fn no_file_is_deleted_while_the_marker_that_lists_it_cannot_be_replaced() {
     let (mut cluster, link) = before_an_expiry();
     let oldest = catalog(&cluster, &link).snapshots[0];
     link.set_fault(Some(Fault::WriteOnce));
@@ -219,7 +223,7 @@ fn no_file_is_deleted_while_only_the_marker_that_lists_it_is_refused() {
         assert_eq!(catalog(&cluster, &link).problems(), []);
     }
     link.set_fault(None);
-    assert_eq!(complete(&mut cluster, &link), 0);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &link), 0);
     assert!(catalog(&cluster, &link).snapshots[0] > oldest);
 }
 
@@ -237,13 +241,13 @@ fn the_next_writer_does_not_list_what_was_deleted_to_make_room() {
 
 #[test]
 fn the_next_writer_still_lists_lost_snapshots() {
-    /// The files with this suffix are lost, before the snapshot at this place.
+    /// A loss of the files with `suffix` that precede the snapshot at list position `before`.
     struct Loss {
         before: usize,
         suffix: &'static str,
         options: Options,
     }
-    // With these, more snapshots remain than the retention keeps, but none has expired.
+    // With these options, more snapshots remain than the retention keeps, but none has expired.
     let day = Duration::from_secs(24 * 3_600);
     let rare_snapshots = Options { retention: day, snapshot_interval: day, ..OPTIONS };
     for Loss { before, suffix, options } in [
@@ -266,7 +270,7 @@ fn the_next_writer_still_lists_lost_snapshots() {
 }
 
 #[test]
-fn keys_that_may_not_delete_fail_only_the_retention() {
+fn credentials_without_delete_permission_fail_only_the_retention() {
     for options in [OPTIONS, SHORT_RETENTION] {
         let (mut cluster, links) = start(1, options);
         links[0].set_fault(Some(Fault::NoDeletions));
@@ -283,15 +287,15 @@ fn keys_that_may_not_delete_fail_only_the_retention() {
 }
 
 #[test]
-fn a_destination_that_was_emptied_or_set_back_gets_the_writes_again() {
+fn an_emptied_or_rolled_back_destination_gets_the_writes_again() {
     for is_emptied in [false, true] {
         let (mut cluster, links) = start(1, OPTIONS);
         let earlier = links[0].files.lock().clone();
         cluster.write_for(20);
         *links[0].files.lock() = if is_emptied { Default::default() } else { earlier };
         cluster.write_for(5);
-        assert_honest(&cluster, &links[0]);
-        assert_eq!(complete(&mut cluster, &links[0]), 0);
+        assert_reported_is_restorable(&cluster, &links[0]);
+        assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
     }
 }
 
@@ -306,7 +310,7 @@ fn a_failing_server_that_lists_no_files_for_a_while_leaves_no_gap() {
     cluster.shared().machines[0].purged = released;
     *links[0].files.lock() = files;
     links[0].set_fault(None);
-    assert_eq!(complete(&mut cluster, &links[0]), 0);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
 }
 
 #[test]
@@ -320,7 +324,7 @@ fn a_lost_snapshot_counts_as_lag_until_it_is_replaced() {
     links[0].set_fault(None);
     cluster.idle_for(45);
     assert_eq!(cluster.status(0).0.lag_ms, 0);
-    assert_honest(&cluster, &links[0]);
+    assert_reported_is_restorable(&cluster, &links[0]);
 }
 
 /// `docs/backups.md` computes the price from these numbers.
@@ -334,7 +338,7 @@ fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
     };
     take();
     cluster.write_for(500);
-    // With one write a second, a log begins every 5 s. Other histories are listed every 32 s.
+    // At one write per second, a log starts every 5 s. Other generations are listed every 32 s.
     assert_eq!(take(), [200, 100 + 15, 100]);
     cluster.idle_for(100);
     take();
@@ -342,15 +346,15 @@ fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
     assert_eq!(take(), [0, 10 + 10, 10]);
 }
 
-/// What `coracle ctl backup end` replicates.
+/// Applies the backup mark that `coracle ctl backup end` replicates.
 fn end_backup(cluster: &Cluster) {
     let ended = cluster.shared().applied.mark.unwrap_or_default().ended(1);
     cluster.shared().applied.mark = Some(ended);
 }
 
-fn in_folder(path: &Path) -> (Cluster, Arc<dyn Destination>) {
-    let folder = || Address::Folder(path.to_owned()).open(&[]).unwrap();
-    (Cluster::new(vec![folder(), folder(), folder()], OPTIONS), folder())
+fn cluster_in_directory(path: &Path) -> (Cluster, Arc<dyn Destination>) {
+    let dir = || Address::Directory(path.to_owned()).open(&[]).unwrap();
+    (Cluster::new(vec![dir(), dir(), dir()], OPTIONS), dir())
 }
 
 #[test]
@@ -358,7 +362,7 @@ fn no_member_writes_beneath_an_absent_mount_even_after_a_restart() {
     for below in ["mount", "mount/backups"] {
         let home = tempfile::tempdir().unwrap();
         let [mount, away] = ["mount", "away"].map(|name| home.path().join(name));
-        let (mut cluster, folder) = in_folder(&home.path().join(below));
+        let (mut cluster, dir) = cluster_in_directory(&home.path().join(below));
         fs::rename(&mount, &away).and_then(|()| fs::create_dir(&mount)).unwrap();
         cluster.write_for(30);
         (0..3).for_each(|member| cluster.start(member));
@@ -369,17 +373,17 @@ fn no_member_writes_beneath_an_absent_mount_even_after_a_restart() {
         }
         // This fails unless the mount point is still empty.
         fs::rename(&away, &mount).unwrap();
-        assert_eq!(complete(&mut cluster, &*folder), 0);
+        assert_eq!(settle_and_count_gaps(&mut cluster, &*dir), 0);
     }
 }
 
 #[test]
-fn the_operator_gives_up_a_lost_folder_by_ending_the_backup() {
+fn the_operator_abandons_a_lost_directory_by_ending_the_backup() {
     let home = tempfile::tempdir().unwrap();
-    let (mut cluster, folder) = in_folder(&home.path().join("backups"));
+    let (mut cluster, dir) = cluster_in_directory(&home.path().join("backups"));
     fs::remove_dir_all(home.path().join("backups")).unwrap();
     cluster.write_for(10);
     assert!(error_of(&cluster, 0).contains("coracle ctl backup end"));
     end_backup(&cluster);
-    complete(&mut cluster, &*folder);
+    settle_and_count_gaps(&mut cluster, &*dir);
 }

@@ -1,12 +1,12 @@
-//! Members that differ in `--backup-retention`.
+//! Tests members that have different values of `--backup-retention`.
 
 use super::*;
-use crate::writer::OtherRetention;
+use crate::writer::PeerRetention;
 
-const DAY: Options = Options { retention: Duration::from_secs(86_400), ..OPTIONS };
+const DAY_RETENTION: Options = Options { retention: Duration::from_secs(86_400), ..OPTIONS };
 
 /// The writer, member 0, has a short retention, and member 2 has `other`.
-fn disagreeing(other: Options) -> (Cluster, Memory) {
+fn start_with_mixed_retentions(other: Options) -> (Cluster, MemoryDestination) {
     let (mut cluster, mut links) = start(3, SHORT_RETENTION);
     cluster.members[2].options = other;
     cluster.start(2);
@@ -15,18 +15,18 @@ fn disagreeing(other: Options) -> (Cluster, Memory) {
 }
 
 /// Writes for longer than the short retention. Returns whether the oldest snapshot stays.
-fn keeps_all(cluster: &mut Cluster, link: &Memory) -> bool {
+fn keeps_all(cluster: &mut Cluster, link: &MemoryDestination) -> bool {
     let oldest = catalog(cluster, link).snapshots[0];
     cluster.write_for(500);
-    assert_eq!(complete(cluster, link), 0);
+    assert_eq!(settle_and_count_gaps(cluster, link), 0);
     assert_eq!(cluster.status(cluster.writer()).0.loss, None);
     catalog(cluster, link).snapshots[0] == oldest
 }
 
 #[test]
-fn the_longest_retention_counts_until_all_members_have_a_shorter_one() {
-    for longer in [DAY, OPTIONS] {
-        let (mut cluster, link) = disagreeing(longer);
+fn the_longest_retention_wins_until_all_members_have_a_shorter_one() {
+    for longer in [DAY_RETENTION, OPTIONS] {
+        let (mut cluster, link) = start_with_mixed_retentions(longer);
         assert!(keeps_all(&mut cluster, &link));
         cluster.kill(2);
         cluster.start(0);
@@ -42,7 +42,7 @@ fn the_longest_retention_counts_until_all_members_have_a_shorter_one() {
 
 #[test]
 fn a_lost_marker_does_not_shorten_the_retention_of_a_member_that_is_down() {
-    let (mut cluster, link) = disagreeing(DAY);
+    let (mut cluster, link) = start_with_mixed_retentions(DAY_RETENTION);
     cluster.kill(2);
     let oldest = catalog(&cluster, &link).snapshots[0];
     link.files.lock().retain(|name, _| !name.contains("/end/"));
@@ -52,19 +52,19 @@ fn a_lost_marker_does_not_shorten_the_retention_of_a_member_that_is_down() {
 
 #[test]
 fn files_expire_while_a_member_is_down_or_has_no_destination() {
-    for told in [None, Some(OtherRetention::NoDestination)] {
-        let (mut cluster, link) = disagreeing(SHORT_RETENTION);
+    for reported in [None, Some(PeerRetention::NoDestination)] {
+        let (mut cluster, link) = start_with_mixed_retentions(SHORT_RETENTION);
         cluster.kill(2);
-        cluster.shared().machines[2].retention = told;
+        cluster.shared().machines[2].retention = reported;
         cluster.start(0);
         assert!(!keeps_all(&mut cluster, &link));
     }
 }
 
 #[test]
-fn nothing_expires_until_a_member_of_an_older_release_has_told_its_retention() {
-    let (mut cluster, link) = disagreeing(SHORT_RETENTION);
-    cluster.shared().machines[2].retention = Some(OtherRetention::Untold);
+fn nothing_expires_until_a_member_of_an_older_release_reports_its_retention() {
+    let (mut cluster, link) = start_with_mixed_retentions(SHORT_RETENTION);
+    cluster.shared().machines[2].retention = Some(PeerRetention::Unreported);
     assert!(keeps_all(&mut cluster, &link));
     cluster.kill(2);
     cluster.start(0);

@@ -1,12 +1,12 @@
-//! Members that stop cleanly, and upload their last commands without a claim.
+//! Tests members that stop gracefully and upload their last commands without a claim.
 
 use super::others::restored;
 use super::*;
 
-fn last_restorable(cluster: &Cluster, link: &Memory) -> u64 {
+fn last_restorable(cluster: &Cluster, link: &MemoryDestination) -> u64 {
     let catalog = catalog(cluster, link);
     assert_eq!(catalog.problems(), []);
-    catalog.periods().last().unwrap().to.index
+    catalog.restorable_spans().last().unwrap().to.index
 }
 
 #[test]
@@ -23,8 +23,8 @@ fn members_that_stop_in_any_order_leave_the_backup_complete() {
         assert_eq!(catalog(&cluster, &links[0]).snapshots, snapshots);
         (0..3).for_each(|member| cluster.start(member));
         cluster.write_for(5);
-        assert_eq!(complete(&mut cluster, &links[0]), 0);
-        assert_eq!(Catalog::all(&links[0]).unwrap().len(), 1);
+        assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
+        assert_eq!(Catalog::read_all_with_data(&links[0]).unwrap().len(), 1);
     }
 }
 
@@ -40,14 +40,14 @@ fn rolling_restarts_start_no_generation_and_leave_one_marker() {
         cluster.start(member);
     }
     cluster.write_for(5);
-    assert_eq!(complete(&mut cluster, &links[0]), 0);
-    assert_eq!(Catalog::all(&links[0]).unwrap().len(), 1);
+    assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
+    assert_eq!(Catalog::read_all_with_data(&links[0]).unwrap().len(), 1);
     assert_eq!(links[0].files.lock().keys().filter(|name| name.contains("/end/")).count(), 1);
 }
 
 #[test]
 fn a_member_that_must_not_upload_gives_the_reason() {
-    type Prepare = fn(&mut Cluster, &Memory);
+    type Prepare = fn(&mut Cluster, &MemoryDestination);
     let cases: [(&str, Prepare); 6] = [
         ("down", |_, link| link.set_fault(Some(Fault::Down))),
         ("no longer has them", |cluster, _| cluster.shared().machines[1].purged = u64::MAX),
@@ -82,11 +82,11 @@ fn a_former_writer_does_not_extend_a_generation_that_was_replaced() {
 #[test]
 fn the_writer_notices_the_last_upload_of_a_copy() {
     let (mut original, _) = start(2, OPTIONS);
-    let (history, shared) = (original.mark().history, original.shared().clone());
-    original.shared().salt = 1 << 40;
+    let (generation, shared) = (original.mark().history, original.shared().clone());
+    original.shared().command_id_offset = 1 << 40;
     original.shared().write();
     original.stop(1).unwrap();
     *original.shared() = shared;
     original.write_for(20);
-    assert_eq!(original.status(0).0.forked, Some(History(history).to_string()));
+    assert_eq!(original.status(0).0.forked, Some(Generation(generation).to_string()));
 }

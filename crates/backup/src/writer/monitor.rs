@@ -1,4 +1,4 @@
-//! Watches the cluster's backup on a member without `--backup-to`.
+//! Monitors the cluster's backup on a member without `--backup-to`.
 //!
 //! If all members lose that flag, nothing else would notice that the backup has stopped.
 
@@ -7,42 +7,43 @@ use std::time::Duration;
 use coracle_api::console::Backup;
 use coracle_core::sync::Mutex;
 
-use super::lag::Meter;
-use super::{Source, WARNING_PAUSE};
+use super::lag::LagMeter;
+use super::{BackupSource, WARNING_INTERVAL};
 
-/// The member does not know the others' `--backup-max-lag`. This is the limit of the usual alert.
+/// The lag limit, equal to the threshold of the usual alert. This member does not know its peers'
+/// `--backup-max-lag`.
 const MAX_LAG: Duration = Duration::from_secs(60);
 
-pub struct Onlooker {
-    source: Box<dyn Source>,
-    state: Mutex<State>,
+pub struct BackupMonitor {
+    source: Box<dyn BackupSource>,
+    state: Mutex<MonitorState>,
 }
 
 #[derive(Default)]
-struct State {
-    meter: Meter,
-    warned: Option<Duration>,
+struct MonitorState {
+    meter: LagMeter,
+    warned_at: Option<Duration>,
 }
 
-impl Onlooker {
-    pub fn new(source: Box<dyn Source>) -> Onlooker {
-        Onlooker { source, state: Mutex::default() }
+impl BackupMonitor {
+    pub fn new(source: Box<dyn BackupSource>) -> BackupMonitor {
+        BackupMonitor { source, state: Mutex::default() }
     }
 
-    /// `None` if the cluster has never had a backup, or its operator has ended it. The lag is as
-    /// exact as this is called often. It does not block.
+    /// Returns the backup's status without blocking, or `None` if the cluster has never had a
+    /// backup or its operator has ended it. The lag's resolution is the interval between calls.
     pub fn observe(&self) -> Option<Backup> {
         let mut state = self.state.lock();
         let Some(mark) = self.source.mark().filter(|mark| !mark.is_ended) else {
-            *state = State::default();
+            *state = MonitorState::default();
             return None;
         };
         let lag = state.meter.observe(&*self.source);
         let now = self.source.monotonic();
-        if (!self.source.has_peers() || lag.silence > MAX_LAG)
-            && state.warned.is_none_or(|at| now - at >= WARNING_PAUSE)
+        if (!self.source.has_peers() || lag.since_last_mark > MAX_LAG)
+            && state.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL)
         {
-            state.warned = Some(now);
+            state.warned_at = Some(now);
             tracing::warn!(
                 lag_seconds = lag.age.as_secs(),
                 "no member continues the backup, and this one has no --backup-to; add the flag, \

@@ -1,0 +1,84 @@
+//! Detects a missing mount by remembering, across restarts, where this member has seen its
+//! generation's files.
+//!
+//! While a network file system is unmounted, its path is missing or is an empty local directory. A
+//! backup that started over there would look healthy, and be hidden when the mount returns.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use coracle_native::directory::Directory;
+use serde::{Deserialize, Serialize};
+
+use crate::destination::{Destination, RootIdentity};
+use crate::format::Generation;
+
+const FILE_NAME: &str = "backup-place";
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct KnownLocation {
+    history: u64,
+    address: String,
+    root: RootIdentity,
+}
+
+pub(super) struct MountGuard {
+    /// The member's local directory, in which the location is persisted.
+    dir: Arc<Directory>,
+    location: Option<KnownLocation>,
+}
+
+impl MountGuard {
+    /// Loads the persisted location. If the file is missing or corrupt, the member behaves as if it
+    /// had never seen its destination.
+    pub(super) fn load(dir: Arc<Directory>) -> MountGuard {
+        let bytes = dir.read(FILE_NAME).unwrap_or_default();
+        MountGuard { dir, location: serde_json::from_slice(&bytes).ok() }
+    }
+
+    pub(super) fn has_seen(&self, destination: &dyn Destination, generation: Generation) -> bool {
+        let address = destination.to_string();
+        self.location.as_ref().is_some_and(|it| it.history == generation.0 && it.address == address)
+    }
+
+    /// Runs `find`, which reports whether the destination has files of `generation`. Fails if it
+    /// has none and is not the directory in which they were seen. If the files were deleted from
+    /// that same directory, or from a bucket, there is no mount to wait for.
+    pub(super) fn check(
+        &mut self,
+        destination: &dyn Destination,
+        generation: Generation,
+        find: impl FnOnce() -> Result<bool>,
+    ) -> Result<()> {
+        // A mount may come or go during `find`.
+        let root = destination.root();
+        let has_files = find()?;
+        let is_steady = root == destination.root();
+        if has_files && is_steady {
+            self.remember(KnownLocation {
+                history: generation.0,
+                address: destination.to_string(),
+                root,
+            });
+        }
+        let is_same = is_steady && self.location.as_ref().is_some_and(|it| it.root == root);
+        ensure!(
+            has_files || is_same || !self.has_seen(destination, generation),
+            "{destination} is no longer the directory that holds the generation {generation}; mount \
+             that again, or start a new generation with `coracle ctl backup end`"
+        );
+        Ok(())
+    }
+
+    fn remember(&mut self, location: KnownLocation) {
+        if self.location.as_ref() == Some(&location) {
+            return;
+        }
+        let save = || anyhow::Ok(self.dir.replace(FILE_NAME, &serde_json::to_vec(&location)?)?);
+        // Only warn: a member whose own disk is full needs its backup most.
+        if let Err(error) = save() {
+            tracing::warn!(error = format!("{error:#}"), "could not note the backup's place");
+        }
+        self.location = Some(location);
+    }
+}

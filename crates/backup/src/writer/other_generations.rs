@@ -1,0 +1,249 @@
+//! Monitors the other generations in the destination, and reports those that affect this cluster.
+//!
+//! After the loss of all disks, a cluster without `--start-from-backup` starts empty. Members that
+//! start on their former disks after a restore continue their own generation. A copy that is
+//! restored as a test claims to succeed the original. All these clusters look healthy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::Writer;
+use super::schedule::IDLE_INTERVALS;
+use crate::catalog::{EndMarkers, generations};
+use crate::destination::Outage;
+use crate::format::{EndMarker, Generation};
+use crate::succession::Relation;
+
+/// Maximum interval between checks while an orphan or rival generation is reported.
+const RECHECK_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// How many of the harmless generations each check rereads, round-robin. It is limited because
+/// checks delay uploads.
+const REREADS_PER_CHECK: usize = 4;
+
+/// The IDs of the reported generations; see [`Backup`](coracle_api::console::Backup).
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct ReportedGenerations {
+    pub(super) orphans: Vec<String>,
+    pub(super) rivals: Vec<String>,
+    pub(super) sharers: Vec<String>,
+    pub(super) forked: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// The generation has no data yet, and therefore no links to others.
+    Undecided,
+    Harmless,
+    /// Another cluster writes the generation, and does not claim to succeed this cluster.
+    SharesDestination,
+    /// This cluster started without the generation's data, and the generation has not grown since.
+    Orphan,
+    /// The generation has writes that this cluster lacks, or claims to succeed this cluster's
+    /// generation.
+    Rival,
+    /// Neither the generation nor this cluster's own has a link to the other. It is harmless only
+    /// while a third generation continues it.
+    Unclaimed {
+        is_idle: bool,
+    },
+}
+
+struct KnownGeneration {
+    verdict: Verdict,
+    read_at: Duration,
+    /// The generation's last log index at the first check of this writer session.
+    first_index: Option<u64>,
+    /// The IDs of the generations that this one continues.
+    continued: Vec<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct OtherGenerations {
+    next_check: Duration,
+    has_checked: bool,
+    /// What the checks have found, by generation ID.
+    known: BTreeMap<u64, KnownGeneration>,
+}
+
+impl OtherGenerations {
+    /// Updates the writer's status if a check is due. `other_marker` is the marker of this
+    /// cluster's `generation`.
+    pub(super) fn check(&mut self, writer: &Writer, generation: Generation, end: &EndMarker) {
+        let now = writer.source.monotonic();
+        if now < self.next_check {
+            return;
+        }
+        // Ignore errors: uploads already report a failing destination.
+        let found = self.read(writer, generation, end).ok();
+        let idle_pause = writer.options.upload_interval() * IDLE_INTERVALS;
+        let is_quiet =
+            found.as_ref().is_some_and(|it| it.orphans.is_empty() && it.rivals.is_empty());
+        self.next_check =
+            now + if is_quiet { idle_pause } else { idle_pause.min(RECHECK_INTERVAL_MAX) };
+        if let Some(found) = found {
+            let former = std::mem::replace(&mut writer.state().others, found.clone());
+            warn(writer, &found, &former);
+        }
+    }
+
+    fn read(
+        &mut self,
+        writer: &Writer,
+        own: Generation,
+        own_marker: &EndMarker,
+    ) -> Result<ReportedGenerations> {
+        let mut listed = generations(&*writer.destination)?;
+        listed.retain(|other| *other != own);
+        self.known.retain(|id, _| listed.contains(&Generation(*id)));
+        let harmless_since = |other: &Generation| {
+            self.known
+                .get(&other.0)
+                .filter(|it| {
+                    !matches!(it.verdict, Verdict::Undecided | Verdict::Orphan | Verdict::Rival)
+                })
+                .map(|it| it.read_at)
+        };
+        listed.sort_by_key(harmless_since);
+        listed.truncate(
+            listed.partition_point(|it| harmless_since(it).is_none()) + REREADS_PER_CHECK,
+        );
+        let is_continued = |id| {
+            own_marker
+                .earlier
+                .iter()
+                .any(|it| it.history == id && it.relation == Relation::Continued)
+        };
+        for other in listed {
+            let mut is_forked = false;
+            let end = match EndMarkers::read(&*writer.destination, other) {
+                Ok(mut markers) => {
+                    is_forked = markers.is_forked;
+                    Some(markers.intact.pop().filter(|end| end.position.index > 0))
+                }
+                Err(error) if error.is::<Outage>() => return Err(error),
+                // The generation may belong to another user, or be from a newer release.
+                Err(_) => None,
+            };
+            let index = end.as_ref().and_then(|end| Some(end.as_ref()?.position.index));
+            let first_index = match self.known.get(&other.0) {
+                Some(known) => known.first_index,
+                None => index.filter(|_| !self.has_checked),
+            };
+            let own_link = own_marker.earlier.iter().find(|link| link.history == other.0);
+            let is_unrelated = own_link.is_some_and(|link| link.relation == Relation::Unrelated);
+            let links = end.iter().flatten().flat_map(|end| &end.earlier);
+            let continued = links.filter(|link| link.relation != Relation::Unrelated);
+            let continued = continued.map(|link| link.history).collect();
+            let has_snapshots = || writer.destination.list(&format!("{other}/snapshot"));
+            let verdict = match end {
+                // A fork is reported separately, and only in the generation that follows it.
+                _ if is_forked && own_link.is_some() && !is_unrelated => Verdict::Harmless,
+                // A copy of this cluster started the generation after the two forked.
+                Some(Some(EndMarker { forked_from: Some(common), .. }))
+                    if is_continued(common) && !is_continued(other.0) =>
+                {
+                    Verdict::Rival
+                }
+                Some(Some(end)) => {
+                    let is_idle = first_index == Some(end.position.index);
+                    classify(
+                        writer,
+                        GenerationPair { own, own_marker, other, other_marker: &end },
+                        is_idle,
+                    )
+                }
+                None if is_unrelated => Verdict::Orphan,
+                Some(None) if is_unrelated && !has_snapshots()?.is_empty() => Verdict::Orphan,
+                Some(None) if own_link.is_none() => Verdict::Undecided,
+                _ => Verdict::Harmless,
+            };
+            let read_at = writer.source.monotonic();
+            self.known
+                .insert(other.0, KnownGeneration { verdict, read_at, first_index, continued });
+        }
+        self.has_checked = true;
+        Ok(self.report(own_marker))
+    }
+
+    fn report(&self, own_marker: &EndMarker) -> ReportedGenerations {
+        let is_continued = |id| self.known.values().any(|later| later.continued.contains(id));
+        let verdict_on = |id, known: &KnownGeneration| match known.verdict {
+            Verdict::Unclaimed { .. } if is_continued(id) => Verdict::Harmless,
+            Verdict::Unclaimed { is_idle: true } => Verdict::Orphan,
+            Verdict::Unclaimed { is_idle: false } => Verdict::SharesDestination,
+            verdict => verdict,
+        };
+        let with = |verdict| {
+            let found = self.known.iter().filter(|(id, known)| verdict_on(*id, known) == verdict);
+            found.map(|(id, _)| Generation(*id).to_string()).collect()
+        };
+        let forked = own_marker.forked_from.filter(|id| self.known.contains_key(id));
+        let forked = forked.map(|id| Generation(id).to_string());
+        ReportedGenerations {
+            orphans: with(Verdict::Orphan),
+            rivals: with(Verdict::Rival),
+            sharers: with(Verdict::SharesDestination),
+            forked,
+        }
+    }
+}
+
+/// This cluster's generation and another one, each with its end marker.
+struct GenerationPair<'a> {
+    own: Generation,
+    own_marker: &'a EndMarker,
+    other: Generation,
+    other_marker: &'a EndMarker,
+}
+
+/// Classifies the other generation. `is_idle` means that it existed when this writer session
+/// started, and has not grown since. A second cluster that is still writing merely shares the
+/// destination.
+fn classify(
+    writer: &Writer,
+    GenerationPair { own, own_marker, other, other_marker }: GenerationPair<'_>,
+    is_idle: bool,
+) -> Verdict {
+    let own_link = own_marker.earlier.iter().find(|link| link.history == other.0);
+    let other_link = other_marker.earlier.iter().find(|link| link.history == own.0);
+    let has_grown = own_link.is_none_or(|link| other_marker.position.index > link.index);
+    let is_rival = match (own_link.map(|it| it.relation), other_link.map(|it| it.relation)) {
+        (Some(Relation::Unrelated), _) if !has_grown => return Verdict::Orphan,
+        (Some(Relation::Unrelated), _) | (None, Some(Relation::Unrelated)) if is_idle => true,
+        (Some(Relation::Unrelated), _) | (None, Some(Relation::Unrelated)) => {
+            return Verdict::SharesDestination;
+        }
+        (Some(Relation::Restored), _) => has_grown,
+        // The former writer may have finished an upload after the link was recorded.
+        (Some(Relation::Continued), _) => has_grown && writer.is_foreign(other_marker.position),
+        // An isolated member does not know that its own cluster started that generation.
+        (None, Some(Relation::Continued)) => writer.renew_mark(|mark| mark),
+        (None, Some(Relation::Restored)) => true,
+        (None, None) => return Verdict::Unclaimed { is_idle },
+    };
+    if is_rival { Verdict::Rival } else { Verdict::Harmless }
+}
+
+fn warn(writer: &Writer, found: &ReportedGenerations, former: &ReportedGenerations) {
+    let destination = writer.destination.to_string();
+    if !found.orphans.is_empty() && found.orphans != former.orphans {
+        tracing::warn!(
+            histories = found.orphans.join(","),
+            destination,
+            remedy = "if this cluster should have that data, restore it with `coracle restore \
+                      --history`; otherwise move its directory away",
+            "the destination has an earlier backup, and this cluster has begun without its data"
+        );
+    }
+    if !found.rivals.is_empty() && found.rivals != former.rivals {
+        tracing::warn!(
+            histories = found.rivals.join(","),
+            destination,
+            remedy = "if this cluster should have those writes, restore them with `coracle \
+                      restore --history`; otherwise move that directory away",
+            "the backup has writes that this cluster lacks"
+        );
+    }
+}
