@@ -3,14 +3,15 @@
 /// The size of the pages that this crate writes. It is also etcd's on machines whose memory pages
 /// have 4 KiB.
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// The header of a page: id, flags, count, overflow.
+/// The size of a page header: id, flags, count, overflow.
 pub(crate) const PAGE_HEADER_BYTES: usize = 16;
-/// An element of a leaf or a branch, without its key and value.
+/// The size of a leaf or branch element, without its key and value.
 pub(crate) const ELEMENT_BYTES: usize = 16;
-/// The header in the value of a bucket's entry: root page and sequence. An inlined page follows it.
+/// The size of the header in the value of a bucket's entry: root page and sequence. An inlined page
+/// follows it.
 pub(crate) const BUCKET_HEADER_BYTES: usize = 16;
 /// A bucket is inlined if it consists of one leaf that is not larger than this.
-pub(crate) const LARGEST_INLINE_BYTES: usize = PAGE_BYTES / 4;
+pub(crate) const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
 
 /// Flags of pages.
 pub(crate) const BRANCH: u16 = 0x01;
@@ -25,7 +26,7 @@ const VERSION: u32 = 2;
 const NO_FREELIST: u64 = u64::MAX;
 /// The length of the meta's fields, including the checksum, which covers the fields before it.
 const META_BYTES: usize = 64;
-const CHECKSUM_AT: usize = 56;
+const CHECKSUM_OFFSET: usize = 56;
 
 /// The fields of a meta page that Coracle uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,19 +56,19 @@ impl Meta {
         meta[16..24].copy_from_slice(&self.root.to_le_bytes());
         meta[32..40].copy_from_slice(&NO_FREELIST.to_le_bytes());
         meta[40..48].copy_from_slice(&self.high_water.to_le_bytes());
-        meta[48..CHECKSUM_AT].copy_from_slice(&self.transaction.to_le_bytes());
-        let checksum = fnv1a(&meta[..CHECKSUM_AT]);
-        meta[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
+        meta[48..CHECKSUM_OFFSET].copy_from_slice(&self.transaction.to_le_bytes());
+        let checksum = fnv1a(&meta[..CHECKSUM_OFFSET]);
+        meta[CHECKSUM_OFFSET..].copy_from_slice(&checksum.to_le_bytes());
         page
     }
 
-    /// Reads a meta page; `None` if the page is not a meta page or is damaged.
+    /// Reads a meta page; `None` if the page is not a meta page or is corrupt.
     pub(crate) fn parse(page: &[u8]) -> Option<Meta> {
         let meta = page.get(PAGE_HEADER_BYTES..Meta::BYTES)?;
         let page_size = u32_at(meta, 8);
         let valid = u32_at(meta, 0) == MAGIC
             && u32_at(meta, 4) == VERSION
-            && u64_at(meta, CHECKSUM_AT) == fnv1a(&meta[..CHECKSUM_AT])
+            && u64_at(meta, CHECKSUM_OFFSET) == fnv1a(&meta[..CHECKSUM_OFFSET])
             && page_size.is_power_of_two()
             && (512..=1 << 16).contains(&page_size);
         valid.then(|| Meta {
@@ -94,17 +95,17 @@ pub(crate) fn page_header(
     header
 }
 
-/// The number at offset `at`; panics if it does not lie within `bytes`.
+/// The little-endian `u32` at offset `at`; panics if it does not lie within `bytes`.
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     bytes[at..at + 4].iter().rev().fold(0, |number, byte| number << 8 | u32::from(*byte))
 }
 
-/// The number at offset `at`; panics if it does not lie within `bytes`.
+/// The little-endian `u64` at offset `at`; panics if it does not lie within `bytes`.
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     bytes[at..at + 8].iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// The number at offset `at`; panics if it does not lie within `bytes`.
+/// The little-endian `u16` at offset `at`; panics if it does not lie within `bytes`.
 pub(crate) fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }

@@ -1,5 +1,5 @@
 //! Reads and writes bbolt's file format, as far as etcd uses it. The writer produces the file as a
-//! stream. The reader checks everything it reads, because the file may be damaged or malicious.
+//! stream. The reader checks everything it reads, because the file may be corrupt or malicious.
 //!
 //! etcd keeps its state in a [bbolt](https://github.com/etcd-io/bbolt) file, and an etcd snapshot
 //! is such a file. Coracle uses this crate to write its state as an etcd snapshot and to read one.
@@ -24,8 +24,8 @@
 //! value. Of the two meta pages, the valid one with the higher transaction number applies. etcd
 //! writes no freelist (its page number is all ones): every page that no tree reaches is free.
 //!
-//! The crate does not write into existing files, does not support buckets in buckets (etcd has
-//! none) and does not read freelists, whose content follows from the trees.
+//! The crate does not write into existing files, does not support nested buckets (etcd has none)
+//! and does not read freelists, whose content follows from the trees.
 
 #![forbid(unsafe_code)]
 
@@ -34,7 +34,7 @@ mod reader;
 mod tree;
 mod writer;
 
-pub use reader::{Bucket, Cursor, Database, Entry, ReadAt, ReadError, Seen};
+pub use reader::{Bucket, Cursor, Database, Entry, ReadAt, ReadError, VisitedPages};
 pub use writer::{Layout, WriteError, Writer};
 
 #[cfg(test)]

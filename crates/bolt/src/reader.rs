@@ -1,9 +1,9 @@
-//! Reads a file that may be truncated, damaged or malicious.
+//! Reads a file that may be truncated, corrupt or malicious.
 //!
-//! The reader checks each number from the file before it uses it: page numbers against the high
-//! water mark, lengths against the page, keys against their order. A walk visits no page twice, so
-//! that it ends wherever the pages point. It holds one page per level and goes no deeper than
-//! [`DEEPEST`] levels. Errors name the damaged page and its offset in the file.
+//! The reader validates each number from the file before using it: page numbers against the high
+//! water mark, lengths against the page, keys against their order. A traversal visits no page
+//! twice, so it terminates wherever the pages point. It holds one page per level and goes no deeper
+//! than [`DEPTH_MAX`] levels. Errors name the corrupt page and its offset in the file.
 
 use std::io;
 
@@ -14,20 +14,20 @@ use crate::format::{
     u32_at, u64_at,
 };
 
-/// The most levels of a tree. A branch has at least two children, so a valid tree of forty levels
+/// Maximum depth of a tree. A branch has at least two children, so a valid tree of forty levels
 /// would already be larger than any disk.
-const DEEPEST: usize = 64;
+const DEPTH_MAX: usize = 64;
 /// The largest node that is read into memory, in bytes. A leaf can hold a value of any size, but
 /// etcd accepts only some megabytes; a branch holds only keys.
-const LARGEST_LEAF: u64 = 1 << 28;
-const LARGEST_BRANCH: u64 = 1 << 24;
-/// The most buckets of a file; etcd has ten.
-const MOST_BUCKETS: usize = 1024;
+const LEAF_BYTES_MAX: u64 = 1 << 28;
+const BRANCH_BYTES_MAX: u64 = 1 << 24;
+/// Maximum number of buckets in a file; etcd has ten.
+const BUCKETS_MAX: usize = 1024;
 /// bbolt reads this many bytes to find a meta page and rejects a shorter file.
-const SMALLEST_FILE: u64 = 4096;
+const FILE_BYTES_MIN: u64 = 4096;
 /// The possible page sizes as powers of two, 512 bytes to 64 KiB. If the first meta page is
-/// damaged, the second one is searched for at each of them.
-const PAGE_SIZES: std::ops::RangeInclusive<u32> = 9..=16;
+/// corrupt, the second one is searched for at each of them.
+const PAGE_SIZE_SHIFTS: std::ops::RangeInclusive<u32> = 9..=16;
 
 /// A source that can be read at any offset, such as a file.
 pub trait ReadAt {
@@ -59,14 +59,14 @@ impl ReadAt for Bytes {
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// bbolt's own text.
+    /// The file is shorter than its two meta pages. The message is bbolt's.
     #[error("file size too small")]
     TooSmall,
-    /// bbolt's own text for a file without a valid meta page.
+    /// The file has no valid meta page. The message is bbolt's.
     #[error("invalid database")]
     Invalid,
     #[error("page {page} at offset {offset} is corrupt: {detail}")]
-    Damaged { page: u64, offset: u64, detail: String },
+    Corrupt { page: u64, offset: u64, detail: String },
     #[error("reading page {page} at offset {offset}: {source}")]
     Io { page: u64, offset: u64, source: io::Error },
 }
@@ -77,18 +77,18 @@ pub struct Database<R> {
     meta: Meta,
     buckets: Vec<Bucket>,
     /// The pages that belong to the tree of buckets.
-    seen: Seen,
+    visited: VisitedPages,
 }
 
 /// A bucket of a file.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     name: Bytes,
-    content: Content,
+    content: BucketContent,
 }
 
 #[derive(Clone, Debug)]
-enum Content {
+enum BucketContent {
     Page(u64),
     /// An inlined leaf, and the page that contains it.
     Inline(Bytes, u64),
@@ -108,9 +108,9 @@ pub struct Entry {
 
 /// A set of visited pages, with one bit per page.
 #[derive(Clone, Debug, Default)]
-pub struct Seen(Vec<u64>);
+pub struct VisitedPages(Vec<u64>);
 
-impl Seen {
+impl VisitedPages {
     /// Adds a page; returns `false` if the set contained it already.
     fn add(&mut self, page: u64) -> bool {
         let (word, bit) = ((page / 64) as usize, 1 << (page % 64));
@@ -132,18 +132,24 @@ impl<R: ReadAt> Database<R> {
         if high_water.checked_mul(page_size).is_none_or(|end| end > length) {
             let detail =
                 format!("the file has {length} bytes, of {high_water} pages of {page_size} each");
-            return Err(ReadError::Damaged { page: 0, offset: 0, detail });
+            return Err(ReadError::Corrupt { page: 0, offset: 0, detail });
         }
-        let mut database = Database { file, meta, buckets: Vec::new(), seen: Seen::default() };
+        let mut database =
+            Database { file, meta, buckets: Vec::new(), visited: VisitedPages::default() };
         let mut buckets = Vec::new();
-        let mut names = Cursor::new(&database, &Content::Page(meta.root), BUCKET, Seen::default())?;
+        let mut names = Cursor::new(
+            &database,
+            &BucketContent::Page(meta.root),
+            BUCKET,
+            VisitedPages::default(),
+        )?;
         while let Some((page, entry)) = names.next_entry()? {
-            if buckets.len() == MOST_BUCKETS {
-                return Err(database.damaged(page, format!("more than {MOST_BUCKETS} buckets")));
+            if buckets.len() == BUCKETS_MAX {
+                return Err(database.corrupt(page, format!("more than {BUCKETS_MAX} buckets")));
             }
             buckets.push(database.bucket_of(page, entry)?);
         }
-        database.seen = names.into_seen();
+        database.visited = names.into_visited();
         database.buckets = buckets;
         Ok(database)
     }
@@ -153,11 +159,11 @@ impl<R: ReadAt> Database<R> {
         let Entry { key: name, value } = entry;
         if value.len() < BUCKET_HEADER_BYTES {
             let detail = format!("the bucket {} has no header", name.escape_ascii());
-            return Err(self.damaged(page, detail));
+            return Err(self.corrupt(page, detail));
         }
         let content = match u64_at(&value, 0) {
-            0 => Content::Inline(value.slice(BUCKET_HEADER_BYTES..), page),
-            root => Content::Page(root),
+            0 => BucketContent::Inline(value.slice(BUCKET_HEADER_BYTES..), page),
+            root => BucketContent::Page(root),
         };
         Ok(Bucket { name, content })
     }
@@ -174,22 +180,23 @@ impl<R: ReadAt> Database<R> {
 
     /// The entries of a bucket, sorted by key.
     pub fn entries<'a>(&'a self, bucket: &Bucket) -> Result<Cursor<'a, R>, ReadError> {
-        self.entries_unseen(bucket, Seen::default())
+        self.entries_unvisited(bucket, VisitedPages::default())
     }
 
-    /// Like [`Database::entries`]; fails if the bucket contains a page in `seen`, which belongs to
-    /// another bucket.
-    pub fn entries_unseen<'a>(
+    /// Like [`Database::entries`]; fails if the bucket contains a page in `visited`, which belongs
+    /// to another bucket.
+    pub fn entries_unvisited<'a>(
         &'a self,
         bucket: &Bucket,
-        seen: Seen,
+        visited: VisitedPages,
     ) -> Result<Cursor<'a, R>, ReadError> {
-        Cursor::new(self, &bucket.content, 0, seen)
+        Cursor::new(self, &bucket.content, 0, visited)
     }
 
-    /// The pages of the tree of buckets, as the first `seen` for [`Database::entries_unseen`].
-    pub fn seen(&self) -> Seen {
-        self.seen.clone()
+    /// The pages of the tree of buckets, as the initial `visited` set for
+    /// [`Database::entries_unvisited`].
+    pub fn visited(&self) -> VisitedPages {
+        self.visited.clone()
     }
 
     /// Reads the node that begins at `page`, with its overflow pages.
@@ -197,7 +204,7 @@ impl<R: ReadAt> Database<R> {
         let page_size = u64::from(self.meta.page_size);
         if !(2..self.meta.high_water).contains(&page) {
             let detail = format!("there is no such page among {}", self.meta.high_water);
-            return Err(self.damaged(page, detail));
+            return Err(self.corrupt(page, detail));
         }
         let offset = page * page_size;
         let failed = |source| ReadError::Io { page, offset, source };
@@ -205,31 +212,31 @@ impl<R: ReadAt> Database<R> {
         self.file.read_exact_at(offset, &mut bytes).map_err(failed)?;
         let (id, overflow) = (u64_at(&bytes, 0), u64::from(u32_at(&bytes, 12)));
         if id != page {
-            return Err(self.damaged(page, format!("it identifies itself as page {id}")));
+            return Err(self.corrupt(page, format!("it identifies itself as page {id}")));
         }
         let flags = u16_at(&bytes, 8);
-        let largest = if flags == BRANCH { LARGEST_BRANCH } else { LARGEST_LEAF };
+        let largest = if flags == BRANCH { BRANCH_BYTES_MAX } else { LEAF_BYTES_MAX };
         let length = (overflow + 1) * page_size;
         if overflow >= self.meta.high_water - page || length > largest {
-            return Err(self.damaged(page, format!("it overflows by {overflow} pages")));
+            return Err(self.corrupt(page, format!("it overflows by {overflow} pages")));
         }
         if overflow > 0 {
             bytes.resize(length as usize, 0);
             let rest = &mut bytes[page_size as usize..];
             self.file.read_exact_at(offset + page_size, rest).map_err(failed)?;
         }
-        Node::new(bytes.into(), page).map_err(|detail| self.damaged(page, detail))
+        Node::new(bytes.into(), page).map_err(|detail| self.corrupt(page, detail))
     }
 
-    fn damaged(&self, page: u64, detail: String) -> ReadError {
+    fn corrupt(&self, page: u64, detail: String) -> ReadError {
         let offset = page.saturating_mul(u64::from(self.meta.page_size));
-        ReadError::Damaged { page, offset, detail }
+        ReadError::Corrupt { page, offset, detail }
     }
 }
 
 /// The valid meta page with the higher transaction number.
 fn newest_meta<R: ReadAt>(file: &R, length: u64) -> Result<Meta, ReadError> {
-    if length < SMALLEST_FILE {
+    if length < FILE_BYTES_MIN {
         return Err(ReadError::Invalid);
     }
     let read = |page, offset: u64| {
@@ -249,7 +256,7 @@ fn newest_meta<R: ReadAt>(file: &R, length: u64) -> Result<Meta, ReadError> {
         Some(first) => read(1, u64::from(first.page_size))?,
         None => {
             let mut found = None;
-            for shift in PAGE_SIZES {
+            for shift in PAGE_SIZE_SHIFTS {
                 let size = 1 << shift;
                 found = found.or(read(1, size)?.filter(|meta| u64::from(meta.page_size) == size));
             }
@@ -311,32 +318,32 @@ impl Node {
     }
 }
 
-/// Walks over the entries of one tree.
+/// Iterates over the entries of one tree.
 pub struct Cursor<'a, R> {
     database: &'a Database<R>,
     /// The flags that all entries of this tree must have.
     flags: u32,
     path: Vec<Node>,
-    last: Option<Bytes>,
-    seen: Seen,
+    last_key: Option<Bytes>,
+    visited: VisitedPages,
 }
 
 impl<'a, R: ReadAt> Cursor<'a, R> {
     fn new(
         database: &'a Database<R>,
-        content: &Content,
+        content: &BucketContent,
         flags: u32,
-        seen: Seen,
+        visited: VisitedPages,
     ) -> Result<Cursor<'a, R>, ReadError> {
-        let mut cursor = Cursor { database, flags, path: Vec::new(), last: None, seen };
+        let mut cursor = Cursor { database, flags, path: Vec::new(), last_key: None, visited };
         match content {
-            Content::Page(page) => cursor.descend(*page)?,
-            Content::Inline(bytes, page) => {
+            BucketContent::Page(page) => cursor.descend(*page)?,
+            BucketContent::Inline(bytes, page) => {
                 let node = Node::new(bytes.clone(), *page);
-                let node = node.map_err(|detail| database.damaged(*page, detail))?;
+                let node = node.map_err(|detail| database.corrupt(*page, detail))?;
                 if node.is_branch {
                     let detail = "an inline bucket contains a branch".to_owned();
-                    return Err(database.damaged(*page, detail));
+                    return Err(database.corrupt(*page, detail));
                 }
                 cursor.path.push(node);
             }
@@ -345,13 +352,13 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
     }
 
     fn descend(&mut self, page: u64) -> Result<(), ReadError> {
-        if self.path.len() == DEEPEST {
-            return Err(self.database.damaged(page, format!("it is {DEEPEST} levels deep")));
+        if self.path.len() == DEPTH_MAX {
+            return Err(self.database.corrupt(page, format!("it is {DEPTH_MAX} levels deep")));
         }
         let node = self.database.node(page)?;
         let pages = node.bytes.len() as u64 / u64::from(self.database.meta.page_size);
-        if !(page..page + pages).all(|page| self.seen.add(page)) {
-            return Err(self.database.damaged(page, "two other pages point to it".to_owned()));
+        if !(page..page + pages).all(|page| self.visited.add(page)) {
+            return Err(self.database.corrupt(page, "two other pages point to it".to_owned()));
         }
         self.path.push(node);
         Ok(())
@@ -377,22 +384,22 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
             }
             let page = node.page;
             let database = self.database;
-            let damaged = |detail| database.damaged(page, detail);
-            let (flags, entry) = node.entry(at).map_err(damaged)?;
+            let corrupt = |detail| database.corrupt(page, detail);
+            let (flags, entry) = node.entry(at).map_err(corrupt)?;
             if flags != self.flags {
-                return Err(damaged(format!("an entry has the flags {flags:#x}")));
+                return Err(corrupt(format!("an entry has the flags {flags:#x}")));
             }
-            if self.last.as_ref().is_some_and(|last| *last >= entry.key) {
-                return Err(damaged("its keys are out of order".to_owned()));
+            if self.last_key.as_ref().is_some_and(|last| *last >= entry.key) {
+                return Err(corrupt("its keys are out of order".to_owned()));
             }
-            self.last = Some(entry.key.clone());
+            self.last_key = Some(entry.key.clone());
             return Ok(Some((page, entry)));
         }
         Ok(None)
     }
 
     /// The pages visited so far.
-    pub fn into_seen(self) -> Seen {
-        self.seen
+    pub fn into_visited(self) -> VisitedPages {
+        self.visited
     }
 }

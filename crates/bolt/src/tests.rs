@@ -1,4 +1,5 @@
-//! Written files are read back; damaged files are rejected quickly and without a panic.
+//! Tests that written files round-trip, and that corrupt files are rejected quickly and without a
+//! panic.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +20,8 @@ fn fill(writer: &mut Writer, content: &Content) {
     }
 }
 
-/// Writes a file with this content and takes the bytes in pieces, as a stream does.
-fn written(content: &Content) -> Vec<u8> {
+/// Writes a file with this content and takes the bytes in chunks, as a stream does.
+fn write_file(content: &Content) -> Vec<u8> {
     let mut measuring = Writer::measuring();
     for (name, entries) in content {
         measuring.bucket(name).unwrap();
@@ -43,14 +44,14 @@ fn written(content: &Content) -> Vec<u8> {
 fn read(file: &[u8]) -> Result<Content, ReadError> {
     let database = Database::open(Bytes::copy_from_slice(file))?;
     let mut content = Content::new();
-    let mut seen = database.seen();
+    let mut visited = database.visited();
     for bucket in database.buckets() {
         let mut entries = BTreeMap::new();
-        let mut cursor = database.entries_unseen(bucket, seen)?;
+        let mut cursor = database.entries_unvisited(bucket, visited)?;
         while let Some(entry) = cursor.next()? {
             entries.insert(entry.key.to_vec(), entry.value.to_vec());
         }
-        seen = cursor.into_seen();
+        visited = cursor.into_visited();
         content.insert(bucket.name().to_vec(), entries);
     }
     Ok(content)
@@ -85,15 +86,15 @@ fn random_content(random: &mut StdRng) -> Content {
     content
 }
 
-fn is_long() -> bool {
+fn is_long_run() -> bool {
     std::env::var_os("CORACLE_LONG").is_some()
 }
 
 #[test]
 fn mnt_07_written_files_are_read_back() {
-    for seed in 0..if is_long() { 2_000 } else { 40 } {
+    for seed in 0..if is_long_run() { 2_000 } else { 40 } {
         let content = random_content(&mut StdRng::seed_from_u64(seed));
-        assert!(read(&written(&content)).unwrap() == content, "seed {seed}");
+        assert!(read(&write_file(&content)).unwrap() == content, "seed {seed}");
     }
 }
 
@@ -105,24 +106,24 @@ fn mnt_07_large_values_empty_buckets_and_many_keys() {
     content.insert(b"large".to_vec(), large.into());
     let many = (0..100_000_u64).map(|n| (n.to_be_bytes().to_vec(), vec![n as u8; 3]));
     content.insert(b"many".to_vec(), many.collect());
-    let file = written(&content);
+    let file = write_file(&content);
     assert!(read(&file).unwrap() == content);
-    assert!(read(&written(&Content::new())).unwrap().is_empty());
+    assert!(read(&write_file(&Content::new())).unwrap().is_empty());
 }
 
 #[test]
 fn values_of_some_kilobytes_need_little_padding() {
     for length in [2_100, 4_100, 7_000, 20_000] {
         let entries = (0..200_u8).map(|n| (vec![n], vec![n; length]));
-        let file = written(&[(b"key".to_vec(), entries.collect())].into());
+        let file = write_file(&[(b"key".to_vec(), entries.collect())].into());
         assert!(file.len() < 220 * length, "{} bytes for values of {length}", file.len());
     }
 }
 
 #[test]
-fn mnt_07_a_trailer_is_ignored_and_one_damaged_meta_page_tolerated() {
+fn mnt_07_a_trailer_is_ignored_and_one_corrupt_meta_page_tolerated() {
     let content = random_content(&mut StdRng::seed_from_u64(1));
-    let file = written(&content);
+    let file = write_file(&content);
     let mut file = [&file[..], &[0xab; 32]].concat();
     assert!(read(&file).unwrap() == content);
     for page in [0, 1] {
@@ -164,25 +165,25 @@ fn entries_must_be_sorted_and_equal_in_both_passes() {
     assert_eq!(writer.finish(), Err(WriteError::Changed));
 }
 
-/// A file with branches and overflow pages, in which damage can do the most harm.
-fn victim() -> Vec<u8> {
+/// A file with branches and overflow pages, in which corruption can do the most harm.
+fn fuzz_seed_file() -> Vec<u8> {
     let mut content = Content::new();
     let many = (0..2_000_u32).map(|n| (n.to_be_bytes().to_vec(), vec![n as u8; 20]));
     content.insert(b"key".to_vec(), many.collect());
     content.insert(b"large".to_vec(), [(b"k".to_vec(), vec![1; 20_000])].into());
     content.insert(b"small".to_vec(), [(b"k".to_vec(), b"v".to_vec())].into());
-    written(&content)
+    write_file(&content)
 }
 
 /// Changes bits, numbers and pages of a file, and truncates it. The reader must return content or
 /// an error, never panic, and never use more memory than the file has bytes.
 #[test]
-fn mnt_07_damaged_files_cause_errors_but_no_panic() {
-    let original = victim();
+fn mnt_07_corrupt_files_cause_errors_but_no_panic() {
+    let original = fuzz_seed_file();
     let whole = read(&original).unwrap();
-    let runs = if is_long() { 500_000 } else { 4_000 };
+    let runs = if is_long_run() { 500_000 } else { 4_000 };
     let mut random = StdRng::seed_from_u64(9);
-    let (mut refused, mut same) = (0, 0);
+    let (mut rejected, mut same) = (0, 0);
     for _ in 0..runs {
         let mut file = original.clone();
         for _ in 0..random.random_range(1..4) {
@@ -191,14 +192,14 @@ fn mnt_07_damaged_files_cause_errors_but_no_panic() {
         match read(&file) {
             Ok(content) => same += u32::from(content == whole),
             Err(error) => {
-                refused += 1;
+                rejected += 1;
                 assert!(!error.to_string().is_empty());
             }
         }
     }
     // Both results must be frequent: otherwise the mutations would be harmless, or would all hit
     // the meta pages, which have a checksum.
-    assert!(refused > runs / 4 && same > 0, "{refused} of {runs} refused, {same} unharmed");
+    assert!(rejected > runs / 4 && same > 0, "{rejected} of {runs} refused, {same} unharmed");
 }
 
 fn mutate(file: &mut Vec<u8>, random: &mut StdRng) {
@@ -225,7 +226,7 @@ fn mutate(file: &mut Vec<u8>, random: &mut StdRng) {
             file.copy_within(other..other + 4096, page);
         }
         3 => file.truncate(random.random_range(0..file.len())),
-        // A page whose id is another page's.
+        // Give the page another page's id.
         4 => {
             let other = random.random_range(0..pages) as u64;
             file[page..page + 8].copy_from_slice(&other.to_le_bytes());
@@ -234,10 +235,10 @@ fn mutate(file: &mut Vec<u8>, random: &mut StdRng) {
     }
 }
 
-/// Tests a branch whose child is itself, its parent, or a page that another branch has.
+/// Tests a branch whose child is itself, its parent, or another branch's child.
 #[test]
 fn mnt_07_errors_name_the_page_that_closes_a_cycle() {
-    let original = victim();
+    let original = fuzz_seed_file();
     let page = |at: usize| &original[at * 4096..(at + 1) * 4096];
     let branch = (2..original.len() / 4096).find(|at| page(*at)[8] == 1).unwrap();
     for target in [branch as u64, 2, 3, u64::MAX, 1] {
@@ -247,7 +248,7 @@ fn mnt_07_errors_name_the_page_that_closes_a_cycle() {
         let at = branch * 4096 + 16 * count + 8;
         file[at..at + 8].copy_from_slice(&target.to_le_bytes());
         let error = read(&file).unwrap_err();
-        let ReadError::Damaged { page, offset, .. } = error else { panic!("{error}") };
+        let ReadError::Corrupt { page, offset, .. } = error else { panic!("{error}") };
         assert_eq!((page, offset), (target, target.saturating_mul(4096)));
     }
 }

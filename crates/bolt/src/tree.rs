@@ -1,32 +1,32 @@
 //! Builds one B+tree from its sorted entries in one pass, with one open page per level.
 //!
 //! A full page is written under the next page number, and its first key and number become an entry
-//! of the page above. In the file, children therefore stand before their parents, which bbolt
-//! accepts, and the whole tree never has to be in memory.
+//! of the page above. In the file, children therefore precede their parents, which bbolt accepts,
+//! and the whole tree never has to be in memory.
 
 use crate::format::{
-    BRANCH, BUCKET_HEADER_BYTES, ELEMENT_BYTES, LARGEST_INLINE_BYTES, LEAF, PAGE_BYTES,
+    BRANCH, BUCKET_HEADER_BYTES, ELEMENT_BYTES, INLINE_BYTES_MAX, LEAF, PAGE_BYTES,
     PAGE_HEADER_BYTES, page_header,
 };
 
-/// The fewest children of a branch. With one child per branch (for keys of half a page), each level
-/// would have as many pages as the one below, and the tree would never end.
-const LEAST_CHILDREN: usize = 2;
-/// A leaf ends only where its last page has at most so many unused bytes, or at most one for every
-/// [`BYTES_PER_PADDING`]. Padding is hashed, sent and stored like data, and with one value of some
-/// kilobytes per leaf it would be a fifth of the file.
+/// Minimum number of children of a branch. With one child per branch (for keys of half a page),
+/// each level would have as many pages as the one below, and the tree would never end.
+const BRANCH_CHILDREN_MIN: usize = 2;
+/// A leaf is closed only when its last page has at most this many unused bytes, or at most one per
+/// [`BYTES_PER_PADDING`] used bytes. Padding is hashed, sent and stored like data, and with one
+/// value of a few kilobytes per leaf it would be a fifth of the file.
 const SMALL_PADDING_BYTES: usize = PAGE_BYTES / 8;
 const BYTES_PER_PADDING: usize = 32;
 
 /// Receives the finished pages. It always counts them, and keeps them unless the tree is only
 /// measured.
-pub(crate) struct Pages {
+pub(crate) struct PageSink {
     /// The number of the next page.
     pub(crate) next: u64,
     pub(crate) out: Option<Vec<u8>>,
 }
 
-impl Pages {
+impl PageSink {
     /// Adds a node; returns its page number.
     fn add(&mut self, flags: u16, node: &Node) -> u64 {
         let id = self.next;
@@ -49,28 +49,33 @@ struct Node {
     /// Keys and values, in the order of the elements.
     data: Vec<u8>,
     /// Bytes of values that are only measured, and therefore not in `data`.
-    omitted: usize,
+    omitted_bytes: usize,
 }
 
 struct Element {
-    key: u32,
-    /// In a leaf: the length of the value, and the flags. In a branch: 0, and the child's page.
-    value: u32,
-    tag: u64,
+    key_length: u32,
+    /// The value's length (0 in a branch), followed by a leaf element's flags or a branch element's
+    /// child page.
+    value_length: u32,
+    flags_or_child: u64,
 }
 
 impl Node {
     fn bytes(&self) -> usize {
-        PAGE_HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len() + self.omitted
+        PAGE_HEADER_BYTES
+            + self.elements.len() * ELEMENT_BYTES
+            + self.data.len()
+            + self.omitted_bytes
     }
 
-    /// Whether another entry of `bytes` belongs into the next branch.
+    /// Whether this branch is too full for another entry of `bytes`.
     fn is_full_branch_for(&self, bytes: usize) -> bool {
-        self.elements.len() >= LEAST_CHILDREN && self.bytes() + ELEMENT_BYTES + bytes > PAGE_BYTES
+        self.elements.len() >= BRANCH_CHILDREN_MIN
+            && self.bytes() + ELEMENT_BYTES + bytes > PAGE_BYTES
     }
 
-    /// Whether another entry of `bytes` belongs into the next leaf. A leaf with more than
-    /// [`BYTES_PER_PADDING`] pages never gets another one.
+    /// Whether this leaf is too full for another entry of `bytes`. A leaf with more than
+    /// [`BYTES_PER_PADDING`] pages never gets another page.
     fn is_full_leaf_for(&self, bytes: usize) -> bool {
         let used = self.bytes();
         let padding = used.next_multiple_of(PAGE_BYTES) - used;
@@ -78,15 +83,19 @@ impl Node {
         ELEMENT_BYTES + bytes > padding && padding <= allowed
     }
 
-    fn push(&mut self, tag: u64, key: &[u8], value: &[u8]) {
+    fn push(&mut self, flags_or_child: u64, key: &[u8], value: &[u8]) {
         let (key_bytes, value_bytes) = (key.len() as u32, value.len() as u32);
-        self.elements.push(Element { key: key_bytes, value: value_bytes, tag });
+        self.elements.push(Element {
+            key_length: key_bytes,
+            value_length: value_bytes,
+            flags_or_child,
+        });
         self.data.extend_from_slice(key);
         self.data.extend_from_slice(value);
     }
 
     fn first_key(&self) -> &[u8] {
-        let length = self.elements.first().map_or(0, |element| element.key as usize);
+        let length = self.elements.first().map_or(0, |element| element.key_length as usize);
         &self.data[..length]
     }
 
@@ -95,58 +104,58 @@ impl Node {
         out.extend_from_slice(&page_header(id, flags, count as u16, overflow));
         let mut data = 0;
         for (index, element) in self.elements.iter().enumerate() {
-            // The distance from the element to its key, which stands after the remaining elements.
+            // The distance from the element to its key, which follows the remaining elements.
             let position = ((count - index) * ELEMENT_BYTES + data) as u32;
             if flags == LEAF {
-                out.extend_from_slice(&(element.tag as u32).to_le_bytes());
+                out.extend_from_slice(&(element.flags_or_child as u32).to_le_bytes());
                 out.extend_from_slice(&position.to_le_bytes());
-                out.extend_from_slice(&element.key.to_le_bytes());
-                out.extend_from_slice(&element.value.to_le_bytes());
+                out.extend_from_slice(&element.key_length.to_le_bytes());
+                out.extend_from_slice(&element.value_length.to_le_bytes());
             } else {
                 out.extend_from_slice(&position.to_le_bytes());
-                out.extend_from_slice(&element.key.to_le_bytes());
-                out.extend_from_slice(&element.tag.to_le_bytes());
+                out.extend_from_slice(&element.key_length.to_le_bytes());
+                out.extend_from_slice(&element.flags_or_child.to_le_bytes());
             }
-            data += (element.key + element.value) as usize;
+            data += (element.key_length + element.value_length) as usize;
         }
         out.extend_from_slice(&self.data);
-        out.resize(out.len() + self.omitted, 0);
+        out.resize(out.len() + self.omitted_bytes, 0);
     }
 
     fn clear(&mut self) {
         self.elements.clear();
         self.data.clear();
-        self.omitted = 0;
+        self.omitted_bytes = 0;
     }
 }
 
 /// A tree that is being built.
 #[derive(Default)]
-pub(crate) struct Tree {
+pub(crate) struct TreeBuilder {
     leaf: Node,
     /// Open branch pages, the lowest level first.
     branches: Vec<Node>,
 }
 
-impl Tree {
+impl TreeBuilder {
     /// Adds an entry, whose key must be greater than all before.
-    pub(crate) fn put(&mut self, flags: u32, key: &[u8], value: &[u8], pages: &mut Pages) {
+    pub(crate) fn put(&mut self, flags: u32, key: &[u8], value: &[u8], pages: &mut PageSink) {
         if self.leaf.is_full_leaf_for(key.len() + value.len()) {
             self.close_leaf(pages);
         }
         self.leaf.push(u64::from(flags), key, value);
     }
 
-    /// As [`Tree::put`] with a value of `length` bytes, for a tree that is only measured.
-    pub(crate) fn measure(&mut self, key: &[u8], length: usize, pages: &mut Pages) {
+    /// As [`TreeBuilder::put`] with a value of `length` bytes, for a tree that is only measured.
+    pub(crate) fn measure(&mut self, key: &[u8], length: usize, pages: &mut PageSink) {
         if self.leaf.is_full_leaf_for(key.len() + length) {
             self.close_leaf(pages);
         }
         self.leaf.push(0, key, &[]);
-        self.leaf.omitted += length;
+        self.leaf.omitted_bytes += length;
     }
 
-    fn close_leaf(&mut self, pages: &mut Pages) {
+    fn close_leaf(&mut self, pages: &mut PageSink) {
         let child = pages.add(LEAF, &self.leaf);
         let first = self.leaf.first_key().to_vec();
         self.leaf.clear();
@@ -159,7 +168,7 @@ impl Tree {
         mut level: usize,
         mut first: Vec<u8>,
         mut child: u64,
-        pages: &mut Pages,
+        pages: &mut PageSink,
     ) {
         while let Some(branch) = self.branches.get_mut(level) {
             if !branch.is_full_branch_for(first.len()) {
@@ -181,7 +190,7 @@ impl Tree {
     /// If the content is small, returns it as a bucket's value (header and leaf page) and empties
     /// the tree.
     pub(crate) fn inline(&mut self) -> Option<Vec<u8>> {
-        if !self.branches.is_empty() || self.leaf.bytes() > LARGEST_INLINE_BYTES {
+        if !self.branches.is_empty() || self.leaf.bytes() > INLINE_BYTES_MAX {
             return None;
         }
         let mut value = vec![0; BUCKET_HEADER_BYTES];
@@ -191,7 +200,7 @@ impl Tree {
     }
 
     /// Writes the open pages, empties the tree and returns the page number of the root.
-    pub(crate) fn finish(&mut self, pages: &mut Pages) -> u64 {
+    pub(crate) fn finish(&mut self, pages: &mut PageSink) -> u64 {
         if self.branches.is_empty() {
             let root = pages.add(LEAF, &self.leaf);
             self.leaf.clear();

@@ -7,16 +7,16 @@
 //! whatever the size of the file.
 
 use crate::format::{BUCKET, BUCKET_HEADER_BYTES, Meta, PAGE_BYTES};
-use crate::tree::{Pages, Tree};
+use crate::tree::{PageSink, TreeBuilder};
 
 /// The transaction numbers of the two meta pages. Their values do not matter, only that one is
 /// higher by one.
-const TRANSACTIONS: [u64; 2] = [2, 1];
+const META_TRANSACTION_IDS: [u64; 2] = [2, 1];
 /// bbolt's longest key and longest value, in bytes.
-const LONGEST_KEY: usize = 32_768;
-const LONGEST_VALUE: usize = (1 << 31) - 2;
+const KEY_BYTES_MAX: usize = 32_768;
+const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 
-/// The result of a measuring writer, which a writing one needs.
+/// The result of the measuring pass, which the writing pass needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     root: u64,
@@ -35,9 +35,9 @@ impl Layout {
 pub enum WriteError {
     #[error("{0} must be sorted and unique")]
     Order(&'static str),
-    #[error("a key has {0} bytes; 1 to {LONGEST_KEY} are allowed")]
+    #[error("a key has {0} bytes; 1 to {KEY_BYTES_MAX} are allowed")]
     Key(usize),
-    #[error("a value has {0} bytes; at most {LONGEST_VALUE} are allowed")]
+    #[error("a value has {0} bytes; at most {VALUE_BYTES_MAX} are allowed")]
     Value(usize),
     #[error("an entry was added before the first bucket")]
     NoBucket,
@@ -50,26 +50,26 @@ pub enum WriteError {
 pub struct Writer {
     /// The measured layout; `None` while measuring.
     layout: Option<Layout>,
-    pages: Pages,
+    pages: PageSink,
     /// The tree of buckets.
-    root: Tree,
+    root: TreeBuilder,
     /// The name of the open bucket. The last key and the tree are reused for each bucket.
     bucket: Option<Vec<u8>>,
     last_bucket: Vec<u8>,
     last_key: Vec<u8>,
-    tree: Tree,
+    tree: TreeBuilder,
 }
 
 impl Writer {
     /// A writer that only determines the layout.
     pub fn measuring() -> Writer {
-        Writer::new(None, Pages { next: 2, out: None })
+        Writer::new(None, PageSink { next: 2, out: None })
     }
 
     /// A writer of the file with this layout.
     pub fn writing(layout: Layout) -> Writer {
         let mut out = Vec::new();
-        for (id, transaction) in (0_u64..).zip(TRANSACTIONS) {
+        for (id, transaction) in (0_u64..).zip(META_TRANSACTION_IDS) {
             let high_water = layout.pages;
             let page_size = PAGE_BYTES as u32;
             let meta = Meta { page_size, root: layout.root, high_water, transaction };
@@ -77,18 +77,18 @@ impl Writer {
             out.extend_from_slice(&meta.page(id));
             out.resize(end, 0);
         }
-        Writer::new(Some(layout), Pages { next: 2, out: Some(out) })
+        Writer::new(Some(layout), PageSink { next: 2, out: Some(out) })
     }
 
-    fn new(layout: Option<Layout>, pages: Pages) -> Writer {
+    fn new(layout: Option<Layout>, pages: PageSink) -> Writer {
         Writer {
             layout,
             pages,
-            root: Tree::default(),
+            root: TreeBuilder::default(),
             bucket: None,
             last_bucket: Vec::new(),
             last_key: Vec::new(),
-            tree: Tree::default(),
+            tree: TreeBuilder::default(),
         }
     }
 
@@ -98,7 +98,7 @@ impl Writer {
         if name <= self.last_bucket.as_slice() {
             return Err(WriteError::Order("buckets"));
         }
-        if name.len() > LONGEST_KEY {
+        if name.len() > KEY_BYTES_MAX {
             return Err(WriteError::Key(name.len()));
         }
         self.last_bucket = name.to_vec();
@@ -109,27 +109,27 @@ impl Writer {
 
     /// Adds an entry to the open bucket.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), WriteError> {
-        self.accept(key, value.len())?;
+        self.check_entry(key, value.len())?;
         self.tree.put(0, key, value, &mut self.pages);
         Ok(())
     }
 
     /// Adds an entry whose value has `length` bytes, for a writer that only measures.
     pub fn measure(&mut self, key: &[u8], length: usize) -> Result<(), WriteError> {
-        self.accept(key, length)?;
+        self.check_entry(key, length)?;
         self.tree.measure(key, length, &mut self.pages);
         Ok(())
     }
 
     /// Checks the next entry, whose value has `length` bytes.
-    fn accept(&mut self, key: &[u8], length: usize) -> Result<(), WriteError> {
+    fn check_entry(&mut self, key: &[u8], length: usize) -> Result<(), WriteError> {
         if self.bucket.is_none() {
             return Err(WriteError::NoBucket);
         }
-        if key.is_empty() || key.len() > LONGEST_KEY {
+        if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Err(WriteError::Key(key.len()));
         }
-        if length > LONGEST_VALUE {
+        if length > VALUE_BYTES_MAX {
             return Err(WriteError::Value(length));
         }
         if key <= self.last_key.as_slice() {
@@ -156,7 +156,7 @@ impl Writer {
         self.pages.out.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Makes room for so many further bytes, so that the finished ones are not moved meanwhile.
+    /// Reserves buffer space for `bytes` more bytes, to avoid reallocating the output.
     pub fn reserve(&mut self, bytes: usize) {
         if let Some(out) = &mut self.pages.out {
             out.reserve(bytes);
@@ -164,7 +164,7 @@ impl Writer {
     }
 
     /// How many bytes [`Writer::take`] would return.
-    pub fn ready(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         self.pages.out.as_ref().map_or(0, Vec::len)
     }
 
